@@ -41,10 +41,10 @@ pub enum VoidApproval {
     #[error(transparent)]
     Bad(#[from] BadApproval),
     /// The approver is not in `groups.toml`.
-    #[error("the person is not in groups.toml of the active bundle")]
+    #[error("the approver is not in groups.toml of the active bundle")]
     UnknownPerson,
     /// The approver operates the requesting client.
-    #[error("the person operates the client that asks; somebody else must approve")]
+    #[error("the approver operates the requesting client; another approver must approve")]
     Initiator,
     /// For another cluster, tenant or request.
     #[error("the approval is for another request")]
@@ -53,19 +53,19 @@ pub enum VoidApproval {
     #[error("the approval is for another intent under this request id")]
     OtherIntent,
     /// The bundle has changed.
-    #[error("the approval was given under another bundle; look at the request again and approve it again")]
+    #[error("the approval was given under another bundle; review the request and approve it again")]
     OtherBundle,
     /// The approver was shown a different summary.
-    #[error("the person was shown something else than this node decodes; look at the request again")]
+    #[error("the approver was shown a text that differs from what this node decodes; review the request again")]
     OtherSummary,
     /// The approval has expired.
-    #[error("the approval has expired; while the request waits it can be approved again")]
+    #[error("the approval has expired; the request can be approved again while it is pending")]
     Expired,
     /// The validity period is too long.
-    #[error("the approval is valid for longer than a day; sign one for less")]
+    #[error("the approval is valid for longer than a day; sign one with a shorter validity")]
     TooLong,
     /// A rejection includes a reason, which edition 1 does not allow.
-    #[error("a rejection can say why from edition 2 on; reject without a reason")]
+    #[error("a rejection with a reason requires bundle edition 2; reject without a reason")]
     Reason,
 }
 

@@ -73,7 +73,7 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(people::approvers(old, new));
     let whole = [
         (old.assets != new.assets, ASSETS, "assets or their decimals have changed"),
-        (old.contracts != new.contracts, CONTRACTS, "contracts, or what their ABI says of them, have changed"),
+        (old.contracts != new.contracts, CONTRACTS, "contracts or their ABIs have changed"),
     ];
     let changed = whole.into_iter().filter(|(changed, ..)| *changed);
     all.extend(changed.map(|(_, file, words)| Change::new(Direction::Looser, file, "", words)));
@@ -85,12 +85,12 @@ pub fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     all.extend(people::admins(old.admins(), new.admins()));
     let (before, after) = (old.header().loosening_delay_ms, new.header().loosening_delay_ms);
     if before != after {
-        let words = format!("the loosening delay goes from {} to {}", span_words(before), span_words(after));
+        let words = format!("the time lock changes from {} to {}", span_words(before), span_words(after));
         all.push(Change::new(Direction::Looser, BUNDLE, "", words));
     }
     if old.edition() != new.edition() {
         let (from, to) = (old.edition(), new.edition());
-        let words = format!("the edition goes from {from} to {to}: how requests are read, charged and shown");
+        let words = format!("the bundle edition changes from {from} to {to}, which affects how requests are decoded, charged and displayed");
         all.push(Change::new(Direction::Looser, BUNDLE, "", words));
     }
     all
@@ -104,7 +104,7 @@ fn networks(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let unnamed = || "the main networks, and every EVM chain".to_owned();
         let [before, after] =
             [old, new].map(|bundle| bundle.networks.of(key).map_or_else(unnamed, ToString::to_string));
-        let words = format!("the network of key {key}, or what it accepts there, has changed");
+        let words = format!("the network or network settings of key {key} have changed");
         (before != after).then(|| Change::new(Direction::Looser, NETWORKS, key, words).with(Some(before), Some(after)))
     };
     keys.into_iter().filter_map(change).collect()
@@ -118,12 +118,12 @@ fn sources(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let [before, after] = [old, new].map(|bundle| bundle.sources.get(name));
         let (direction, words) = match (before, after) {
             _ if before == after => return None,
-            (None, _) => (Direction::Tighter, "is new"),
-            (_, None) => (Direction::Tighter, "is gone"),
+            (None, _) => (Direction::Tighter, "is added"),
+            (_, None) => (Direction::Tighter, "is removed"),
             (Some(before), Some(after)) if after.is_within(before) => (Direction::Tighter, "has fewer keys or models"),
-            (Some(_), Some(_)) => (Direction::Looser, "has other keys, models, scores or verdicts"),
+            (Some(_), Some(_)) => (Direction::Looser, "has different keys, models, scores or verdicts"),
         };
-        let change = Change::new(direction, SOURCES, SourceName::as_str(name), format!("source {name} {words}"));
+        let change = Change::new(direction, SOURCES, SourceName::as_str(name), format!("risk provider {name} {words}"));
         Some(change.with(before.map(ToString::to_string), after.map(ToString::to_string)))
     };
     names.into_iter().filter_map(change).collect()
@@ -183,7 +183,7 @@ impl Change {
             return self;
         }
         let named = takes.iter().map(|taken| format!("{} from {}", taken.action, taken.client));
-        self.words = format!("{}; may take {}", self.words, first_of(named));
+        self.words = format!("{}; may revoke {}", self.words, first_of(named));
         Self { direction: Direction::Looser, takes, ..self }
     }
 }

@@ -9,7 +9,7 @@ use toml::{Spanned, Value};
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
 #[serde(tag = "edit", rename_all = "snake_case", deny_unknown_fields)]
-#[expect(missing_docs, reason = "the fields are those of the files")]
+#[expect(missing_docs, reason = "the fields are defined in the files")]
 pub enum Edit {
     /// Puts an address or account on a list; the name may be empty.
     AddPayee { list: String, address: String, name: String },
@@ -75,7 +75,7 @@ fn change(
 }
 
 fn absent(what: &'static str, name: &str) -> Problem {
-    Problem::UnknownName { what, name: name.into(), known: "if it is there, change the file as text" }
+    Problem::UnknownName { what, name: name.into(), known: "if it exists, edit the file by hand" }
 }
 
 fn list_path(list: &str) -> Result<String, BundleError> {
@@ -117,7 +117,7 @@ fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<()
     let entry = format!("{}\n", entry.trim());
     let person = fields_of(&entry, "passkey").and_then(|fields| plain_name(fields.get("person")?.get_ref().as_str()?));
     let message =
-        "paste the one entry that begins with [[passkey]], as the page for new passkeys has written it".into();
+        "paste exactly one [[passkey]] entry, unchanged from the passkey enrolment page".into();
     let person = person.ok_or(BundleError::whole(CONSOLE, Problem::Toml { message }))?;
     change(files, CONSOLE, |text| Ok(appended(text, &format!("\n{entry}"))))?;
     change(files, GROUPS, |text| {
@@ -139,7 +139,7 @@ fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<()
 fn remove_person(files: &mut Files, name: &str) -> Result<(), BundleError> {
     change(files, GROUPS, |text| {
         let left = Some(without(text, "person", ("name", name))).filter(|left| left != text);
-        let left = left.ok_or_else(|| absent("person", name))?;
+        let left = left.ok_or_else(|| absent("approver", name))?;
         Ok(members(&left, |_, persons| persons.retain(|person| person.as_str() != Some(name))))
     })?;
     if files.contains_key(CONSOLE) {

@@ -308,7 +308,7 @@ fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleErr
             return Err(file.error(start(tokens), problem));
         }
         if source::depth(tokens) > DEPTH_MAX {
-            let what = "the rule's depth (brackets, operators and links of an attribute)";
+            let what = "the rule's depth (brackets, operators and attribute accesses)";
             let problem = Problem::TooLarge { what, limit: DEPTH_MAX };
             return Err(file.error(start(tokens), problem));
         }
@@ -379,7 +379,7 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
 }
 
 /// Returns an action of the permit that cannot wait for approval, if there is one. A request to sign, to reveal, or to
-/// retire or destroy a key fully describes the operation, so it can run later. Other requests run while the client is
+/// retire, destroy or reshare a key fully describes the operation, so it can run later. Other requests run while the client is
 /// connected, or not at all.
 fn unsigned_action(policy: &Policy) -> Option<String> {
     let actions = match policy.action_constraint() {

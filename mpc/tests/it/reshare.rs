@@ -105,7 +105,7 @@ fn t_raw_shares_reconstruct_the_key_and_fewer_do_not() {
     let stored = bare(1).to_bytes();
     assert!(BareShare::from_bytes(&key.record, party(1), &stored).is_ok());
     assert!(BareShare::from_bytes(&key.record, party(2), &stored).is_err());
-    assert!(KeyShare::from_bytes(&stored).is_err(), "a hollow share does not sign");
+    assert!(KeyShare::from_bytes(&stored).is_err(), "a bare share cannot sign");
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) const ADDRESS_FORM: &str = "0x and 40 hex digits";
 
 /// The expected address format from edition 2 on.
 const ANY_ADDRESS_FORM: &str =
-    "0x and 40 hex digits, an address of Bitcoin with a right checksum, or one of Solana: 32 bytes in Base58";
+    "0x and 40 hex digits, a Bitcoin address with a valid checksum, or a Solana address (32 bytes in Base58)";
 
 /// The length of Bitcoin and Solana addresses, from the shortest Base58 to the longest Bech32 (BIP-173).
 const OTHER_CHARS: std::ops::RangeInclusive<usize> = 14..=90;
@@ -37,7 +37,7 @@ pub(crate) fn no_address(edition: Edition, what: &'static str, text: &str) -> Pr
     let is_evm = text.starts_with("0x");
     match edition {
         Edition::One if any_address(text).is_some() => {
-            Problem::LaterEdition { what: "an address of Bitcoin or Solana" }
+            Problem::LaterEdition { what: "a Bitcoin or Solana address" }
         }
         Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
         Edition::One | Edition::Two => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },

@@ -84,9 +84,9 @@ impl Assets {
             let decimals = number_of_decimals(&source, &row.decimals)?;
             if row.items && (decimals != 0 || row.contract.is_none()) {
                 let given = decimals.to_string();
-                let want = "0, and a contract: pieces are whole";
+                let want = "an NFT collection needs `decimals = 0` and a `contract`";
                 return Err(
-                    source.error(&row.decimals, Problem::Value { what: "number of decimals of pieces", given, want })
+                    source.error(&row.decimals, Problem::Value { what: "number of decimals for NFTs", given, want })
                 );
             }
             // One symbol for two contracts of a chain would let a worthless token pass for another.
@@ -195,19 +195,19 @@ fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Opti
         return Ok(None);
     }
     let known = "docs/integrate/bitcoin.md and docs/integrate/solana.md list the chains";
-    let unknown = Problem::UnknownName { what: "network of Bitcoin or Solana", name: chain.clone(), known };
+    let unknown = Problem::UnknownName { what: "Bitcoin or Solana network", name: chain.clone(), known };
     let network = Network::of_chain(chain).ok_or_else(|| source.error(&row.chain, unknown))?;
     let (given, want) = match &row.contract {
         None if *row.decimals.get_ref() != network.decimals() => {
             (row.decimals.get_ref().to_string(), "8 decimals for BTC, 9 for SOL")
         }
-        Some(contract) if network.main() == Network::Bitcoin => (contract.get_ref().clone(), "no contract on Bitcoin"),
+        Some(contract) if network.main() == Network::Bitcoin => (contract.get_ref().clone(), "Bitcoin assets cannot have a contract"),
         _ if row.items || row.also.is_some() => {
-            (row.symbol.get_ref().clone(), "`items` and `also` on EVM chains alone")
+            (row.symbol.get_ref().clone(), "`items` and `also` apply only to EVM chains")
         }
         _ => return Ok(Some(network)),
     };
-    Err(source.error(&row.symbol, Problem::Value { what: "setting of this asset", given, want }))
+    Err(source.error(&row.symbol, Problem::Value { what: "setting for this asset", given, want }))
 }
 
 fn number_of_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, BundleError> {

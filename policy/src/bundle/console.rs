@@ -26,9 +26,9 @@ const PASSKEYS_MAX: usize = 8;
 const ID_MAX_BYTES: usize = 1_023;
 const LABEL_MAX_CHARS: usize = 64;
 
-const PAGE_FORM: &str = "https://, a name in lower case at or below `rp_id`, a port unless it is 443, and no `/` at the \
+const PAGE_FORM: &str = "https://, a lower-case host name at or below `rp_id`, a port unless it is 443, and no `/` at the \
                          end; http:// is for localhost only";
-const ENROLLED_FORM: &str = "as the console's page for new passkeys has written it";
+const ENROLLED_FORM: &str = "copy it unchanged from the console's passkey enrolment page";
 
 /// The contents of `console.toml`.
 #[derive(Debug, Clone)]
@@ -103,7 +103,7 @@ impl Console {
         if let Some(given) = &rows.pages_needed
             && !(1..=PAGES_NEEDED_MAX.min(stated_pages.len())).contains(&pages_needed)
         {
-            let want = "1 to 3, and no more than there are pages";
+            let want = "1 to 3, and at most the number of console URLs";
             return Err(
                 source.error(given, Problem::Value { what: "pages_needed", given: pages_needed.to_string(), want })
             );
@@ -129,19 +129,19 @@ impl Holders<'_> {
         let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
         let person = PersonName::parse(name).ok().filter(|person| self.groups.person(person).is_some());
         let person =
-            person.ok_or_else(|| unknown("person", "persons are those of groups.toml; one may have `keys = []`"))?;
+            person.ok_or_else(|| unknown("approver", "approvers are defined in groups.toml; an entry may have `keys = []`"))?;
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
         let id = |text: &str| bytes(text).filter(|id| (1..=ID_MAX_BYTES).contains(&id.len()));
         let passkey = Passkey {
-            id: source.value(&row.id, "id of a passkey", ENROLLED_FORM, id)?,
+            id: source.value(&row.id, "passkey ID", ENROLLED_FORM, id)?,
             key: source
-                .value(&row.key, "key of a passkey", ENROLLED_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
+                .value(&row.key, "passkey public key", ENROLLED_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
             synced: *row.synced.get_ref(),
             party: party.clone(),
         };
         let label = source.value(&row.label, "label", "one line of at most 64 characters", label)?;
         let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);
-        for (what, at, value) in [("public key", &row.key, key), ("id of a passkey", &row.id, row.id.get_ref().clone())]
+        for (what, at, value) in [("public key", &row.key, key), ("passkey ID", &row.id, row.id.get_ref().clone())]
         {
             if !self.taken.insert(value.clone()) {
                 return Err(source.error(at, Problem::Duplicate { what, value }));
@@ -151,10 +151,10 @@ impl Holders<'_> {
             return Err(source.error(&row.synced, Problem::SyncedPasskey { person: name.clone(), group: group.into() }));
         }
         if row.admin && !self.admins.enrol(name, &passkey) {
-            return Err(unknown("admin", "admins are those of roster.toml; one may have `keys = []`"));
+            return Err(unknown("admin", "admins are defined in roster.toml; an entry may have `keys = []`"));
         }
         if self.groups.enrol(&person, &passkey) > PASSKEYS_MAX {
-            let problem = Problem::TooLarge { what: "the number of a person's passkeys", limit: PASSKEYS_MAX };
+            let problem = Problem::TooLarge { what: "the number of a user's passkeys", limit: PASSKEYS_MAX };
             return Err(source.error(&row.person, problem));
         }
         let operates = |client: &_| self.groups.person(&person).is_some_and(|person| person.clients.contains(client));
@@ -175,12 +175,12 @@ fn pages(
     for (name, given) in &rows.pages {
         let node = source.value(name, "node name", reading::NAME_FORM, |name| NodeName::parse(name).ok())?;
         if roster.node(&node).is_none() {
-            let known = "nodes are those of roster.toml, and no passkey counts at this page";
+            let known = "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
             doubts.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
         }
-        let page = source.value(given, "page", PAGE_FORM, |page| is_origin(page, rp_id).then(|| page.to_owned()))?;
+        let page = source.value(given, "console URL", PAGE_FORM, |page| is_origin(page, rp_id).then(|| page.to_owned()))?;
         if pages.values().any(|other| *other == page) {
-            return Err(source.error(given, Problem::Duplicate { what: "page", value: page }));
+            return Err(source.error(given, Problem::Duplicate { what: "console URL", value: page }));
         }
         pages.insert(node, page);
     }

@@ -123,7 +123,7 @@ fn header(stated: Stated, cluster: &tally_domain::ClusterId, signed: Option<Head
         return differs(BUNDLE, "version");
     }
     if signed.loosening_delay_ms != own.loosening_delay_ms {
-        return differs(BUNDLE, "loosening delay");
+        return differs(BUNDLE, "time lock");
     }
     Ok(signed)
 }

@@ -200,7 +200,7 @@ fn read(
     }
     let address = address::read(source, &row.address, "contract", doubts)?;
     if address == PERMIT2 {
-        let want = "no ABI explains Permit2; what of it is understood is understood without one";
+        let want = "Permit2 cannot be given an ABI; its supported functions are decoded without one";
         return Err(source.error(&row.address, Problem::Value { what: "contract", given: address, want }));
     }
     let known = "ABIs are the files abi/*.json of the bundle";
@@ -210,9 +210,9 @@ fn read(
     let mut abi = abis.get(row.abi.get_ref()).cloned().ok_or_else(|| unknown(&row.abi, "ABI", known))?;
     for (path, symbol) in &row.amounts {
         let found = assets.decimals_of_contracts(&chain, symbol.get_ref());
-        let known = "assets of a chain are those of assets.toml";
+        let known = "a chain's assets are defined in assets.toml";
         let decimals = found.ok_or_else(|| unknown(symbol, "asset", known))?;
-        let form = "an amount is named FUNCTION.ARGUMENT, as the ABI has them, and is an unsigned number";
+        let form = "an amount is written FUNCTION.ARGUMENT, with the names from the ABI, and must be an unsigned integer";
         let kind = argument(&mut abi, path.get_ref()).ok_or_else(|| unknown(path, "amount", form))?;
         *kind = Kind::Units { symbol: symbol.get_ref().clone(), decimals };
     }

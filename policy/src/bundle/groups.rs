@@ -81,12 +81,12 @@ impl Groups {
         let source = Source { file, text };
         let rows: GroupsToml = reading::toml(file, text)?;
         if rows.person.len() + rows.group.len() > ROWS_MAX {
-            let problem = Problem::TooLarge { what: "the number of persons and groups", limit: ROWS_MAX };
+            let problem = Problem::TooLarge { what: "the number of approvers and groups", limit: ROWS_MAX };
             return Err(BundleError::whole(file, problem));
         }
         let mut loaded = Self::default();
         for row in &rows.person {
-            let name = source.value(&row.name, "person", NAME_FORM, |s| PersonName::parse(s).ok())?;
+            let name = source.value(&row.name, "approver", NAME_FORM, |s| PersonName::parse(s).ok())?;
             let person = person(&source, row, roster, &mut taken)?;
             if person.keys.is_empty() {
                 loaded
@@ -94,7 +94,7 @@ impl Groups {
                     .insert(name.clone(), source.error(&row.keys, Problem::NoKeys { name: name.to_string() }));
             }
             if loaded.persons.insert(name.clone(), person).is_some() {
-                return Err(source.error(&row.name, Problem::Duplicate { what: "person", value: name.to_string() }));
+                return Err(source.error(&row.name, Problem::Duplicate { what: "approver", value: name.to_string() }));
             }
         }
         for row in &rows.group {
@@ -104,7 +104,7 @@ impl Groups {
                 if edition < Edition::Two {
                     return Err(source.error(given, Problem::FieldOfEditionTwo { field: "passkeys" }));
                 }
-                source.value(given, "sort of passkeys", "`device-bound`", |word| {
+                source.value(given, "passkey type", "`device-bound`", |word| {
                     (word == "device-bound").then_some(())
                 })?;
                 loaded.device_bound.insert(name.clone());
@@ -165,12 +165,12 @@ impl Groups {
         let mut members = BTreeSet::new();
         for given in row.persons.get_ref() {
             let name = given.get_ref();
-            let known = "persons are those of groups.toml";
-            let unknown = || Problem::UnknownName { what: "person", name: name.clone(), known };
+            let known = "approvers are defined in groups.toml";
+            let unknown = || Problem::UnknownName { what: "approver", name: name.clone(), known };
             let person = self.persons.keys().find(|p| p.as_str() == name);
             let person = person.ok_or_else(|| source.error(given, unknown()))?;
             if !members.insert(person.clone()) {
-                return Err(source.error(given, Problem::Duplicate { what: "person", value: name.clone() }));
+                return Err(source.error(given, Problem::Duplicate { what: "approver", value: name.clone() }));
             }
         }
         Ok(members)
@@ -185,7 +185,7 @@ fn person(
 ) -> Result<Person, BundleError> {
     let mut keys = Vec::new();
     for given in row.keys.get_ref() {
-        let key = source.value(given, "public key of a person", KEY_FORM, ed25519)?;
+        let key = source.value(given, "approver public key", KEY_FORM, ed25519)?;
         if !taken.insert(key.to_string()) {
             return Err(source.error(given, Problem::Duplicate { what: "public key", value: key.to_string() }));
         }
@@ -195,7 +195,7 @@ fn person(
     for given in &row.clients {
         let name = given.get_ref();
         let client = roster.clients.iter().find(|c| c.id.as_str() == name);
-        let known = "clients are those of roster.toml";
+        let known = "clients are defined in roster.toml";
         let unknown = || Problem::UnknownName { what: "client", name: name.clone(), known };
         clients.insert(client.ok_or_else(|| source.error(given, unknown()))?.id.clone());
     }

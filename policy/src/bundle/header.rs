@@ -108,7 +108,7 @@ impl Stated {
         let edition = file.edition.map_or(Ok(Edition::One), |number| edition(&source, &number))?;
         let range = LOOSENING_DELAY_MIN_MS..=VALIDITY_MAX_MS;
         let loosening_delay_ms = match &file.loosening_delay {
-            Some(delay) => spans::read(&source, delay, "loosening delay", range, "1h to 30d")?,
+            Some(delay) => spans::read(&source, delay, "time lock", range, "1h to 30d")?,
             None => LOOSENING_DELAY_DEFAULT_MS,
         };
         Ok(Self { version, edition, loosening_delay_ms })
@@ -123,8 +123,8 @@ fn edition(source: &Source<'_>, number: &toml::Spanned<u32>) -> Result<Edition, 
             Err(source.error(number, Problem::NewerEdition { edition: given, known: Edition::NEWEST }))
         }
         None | Some(Edition::One) => {
-            let want = "a whole number from 2; a bundle of edition 1 leaves the key out";
-            Err(source.error(number, Problem::Value { what: "edition", given: given.to_string(), want }))
+            let want = "a whole number from 2; for bundle edition 1, omit this setting";
+            Err(source.error(number, Problem::Value { what: "bundle edition", given: given.to_string(), want }))
         }
         Some(edition) => Ok(edition),
     }

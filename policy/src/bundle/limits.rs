@@ -51,8 +51,8 @@ const LIMITED: [&str; 15] = [
 ];
 
 const ACTION_FORM: &str =
-    "one that uses a key or cards, such as `sign` or `reveal`; rules alone say who may make, change or freeze one";
-const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", more than none";
+    "it must use a key or cards, like `sign` or `reveal`; only rules control who may create, change or freeze a key";
+const MAX_FORM: &str = "whole units in quotes, such as \"2_000_000\" or \"0.5\", greater than zero";
 const BY_FORM: &str = "`key`, `domain`, `client`, `asset`, `to` or `action`";
 
 /// A limit. A field that it does not name may have any value.
@@ -224,14 +224,14 @@ impl Reader<'_> {
             let given = action.get_ref().clone();
             return Err(self
                 .source
-                .error(action, Problem::Value { what: "action of a limit", given, want: ACTION_FORM }));
+                .error(action, Problem::Value { what: "action for a limit", given, want: ACTION_FORM }));
         }
         if let Some(why) = applies::why_never(&scope, self.known) {
             self.known.doubts.refuse(self.source.error(&row.id, Problem::NeverApplies { why }))?;
         }
         let most = self.most(row)?;
         let windows = WINDOW_MIN_MS..=WINDOW_MAX_MS;
-        let window_ms = spans::read(&self.source, &row.per, "window of a limit", windows, "1m to 366d")?;
+        let window_ms = spans::read(&self.source, &row.per, "limit window", windows, "1m to 366d")?;
         let by = row.by.iter().map(|b| self.source.value(b, "field to count by", BY_FORM, By::parse));
         let by: Vec<By> = by.collect::<Result<_, _>>()?;
         let distinct: BTreeSet<By> = by.iter().copied().collect();
@@ -261,12 +261,12 @@ impl Reader<'_> {
         };
         Ok(Scope {
             key: optional(&row.key, "key name", NAME_FORM, plain_name)?,
-            domain: optional(&row.domain, "name of a token domain", NAME_FORM, plain_name)?,
-            client: named(&row.client, "client", "clients are those of roster.toml", &is_client)?,
+            domain: optional(&row.domain, "token domain name", NAME_FORM, plain_name)?,
+            client: named(&row.client, "client", "clients are defined in roster.toml", &is_client)?,
             asset: named(
                 &row.asset,
                 "asset with decimals",
-                "a limit counts assets of assets.toml and currencies of ISO 4217",
+                "a limit can count assets from assets.toml and ISO 4217 currencies",
                 &is_asset,
             )?,
             to: match &row.to {
@@ -278,7 +278,7 @@ impl Reader<'_> {
             list: named(&row.list, "list", "lists are the files lists/*.txt of the bundle", &|name| {
                 lists.contains_key(name)
             })?,
-            action: named(&row.action, "action", "actions are those of the schema, such as `sign`", &|name| {
+            action: named(&row.action, "action", "actions are defined in the schema, such as `sign`", &|name| {
                 vocabulary.has_action(name)
             })?,
         })

@@ -35,7 +35,7 @@ pub(crate) const ACCOUNT_FORM: &str = "an IBAN in upper case without spaces, or 
 
 /// The expected format of a list entry, for error messages.
 const ENTRY_FORM: &str =
-    "0x and 40 hex digits, or an IBAN in upper case without spaces, or `other:BANK/NUMBER`; a heading begins with `#`";
+    "0x and 40 hex digits, or an IBAN in upper case without spaces, or `other:BANK/NUMBER`; start a heading with `#`";
 
 /// Longest name of a payee: as long as a payment file's can be (ISO 20022 `Max140Text`).
 const NAME_MAX_CHARS: usize = 140;
@@ -159,12 +159,12 @@ impl File<'_> {
         // `;` ends a line in the text that approvers see.
         let shows = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
         if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(shows) {
-            let want = "up to 140 characters that can be seen, without `;`";
-            return Err(self.error(byte, Problem::Value { what: "payee's name", given: name.into(), want }));
+            let want = "up to 140 visible characters, without `;`";
+            return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
         }
         if !name.contains(char::is_alphabetic) && name.bytes().filter(u8::is_ascii_digit).count() >= NUMBER_DIGITS {
             let want = "a number alone may be another account; leave it out, or write the name";
-            return Err(self.error(byte, Problem::Value { what: "payee's name", given: name.into(), want }));
+            return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
         }
         // Use the same form as facts. Every edition that supports payee names also canonicalizes accounts.
         let payee = match entry {

@@ -80,7 +80,7 @@ impl Networks {
             named.slip(&name).into_iter().for_each(|problem| doubts.warn(source.error(&row.name, problem)));
             let own = key(&source, row)?;
             if assets.find(&own.chain, &AssetRef::Native).is_none() {
-                let why = "assets.toml does not have this network's coin, so that all its transactions are opaque";
+                let why = "assets.toml does not have this network's coin, so all its transactions are opaque";
                 let given = row.network.get_ref().clone();
                 doubts.warn(source.error(&row.network, Problem::Unlikely { given, why }));
             }
@@ -125,13 +125,13 @@ fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
         ("program_owners", !row.program_owners.is_empty() && main != Some(Network::Solana)),
     ];
     if let Some((field, _)) = unused.into_iter().find(|(_, is_unused)| *is_unused) {
-        let want = "`max_fee` on Bitcoin and Solana, `max_fee_rate` on Bitcoin, the lists of addresses on Solana";
+        let want = "`max_fee` applies to Bitcoin and Solana, `max_fee_rate` to Bitcoin, and `sponsors` and `program_owners` to Solana";
         return Err(
             source.error(&row.network, Problem::Value { what: "setting for this network", given: field.into(), want })
         );
     }
     let addresses = |all: &[Spanned<String>]| {
-        let each = all.iter().map(|one| source.value(one, "address of Solana", "32 bytes in Base58", solana_address));
+        let each = all.iter().map(|one| source.value(one, "Solana address", "32 bytes in Base58", solana_address));
         each.collect::<Result<_, _>>()
     };
     let (sponsors, program_owners) = (addresses(&row.sponsors)?, addresses(&row.program_owners)?);

@@ -12,7 +12,7 @@ const QUORUMS_MAX: usize = 8;
 /// The maximum number of approvals per request. Each is a signature that every node verifies.
 pub const APPROVALS_MAX: usize = 32;
 
-const FORM: &str = "a list such as `2 of treasury, 1 of risk`, each group once, at most 8 groups and 32 persons in all";
+const FORM: &str = "a list such as `2 of treasury, 1 of risk`, each group once, at most 8 groups and 32 approvers in total";
 
 /// A required number of approvers from one group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,9 +39,9 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
     for quorum in &quorums {
         let group = &quorum.group;
         let persons = groups.group(group).ok_or_else(|| Problem::UnknownName {
-            what: "group of persons",
+            what: "approver group",
             name: group.clone(),
-            known: "groups that approve are those of groups.toml",
+            known: "approver groups are defined in groups.toml",
         })?;
         if persons.len() < quorum.needed {
             let (needed, persons) = (quorum.needed, persons.len());

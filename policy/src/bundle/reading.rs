@@ -30,7 +30,7 @@ fn for_people(message: &str) -> String {
     let Some((what, kind)) = message.rsplit_once("expected ") else { return message.to_owned() };
     match kind {
         "u8" | "u32" | "u64" | "usize" => format!("{what}expected a whole number, without quotes"),
-        "a string" => format!("{what}expected a text in quotes"),
+        "a string" => format!("{what}expected a quoted string"),
         _ => message.to_owned(),
     }
 }

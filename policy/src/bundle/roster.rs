@@ -117,7 +117,7 @@ pub(crate) fn load(file: &str, text: &str) -> Result<Loaded, BundleError> {
     let groups = clients.iter().flat_map(|c| c.groups.iter().cloned()).chain(named).collect();
     let tolerance = reader.tolerance(rows.voting.as_ref(), &nodes)?;
     if let Some(row) = rows.earlier.get(EARLIER_MAX) {
-        let message = format!("a roster has at most {EARLIER_MAX} entries `[[earlier]]`");
+        let message = format!("a roster can have at most {EARLIER_MAX} `[[earlier]]` entries");
         return Err(reader.source.error(row, Problem::Toml { message }));
     }
     let earlier = rows.earlier.iter().map(|row| reader.earlier(row.get_ref(), &cluster)).collect::<Result<_, _>>()?;
@@ -182,7 +182,7 @@ impl Reader<'_> {
             return Ok(tolerance);
         }
         let given = format!("faulty = {faulty}, restored = {restored}");
-        let want = "together fewer than the nodes";
+        let want = "the sum must be less than the number of nodes";
         Err(self.source.error(row, Problem::Value { what: "tolerance", given, want }))
     }
 
@@ -211,7 +211,7 @@ impl Reader<'_> {
 
     fn key(&mut self, given: &Spanned<String>) -> Result<VerifyingKey, BundleError> {
         let key = self.source.value(given, PUBLIC_KEY, KEY_FORM, |s| VerifyingKey::parse(s).ok())?;
-        // Compared as it is printed: hex digits may come in either case.
+        // Compare keys in their canonical printed form.
         self.once(PUBLIC_KEY, given, &key.to_string())?;
         Ok(key)
     }
@@ -220,7 +220,7 @@ impl Reader<'_> {
         let spki = self.source.value(given, "SHA-256", "64 hex digits", |s| {
             (s.len() == 64 && s.bytes().all(|b| b.is_ascii_hexdigit())).then(|| s.to_ascii_lowercase())
         })?;
-        self.once("certificate", given, &spki)?;
+        self.once("TLS certificate", given, &spki)?;
         Ok(spki)
     }
 

@@ -14,7 +14,7 @@ use toml::Spanned;
 /// The maximum number of keys per provider: the current and the next key, at two sites. A node may have to try each.
 const KEYS_MAX: usize = 4;
 
-const SOURCE_FORM: &str = "a-z, 0-9 and `_`, a letter first, and no word of Cedar or of the context such as `tx`";
+const SOURCE_FORM: &str = "a-z, 0-9 and `_`, starting with a letter, and not a Cedar keyword or a context record such as `tx`";
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits, or `p256:` and 66, as `tally keyfile new` prints it";
 
 /// Reserved names: Cedar keywords and the records of the request context.
@@ -87,13 +87,13 @@ pub(crate) fn load(file: &str, text: &str, others: &BTreeSet<String>, doubts: &D
     }
     let (rows, file) = (reading::toml::<SourcesToml>(file, text)?.source, File { file, text });
     if let Some(row) = rows.get(SOURCES_MAX) {
-        return Err(file.error(&row.name, Problem::TooLarge { what: "the number of sources", limit: SOURCES_MAX }));
+        return Err(file.error(&row.name, Problem::TooLarge { what: "the number of risk providers", limit: SOURCES_MAX }));
     }
     let mut sources = Sources::new();
     for row in &rows {
-        let name = file.value(&row.name, "name of a source", SOURCE_FORM, source_name)?;
+        let name = file.value(&row.name, "risk provider name", SOURCE_FORM, source_name)?;
         if sources.insert(name.clone(), source(&file, row, others)?).is_some() {
-            return Err(file.error(&row.name, Problem::Duplicate { what: "source", value: name.to_string() }));
+            return Err(file.error(&row.name, Problem::Duplicate { what: "risk provider", value: name.to_string() }));
         }
     }
     Ok(sources)
@@ -108,19 +108,19 @@ fn source_name(text: &str) -> Option<SourceName> {
 fn source(file: &File<'_>, row: &SourceToml, others: &BTreeSet<String>) -> Result<StatementSource, BundleError> {
     let lacks = |what, want| Problem::Value { what, given: row.name.get_ref().clone(), want };
     if !(1..=KEYS_MAX).contains(&row.keys.get_ref().len()) {
-        return Err(file.error(&row.keys, lacks("source", "1 to 4 `keys`")));
+        return Err(file.error(&row.keys, lacks("risk provider", "it needs 1 to 4 `keys`")));
     }
     if row.models.get_ref().is_empty() {
-        return Err(file.error(&row.models, lacks("source", "one of `models` at least")));
+        return Err(file.error(&row.models, lacks("risk provider", "it needs at least one entry in `models`")));
     }
     if row.max_score.is_none() && row.verdicts.is_empty() {
-        return Err(file.error(&row.name, lacks("source", "`max_score`, `verdicts` or both: what its statements say")));
+        return Err(file.error(&row.name, lacks("risk provider", "it needs `max_score`, `verdicts` or both, to define what its attestations contain")));
     }
     let mut keys = BTreeMap::new();
     for given in row.keys.get_ref() {
         let key = file.value(given, "public key", KEY_FORM, |text| VerifyingKey::parse(text).ok())?;
         if others.contains(given.get_ref()) {
-            let want = "a key of the source's own; roster.toml has this one";
+            let want = "a risk provider needs its own key, and roster.toml already uses this one";
             return Err(file.error(given, Problem::Value { what: "public key", given: key.to_string(), want }));
         }
         keys.insert(key.to_string(), key);

@@ -27,7 +27,7 @@ use toml::value::Datetime;
 
 const AMOUNT_FORM: &str =
     "whole units in quotes, such as \"1_000\" or \"0.5\", with no more decimals than the asset has";
-const TIME_FORM: &str = "a moment in UTC without quotes, such as 2026-11-21T12:00:00Z";
+const TIME_FORM: &str = "a UTC timestamp without quotes, such as 2026-11-21T12:00:00Z";
 
 /// The name of the cases in the file of this path.
 pub(crate) fn name_of(path: &str) -> Option<String> {
@@ -168,7 +168,7 @@ impl Reader<'_> {
     fn persons(&self, given: &[Spanned<String>]) -> Result<BTreeSet<PersonName>, BundleError> {
         let person = |given: &Spanned<String>| {
             let known = PersonName::parse(given.get_ref()).ok().filter(|p| self.bundle.groups.person(p).is_some());
-            known.ok_or_else(|| self.unknown(given, "person", "persons are those of groups.toml"))
+            known.ok_or_else(|| self.unknown(given, "approver", "approvers are defined in groups.toml"))
         };
         given.iter().map(person).collect()
     }
@@ -181,11 +181,11 @@ impl Reader<'_> {
         let verdicts = [PERMIT, DENY, NEEDS_APPROVAL];
         let want = "`permit`, `deny` or `needs approval`";
         let read = |s: &str| verdicts.into_iter().find(|verdict| *verdict == s);
-        let want_reason = "the word of a refusal, such as `VELOCITY_LIMIT`";
+        let want_reason = "an error code, such as `VELOCITY_LIMIT`";
         let rule = |rule: &Spanned<String>| {
             // A permit of several movements names several rules.
             let exist = rule.get_ref().split(',').all(|id| self.bundle.rules().any(|(known, _)| known == id));
-            let known = "rules are those of policy.cedar";
+            let known = "rules are defined in policy.cedar";
             if exist { Ok(rule.get_ref().clone()) } else { Err(self.unknown(rule, "rule", known)) }
         };
         Ok(Expected {
@@ -206,7 +206,7 @@ impl Reader<'_> {
     ) -> Result<BTreeMap<String, u128>, BundleError> {
         let charge = |(id, amount): (&Spanned<String>, &Spanned<String>)| {
             let limit = self.bundle.limits.iter().find(|l| l.id.as_str() == id.get_ref());
-            let limit = limit.ok_or_else(|| self.unknown(id, "limit", "limits are those of limits.toml"))?;
+            let limit = limit.ok_or_else(|| self.unknown(id, "limit", "limits are defined in limits.toml"))?;
             let decimals = match limit.most {
                 Most::Amount { decimals, .. } => decimals,
                 Most::Count(_) => 0,
@@ -285,7 +285,7 @@ impl Reader<'_> {
             Edition::Two => Account::parse(text).map(|account| account.by_one_name()),
         };
         let account = |given| self.source.value(given, "bank account", ACCOUNT_FORM, read);
-        let currency = "a code of ISO 4217 such as `EUR`";
+        let currency = "an ISO 4217 code such as `EUR`";
         let currency = self.source.value(&row.currency, "currency", currency, Currency::parse)?;
         let amount = Amount::from(self.units(&row.amount, currency.decimals())?);
         let transfer = CreditTransfer {

@@ -12,14 +12,14 @@ use Direction::{Looser, Tighter};
 pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Change> {
     let gone = old.roster().clients.iter().filter(|was| new.roster().client(&was.id).is_none());
     let deleted = |was: &RosterClient| {
-        let change = Change::new(Tighter, ROSTER, was.id.as_str(), format!("the client is gone ({})", described(was)));
+        let change = Change::new(Tighter, ROSTER, was.id.as_str(), format!("the client is removed ({})", described(was)));
         change.taking(powers.held_by(&was.id))
     };
     let mut all: Vec<_> = gone.map(deleted).collect();
     for is in &new.roster().clients {
         match old.roster().client(&is.id) {
             None => {
-                let words = format!("the client is new ({})", described(is));
+                let words = format!("the client is added ({})", described(is));
                 all.push(Change::new(Looser, ROSTER, is.id.as_str(), words));
             }
             Some(was) => all.extend(changed(was, is, old, new, powers)),
@@ -40,17 +40,17 @@ fn changed(was: &RosterClient, is: &RosterClient, old: &Bundle, new: &Bundle, po
     let change = |direction, words: String| Change::new(direction, ROSTER, id.as_str(), words);
     let mut all = Vec::new();
     if was.tenant != *tenant {
-        all.push(change(Looser, format!("the client goes from tenant {} to {tenant}", was.tenant)));
+        all.push(change(Looser, format!("the client moves from tenant {} to {tenant}", was.tenant)));
     }
     if was.intent_key != *intent_key {
         let keys = (Some(was.intent_key.to_string()), Some(intent_key.to_string()));
-        all.push(change(Looser, "the client's intent key is another".into()).with(keys.0, keys.1));
+        all.push(change(Looser, "the client's intent key has changed".into()).with(keys.0, keys.1));
     }
     let (before, after) = (set(&was.tls_spki_sha256), set(tls_spki_sha256));
     // This may be the key used for monitoring, while the client's other key is locked in a safe.
-    let lost = |key: &&String| change(Tighter, format!("TLS key {key} is gone")).taking(powers.held_by(id));
+    let lost = |key: &&String| change(Tighter, format!("TLS key {key} is removed")).taking(powers.held_by(id));
     all.extend((&before - &after).iter().map(lost));
-    all.extend((&after - &before).iter().map(|key| change(Looser, format!("TLS key {key} is new"))));
+    all.extend((&after - &before).iter().map(|key| change(Looser, format!("TLS key {key} is added"))));
     let (before, after) = (set(&was.groups), set(groups));
     let used = |group| {
         let group = Named::Group(group);

@@ -15,8 +15,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let left = |client: &String| new.roster().clients.iter().any(|c| c.id.as_str() == client);
         let only = limit.scope.client.as_ref().filter(|client| !left(client));
         let (direction, words) = match only {
-            Some(client) => (Tighter, format!("a limit is gone with {client}, whom alone it was for")),
-            None => (Looser, "a limit is gone".into()),
+            Some(client) => (Tighter, format!("a limit is removed with {client}, the only client it applied to")),
+            None => (Looser, "a limit is removed".into()),
         };
         let only = only.and_then(|client| ClientId::parse(client).ok());
         Change::new(direction, LIMITS, limit.id.as_str(), words).with(Some(shown(limit)), None).gone_with(only)
@@ -25,11 +25,11 @@ pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     for limit in &new.limits {
         let was = find(&old.limits, limit).and_then(|at| old.limits.get(at));
         let (direction, words) = match was {
-            None => (Tighter, "a limit is new"),
+            None => (Tighter, "a limit is added"),
             Some(was) if was == limit => continue,
             Some(was) if is_lower(was, limit) => (Tighter, "the limit is lower"),
             Some(was) if is_lower(limit, was) => (Looser, "the limit is higher"),
-            Some(_) => (Looser, "what the limit is for, or its window, has changed"),
+            Some(_) => (Looser, "the limit's scope or window has changed"),
         };
         let change = Change::new(direction, LIMITS, limit.id.as_str(), words);
         all.push(change.with(was.map(shown), Some(shown(limit))));

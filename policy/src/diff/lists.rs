@@ -36,8 +36,8 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Ch
             );
             all.push(Change::new(direction, &file, name, words).taking(powers.reached_through(list, old, new)));
         };
-        changed(NameUse::Deny, &added, "new");
-        changed(NameUse::Allow, &taken, "gone");
+        changed(NameUse::Deny, &added, "added");
+        changed(NameUse::Allow, &taken, "removed");
     }
     all.extend(names_of_payees(old, new));
     all
@@ -51,6 +51,6 @@ fn names_of_payees(old: &Bundle, new: &Bundle) -> Option<Change> {
     let gone = old.names.iter().filter(|(payee, _)| !new.names.contains_key(*payee) && listed(payee));
     let called = changed.map(|(payee, name)| format!("{} is called {name}", payee.as_str()));
     let all: Vec<String> = called.chain(gone.map(|(payee, _)| format!("{} has no name", payee.as_str()))).collect();
-    let words = format!("names of payees change: {}", first_of(all.iter().cloned()));
+    let words = format!("payee names change: {}", first_of(all.iter().cloned()));
     (!all.is_empty()).then(|| Change::new(Direction::Looser, LISTS, "", words))
 }

@@ -27,12 +27,12 @@ pub(super) fn described(old: &Roster, new: &Roster) -> Vec<Change> {
     let node = |item: &str, words: &str| Change::new(Direction::Looser, ROSTER, item, words);
     let gone = old.nodes.iter().filter(|was| new.node(&was.name).is_none());
     let mut all: Vec<_> =
-        gone.map(|was| node(was.name.as_str(), "the node is gone").with(Some(entry(was)), None)).collect();
+        gone.map(|was| node(was.name.as_str(), "the node is removed").with(Some(entry(was)), None)).collect();
     for is in &new.nodes {
         let was = old.node(&is.name);
         let words = match was {
-            None => "the node is new",
-            Some(was) if was.identity != is.identity => "a new machine replaces the node's",
+            None => "the node is added",
+            Some(was) if was.identity != is.identity => "the node's machine is replaced",
             Some(was) if was != is => "the node's address, role or TLS keys have changed",
             Some(_) => continue,
         };
@@ -40,10 +40,10 @@ pub(super) fn described(old: &Roster, new: &Roster) -> Vec<Change> {
     }
     if old.tolerance != new.tolerance {
         let of = |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
-        all.push(node("", "what votes withstand has changed").with(of(old), of(new)));
+        all.push(node("", "the fault tolerance of voting has changed").with(of(old), of(new)));
     }
     let lost = new.earlier.iter().skip(old.earlier.len()).flat_map(|earlier| &earlier.keys_lost);
-    all.extend(lost.map(|key| node(key.as_str(), "the key is given up as lost")));
+    all.extend(lost.map(|key| node(key.as_str(), "the key is declared lost")));
     if all.is_empty() && (&old.cluster, &old.nodes, &old.earlier) != (&new.cluster, &new.nodes, &new.earlier) {
         all.push(node("", "the cluster's name, the order of its nodes or its earlier voters have changed"));
     }

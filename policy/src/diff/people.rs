@@ -12,11 +12,11 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let change = |direction, item: &str, words: String| Change::new(direction, GROUPS, item, words);
     let mut all = Vec::new();
     for (name, _) in old.groups.persons().filter(|(name, _)| new.groups.person(name).is_none()) {
-        all.push(change(Tighter, name.as_str(), "the person is gone".into()));
+        all.push(change(Tighter, name.as_str(), "the approver is removed".into()));
     }
     for (name, is) in new.groups.persons() {
         match old.groups.person(name) {
-            None => all.push(change(Looser, name.as_str(), "the person is new".into())),
+            None => all.push(change(Looser, name.as_str(), "the approver is added".into())),
             Some(was) => all.extend(person(name, was, is, new)),
         }
     }
@@ -24,9 +24,9 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
     for name in &names {
         let (before, after) = (old.groups.group(name), new.groups.group(name));
         match (before, after) {
-            (Some(_), None) => all.push(change(Tighter, name, "the group of persons is gone".into())),
+            (Some(_), None) => all.push(change(Tighter, name, "the approver group is removed".into())),
             (None, Some(persons)) => {
-                let words = format!("the group of persons is new: {}", listed(persons.iter()));
+                let words = format!("the approver group is added: {}", listed(persons.iter()));
                 all.push(change(Looser, name, words));
             }
             _ => {}
@@ -34,10 +34,10 @@ pub(super) fn approvers(old: &Bundle, new: &Bundle) -> Vec<Change> {
         let (Some(before), Some(after)) = (before, after) else { continue };
         let (joined, left) = (after - before, before - after);
         if !left.is_empty() {
-            all.push(change(Tighter, name, format!("out of the group of persons: {}", listed(left.iter()))));
+            all.push(change(Tighter, name, format!("removed from the approver group: {}", listed(left.iter()))));
         }
         if !joined.is_empty() {
-            all.push(change(Looser, name, format!("new in the group of persons: {}", listed(joined.iter()))));
+            all.push(change(Looser, name, format!("added to the approver group: {}", listed(joined.iter()))));
         }
     }
     all
@@ -49,14 +49,14 @@ fn person(name: &PersonName, was: &Person, is: &Person, new: &Bundle) -> Vec<Cha
     let mut all = keys_changed(&keys(was), &keys(is), &change);
     let more = &is.clients - &was.clients;
     if !more.is_empty() {
-        let words = format!("now operates {}, and does not approve what they ask for", listed(more.iter()));
+        let words = format!("now operates {}, and cannot approve their requests", listed(more.iter()));
         all.push(change(Tighter, words));
     }
     // A removed client makes no requests that its former operator could approve.
     let is_left = |client: &&ClientId| new.roster().client(client).is_some();
     let fewer: Vec<_> = was.clients.difference(&is.clients).filter(is_left).collect();
     if !fewer.is_empty() {
-        let words = format!("no longer operates {}, and may approve what they ask for", listed(fewer.into_iter()));
+        let words = format!("no longer operates {}, and may approve their requests", listed(fewer.into_iter()));
         all.push(change(Looser, words));
     }
     all
@@ -71,19 +71,19 @@ pub(super) fn admins(old: &Admins, new: &Admins) -> Vec<Change> {
     let mut all = Vec::new();
     for name in before.keys().filter(|name| !after.contains_key(*name)) {
         let direction = if enough { Tighter } else { Looser };
-        all.push(change(direction, name, "the admin is gone".into()));
+        all.push(change(direction, name, "the admin is removed".into()));
     }
     for (name, keys) in &after {
         let owned = |keys: &BTreeSet<&str>| keys.iter().map(|key| (*key).to_owned()).collect();
         let change = |direction, words| change(direction, name, words);
         match before.get(name) {
-            None => all.push(change(Looser, "the admin is new".into())),
+            None => all.push(change(Looser, "the admin is added".into())),
             Some(was) => all.extend(keys_changed(&owned(was), &owned(keys), &change)),
         }
     }
     if old.needed() != new.needed() {
         let shown = |needed: Option<usize>| needed.map_or("none".into(), |needed| needed.to_string());
-        let words = format!("admins who must sign go from {} to {}", shown(old.needed()), shown(new.needed()));
+        let words = format!("the number of admins who must sign changes from {} to {}", shown(old.needed()), shown(new.needed()));
         all.push(change(Looser, "", words));
     }
     all
@@ -94,8 +94,8 @@ fn keys_changed(
     after: &BTreeSet<String>,
     change: &dyn Fn(Direction, String) -> Change,
 ) -> Vec<Change> {
-    let gone = before.difference(after).map(|key| change(Tighter, format!("key {key} is gone")));
-    gone.chain(after.difference(before).map(|key| change(Looser, format!("key {key} is new")))).collect()
+    let gone = before.difference(after).map(|key| change(Tighter, format!("key {key} is removed")));
+    gone.chain(after.difference(before).map(|key| change(Looser, format!("key {key} is added")))).collect()
 }
 
 fn listed<T: ToString>(names: impl Iterator<Item = T>) -> String {

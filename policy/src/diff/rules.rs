@@ -21,15 +21,15 @@ pub(super) fn changes(old: &Bundle, new: &Bundle, powers: &Powers<'_>) -> Vec<Ch
         let (direction, words, taken) = match (was, rule.effect) {
             (Some(was), _) if was.meaning != rule.meaning => {
                 let taken = powers.reached_by(was).into_iter().chain(powers.reached_by(rule)).collect();
-                (Looser, "what the rule says has changed".into(), taken)
+                (Looser, "the rule's effect, scope or conditions have changed".into(), taken)
             }
             (Some(was), _) if was.approvals == rule.approvals => continue,
             (Some(was), _) => {
                 let (direction, words) = approvals(&was.approvals, &rule.approvals);
                 (direction, words, powers.reached_by(rule))
             }
-            (None, Effect::Permit) => (Looser, "a permit is new".into(), BTreeSet::new()),
-            (None, Effect::Forbid) => (Tighter, "a forbid is new".into(), powers.reached_by(rule)),
+            (None, Effect::Permit) => (Looser, "a permit is added".into(), BTreeSet::new()),
+            (None, Effect::Forbid) => (Tighter, "a forbid is added".into(), powers.reached_by(rule)),
         };
         let change = Change::new(direction, POLICY, &rule.id, words);
         all.push(change.with(was.and_then(text), text(rule)).taking(taken));
@@ -41,13 +41,13 @@ fn deleted(rule: &Rule, new: &Bundle, powers: &Powers<'_>) -> Change {
     let only = only_client(rule).filter(|client| new.roster().clients.iter().all(|c| c.id != *client));
     let (direction, words) = match (rule.effect, only.clone()) {
         // No client remains whose requests the rule could have denied, by matching or by failing.
-        (Effect::Forbid, Some(client)) => (Tighter, format!("a forbid is gone with {client}, whom alone it was for")),
-        (Effect::Permit, Some(client)) => (Tighter, format!("a permit is gone with {client}, whom alone it was for")),
-        (Effect::Forbid, None) => (Looser, "a forbid is gone".into()),
+        (Effect::Forbid, Some(client)) => (Tighter, format!("a forbid is removed with {client}, the only client it applied to")),
+        (Effect::Permit, Some(client)) => (Tighter, format!("a permit is removed with {client}, the only client it applied to")),
+        (Effect::Forbid, None) => (Looser, "a forbid is removed".into()),
         (Effect::Permit, None) if can_fail(&rule.meaning) => {
-            (Looser, "a permit is gone that could fail, and a rule that fails denies the request".into())
+            (Looser, "a permit is removed whose evaluation could fail, and such a failure denies the request".into())
         }
-        (Effect::Permit, None) => (Tighter, "a permit is gone".into()),
+        (Effect::Permit, None) => (Tighter, "a permit is removed".into()),
     };
     let taken = if rule.effect == Effect::Permit { powers.reached_by(rule) } else { BTreeSet::new() };
     Change::new(direction, POLICY, &rule.id, words).with(Some(rule.text.clone()), None).gone_with(only).taking(taken)
@@ -69,5 +69,5 @@ fn approvals(old: &[Quorum], new: &[Quorum]) -> (Direction, String) {
         some => some.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect::<Vec<_>>().join(", "),
     };
     let direction = if raised { Tighter } else { Looser };
-    (direction, format!("approvals go from {} to {}", shown(old), shown(new)))
+    (direction, format!("approvals change from {} to {}", shown(old), shown(new)))
 }

@@ -15,10 +15,10 @@ pub enum OpenError {
         limit: usize,
     },
     /// The encoding is not canonical.
-    #[error("this is not a signed bundle: not an envelope of that type, or not in its one encoding")]
+    #[error("this is not a signed bundle: the envelope has the wrong type or a non-canonical encoding")]
     NotCanonical,
     /// A layout that this version does not know.
-    #[error("the bundle has layout {found}, this version reads {known}; use a version that knows it")]
+    #[error("the bundle has format {found}, but this program reads format {known}; use a version that supports it")]
     UnknownFormat {
         /// The bundle's layout.
         found: u32,
@@ -26,13 +26,13 @@ pub enum OpenError {
         known: u32,
     },
     /// A signature is invalid or is not an admin's.
-    #[error("the signature of `{key}` does not verify, or is of nobody who may sign; remove it, or sign again")]
+    #[error("the signature of `{key}` does not verify, or the key does not belong to an admin; remove it, or sign again")]
     Signature {
         /// The key that the signature names.
         key: String,
     },
     /// Not enough admins.
-    #[error("{have} of the {need} admins that are needed have signed; let more of them sign")]
+    #[error("{have} of the {need} required admins have signed; collect more signatures")]
     TooFewSignatures {
         /// The number of distinct admins who have signed.
         have: usize,
@@ -40,13 +40,13 @@ pub enum OpenError {
         need: usize,
     },
     /// Nobody may sign.
-    #[error("the roster names no admins, so that nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
+    #[error("the roster names no admins, so nobody can sign; add `[[admin]]` and `admins_needed` to roster.toml")]
     NoAdmins,
     /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
     Nodes(tally_domain::quorum::BadChange),
     /// It changes nodes and something else.
-    #[error("a bundle that changes nodes changes nothing else; leave this to the next one: {file}: {words}")]
+    #[error("a bundle that changes nodes must change nothing else; move this change to the next bundle: {file}: {words}")]
     NodesAndMore {
         /// The file of the first other change.
         file: String,
@@ -66,7 +66,7 @@ pub enum OpenError {
         not_before: UnixMillis,
     },
     /// Valid for too long, or never.
-    #[error("the bundle is valid for {}; it must be more than none and at most {}", span_words(*.ms), span_words(*.most_ms))]
+    #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {}", span_words(*.ms), span_words(*.most_ms))]
     Validity {
         /// The length of the validity period.
         ms: u64,
@@ -74,7 +74,7 @@ pub enum OpenError {
         most_ms: u64,
     },
     /// Another bundle of the active version.
-    #[error("there is another bundle of version {version}: {active} is active; two of one version are a fork")]
+    #[error("a different bundle with version {version} is already active ({active}), so this one is a fork; use a higher version")]
     Forked {
         /// The version of both.
         version: u64,
@@ -82,7 +82,7 @@ pub enum OpenError {
         active: Digest,
     },
     /// A version before the active one.
-    #[error("the bundle has version {version}, but {active} is active; a node never goes back")]
+    #[error("the bundle has version {version}, but {active} is active; nodes never downgrade, so use a higher version")]
     Downgraded {
         /// Its version.
         version: u64,
@@ -90,12 +90,11 @@ pub enum OpenError {
         active: u64,
     },
     /// The active bundle itself.
-    #[error("this is the bundle that is active already")]
+    #[error("this bundle is already active")]
     Known,
     /// The bundle is not a valid successor of the active one.
     #[error(
-        "version {version} does not follow: the next is {active_version} + 1, or a few more where numbers were vetoed, with \
-         {active} as the bundle before it"
+        "version {version} does not follow the active bundle: the next version must be {active_version} + 1 (or slightly higher, to skip vetoed versions) and name {active} as its predecessor"
     )]
     BrokenChain {
         /// Its version.

@@ -12,12 +12,12 @@ pub enum Problem {
     Missing,
     /// A file that does not belong in a bundle.
     #[error(
-        "a bundle has no such file; remove it, or give a list, cases or an ABI a plain name such as lists/vendors.txt, \
+        "this file does not belong in a bundle; remove it, or if it holds a list, test cases or an ABI, give it a name such as lists/vendors.txt, \
          tests/payouts.case.toml or abi/vault.json"
     )]
     UnknownFile,
     /// A stray file from an editor, a word processor or a file manager.
-    #[error("a program left this file there, and it is no part of the bundle: delete it")]
+    #[error("this is a stray file from an editor or file manager, not part of the bundle; delete it")]
     Leftover,
     /// Over a limit of size or number.
     #[error("{what} is over the limit of {limit}; make it smaller")]
@@ -37,7 +37,7 @@ pub enum Problem {
         message: String,
     },
     /// Not a contract's ABI.
-    #[error("this is not the ABI of a contract, as Solidity's compiler writes it: {message}")]
+    #[error("this is not a valid Solidity contract ABI: {message}")]
     Abi {
         /// The JSON parser's message.
         message: String,
@@ -54,10 +54,10 @@ pub enum Problem {
     #[error("the rule is a template; write out the principal and the resource")]
     Template,
     /// A rule without a name.
-    #[error("the rule has no @id; give every rule its own, such as @id(\"payouts-small\")")]
+    #[error("the rule has no @id; give every rule a unique ID, such as @id(\"payouts-small\")")]
     NoId,
     /// An annotation that nothing reads. Ignoring it could lose a condition.
-    #[error("unknown annotation `@{name}`; a rule has @id and may have @description, a permit also @approvals")]
+    #[error("unknown annotation `@{name}`; the supported annotations are @id, @description and, on a permit, @approvals")]
     UnknownAnnotation {
         /// Its name.
         name: String,
@@ -76,7 +76,7 @@ pub enum Problem {
         known: &'static str,
     },
     /// Written for a later version.
-    #[error("the bundle has edition {edition}, and this version reads up to {known}; update this program")]
+    #[error("the policy uses bundle edition {edition}, but this program supports up to {known}; upgrade this program")]
     NewerEdition {
         /// The bundle's edition.
         edition: u32,
@@ -84,7 +84,7 @@ pub enum Problem {
         known: Edition,
     },
     /// A field that edition 1 does not have.
-    #[error("`{field}` is there from edition 2 on; write `edition = 2` into bundle.toml once every node reads it")]
+    #[error("`{field}` requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
     FieldOfEditionTwo {
         /// The field.
         field: &'static str,
@@ -98,7 +98,7 @@ pub enum Problem {
         why: Box<BadIban>,
     },
     /// An account in a non-canonical form, which no request uses.
-    #[error("the account `{given}` is `{written}` in every request; write that")]
+    #[error("the account `{given}` is normalized to `{written}` in every request; use that form")]
     OtherName {
         /// The account as written.
         given: String,
@@ -124,12 +124,12 @@ pub enum Problem {
     /// Lines end in bare carriage returns, which most programs do not recognize. A comment would swallow the rest of
     /// the file.
     #[error(
-        "the lines end with carriage returns alone, as on old Macs; save the file with the line ends of Unix or Windows"
+        "the lines end with carriage returns alone, as on old Macs; save the file with Unix or Windows line endings"
     )]
     CarriageReturns,
     /// A mixed-case address that fails its checksum.
     #[error(
-        "`{given}` has a typing error: its capitals are a checksum (EIP-55), which does not fit; copy the address again, or \
+        "`{given}` has a typing error: its mixed-case checksum (EIP-55) does not match; copy the address again, or \
          write it in lower case if you are sure of each digit"
     )]
     Checksum {
@@ -148,7 +148,7 @@ pub enum Problem {
     },
     /// As `Spelling`, in typed data, where only the request says of which type a value is.
     #[error(
-        "`{given}` does not match an address or a number: write `{written}`; if the value is bytes or text, ask for either with \
+        "`{given}` does not match an address or a number: write `{written}`; if the value is bytes or text, match both forms with \
          `containsAny([\"{given}\", \"{written}\"])`"
     )]
     TypedSpelling {
@@ -177,15 +177,14 @@ pub enum Problem {
     },
     /// A bank is matched by one identifier, although a payment file may use another.
     #[error(
-        "a file may name `{given}` otherwise, or only by the IBAN, and this misses it; \
-         `context.payment.banks.contains(...)` has each name (from edition 2 on)"
+        "a payment file may identify bank `{given}` differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)"
     )]
     BankByOneName {
         /// The identifier as written.
         given: String,
     },
     /// Two key names that differ only in case.
-    #[error("key `{given}` is `{other}` elsewhere in the bundle, and capitals make it another key; write one of them")]
+    #[error("key `{given}` is `{other}` elsewhere in the bundle, and key names are case-sensitive; use one spelling")]
     TwoSpellings {
         /// The name as written.
         given: String,
@@ -193,7 +192,7 @@ pub enum Problem {
         other: String,
     },
     /// A field that would have to equal two literals.
-    #[error("`{field}` is never both `{one}` and `{other}`, so this condition never holds; write `||` for either")]
+    #[error("`{field}` is never both `{one}` and `{other}`, so this condition never holds; use `||` to match either")]
     TwoAtOnce {
         /// The field.
         field: Box<str>,
@@ -204,7 +203,7 @@ pub enum Problem {
     },
     /// A rule names a type of typed data that is decided under a different action.
     #[error(
-        "typed data of the type `{written}` is decided under the action `{action}`, and this rule misses it; name that action"
+        "typed data of the type `{written}` is decided under the action `{action}`, so this rule does not match it; name that action"
     )]
     TypeOfOtherAction {
         /// The type, as its standard writes it.
@@ -213,7 +212,7 @@ pub enum Problem {
         action: &'static str,
     },
     /// A known type of typed data, with different capitalization.
-    #[error("`{given}` may be mistyped: the known type is `{written}`, and capitals make it another one")]
+    #[error("`{given}` may be mistyped: the known type is `{written}`, and type names are case-sensitive")]
     TypeInOtherCase {
         /// The type as written.
         given: String,
@@ -236,7 +235,7 @@ pub enum Problem {
     },
     /// More than one name for one payee.
     #[error(
-        "this payee is called `{name}` here and `{other}` elsewhere; persons are shown one name, so write one of them"
+        "this payee is called `{name}` here and `{other}` elsewhere; approvers see a single name, so use the same one everywhere"
     )]
     TwoNames {
         /// The name here.
@@ -249,12 +248,12 @@ pub enum Problem {
     TwoEntries,
     /// A `#` that may belong to a name.
     #[error(
-        "`#` begins a comment: put a name that has one into quotes, or write a space on both sides of it for a comment"
+        "`#` begins a comment: quote a name that contains it, or put a space on both sides of it to start a comment"
     )]
     HashInName,
     /// A decimal point that may have been meant as a thousands separator.
     #[error(
-        "`{given}` is {value}, as a point stands before decimals: write `{thousands}` if you mean thousands, else `{value}`"
+        "`{given}` is {value}, because the digits after a point are decimals; write `{thousands}` if you mean thousands, otherwise `{value}`"
     )]
     Thousands {
         /// The number as written.
@@ -266,24 +265,23 @@ pub enum Problem {
     },
     /// More columns than an entry and its name.
     #[error(
-        "a line has an address or account and at most one name; leave the other columns out, or put names with commas into quotes"
+        "a line must have one address or account and at most one name; remove the other columns, or quote names that contain commas"
     )]
     Columns,
     /// A second contract of a native coin, given only in part or in the wrong row.
     #[error(
-        "`also` is the contract that moves a native coin, too, and stands in the coin's own row with `also_decimals`, the \
-         decimals of that contract"
+        "`also` names a contract that moves the same balance as a native coin; set it in the coin's own entry, together with `also_decimals`, the contract's decimals"
     )]
     Also,
     /// Something that nodes of the first release do not read.
-    #[error("{what} is read from edition 2 on: write `edition = 2` into bundle.toml once every node reads it")]
+    #[error("{what} requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
     LaterEdition {
         /// The feature.
         what: &'static str,
     },
     /// Two assets of one name.
     #[error(
-        "asset `{value}` is there twice; remove one, or where both are one balance name the contract in the coin's row: \
+        "asset `{value}` appears twice; remove one, or if a native coin and a contract share one balance, name the contract in the coin's entry with \
          `also = \"0x...\"` and `also_decimals`"
     )]
     TwoAssets {
@@ -292,12 +290,12 @@ pub enum Problem {
     },
     /// A rule that could detect whether an attestation is present.
     #[error(
-        "a rule cannot ask whether a statement is there, nor use `context` as a whole: read a field such as \
-         `context.risk.score`. Without the statement such a permit does not match, and such a forbid denies"
+        "a rule cannot test whether an attestation is present, nor use `context` as a whole; read a field such as \
+         `context.risk.score`. If the attestation is missing, such a permit does not match, and such a forbid denies"
     )]
     StatementTested,
     /// A duplicate of something that must be unique.
-    #[error("{what} `{value}` is there twice; remove one")]
+    #[error("{what} `{value}` appears twice; remove one")]
     Duplicate {
         /// The kind of item.
         what: &'static str,
@@ -305,12 +303,11 @@ pub enum Problem {
         value: String,
     },
     /// A forbid with approvals. Only permits can require approval.
-    #[error("a forbid has no @approvals: it forbids whoever approves; remove them, or give them to a permit")]
+    #[error("a forbid cannot have @approvals, because no approval overrides it; remove the annotation, or move it to a permit")]
     ForbidWithApprovals,
     /// A rule requires approval for an action that cannot wait for it.
     #[error(
-        "a rule with @approvals is for signatures and for `reveal`, and names action `{action}`; nodes would refuse that \
-         for ever (of other actions only those that end a key or change its shares can wait)"
+        "the rule has @approvals but names action `{action}`, which cannot wait for approval and would always be denied; only signing, `reveal`, key retirement or destruction, and share changes can require approval"
     )]
     ApprovalsOfAction {
         /// The action.
@@ -318,7 +315,7 @@ pub enum Problem {
     },
     /// A quorum that nobody could ever meet.
     #[error(
-        "group `{group}` has {persons} persons, fewer than the {needed} that the rule needs; add persons or ask fewer"
+        "group `{group}` has {persons} approvers, fewer than the {needed} that the rule needs; add approvers or require fewer"
     )]
     GroupTooSmall {
         /// The group.
@@ -330,7 +327,7 @@ pub enum Problem {
     },
     /// Quorums that nobody could ever meet together.
     #[error(
-        "`{approvals}` needs more persons than its groups have together: who is in two groups counts for one of them"
+        "`{approvals}` needs more approvers than its groups have together; an approver in two groups counts for only one of them"
     )]
     GroupsOverlap {
         /// The annotation as written.
@@ -338,7 +335,7 @@ pub enum Problem {
     },
     /// A synced passkey where a group admits none.
     #[error(
-        "`{person}` is in `{group}`, whose passkeys are device-bound, and this one is synced; enrol a security key"
+        "`{person}` is in `{group}`, which requires device-bound passkeys, but this one is synced; enrol a security key"
     )]
     SyncedPasskey {
         /// The person.
@@ -347,13 +344,13 @@ pub enum Problem {
         group: String,
     },
     /// An approver or admin without a key.
-    #[error("`{name}` has no keys; name at least one")]
+    #[error("`{name}` has no keys; add at least one")]
     NoKeys {
         /// The name of the approver or admin.
         name: String,
     },
     /// `admins_needed` is missing or out of range.
-    #[error("`admins_needed` must be there, and be 1 to the number of admins, of which there are {admins}")]
+    #[error("`admins_needed` must be set, to a value from 1 to the number of admins ({admins})")]
     AdminsNeeded {
         /// How many admins there are.
         admins: usize,
@@ -365,15 +362,15 @@ pub enum Problem {
         id: String,
     },
     /// A limit with both a key and a domain, which nothing would match.
-    #[error("a limit names a `key` or a `domain`: nothing is done with both")]
+    #[error("a limit cannot name both a `key` and a `domain`, because no request has both; remove one")]
     KeyAndDomain,
     /// A limit with an amount and without an asset.
-    #[error("a limit with `max` must name its `asset`: amounts of different assets do not add up")]
+    #[error("a limit with `max` must name its `asset`: amounts of different assets cannot be summed")]
     MaxWithoutAsset,
     /// A `max` that cannot be represented in accounting units.
     #[error(
-        "`max` has more than the {decimals} decimals that the asset is counted in, or is more than can be counted \
-         (2^128 of its smallest units); make it smaller or coarser"
+        "`max` has more than the {decimals} decimals that the asset is counted in, or exceeds the maximum \
+         (2^128 of its smallest units); use a smaller number or fewer decimals"
     )]
     MaxOutOfRange {
         /// The asset's decimals.
@@ -381,12 +378,12 @@ pub enum Problem {
     },
     /// A case that asks for nothing, or for two things.
     #[error(
-        "a case asks for one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, \
+        "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, \
          `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
     )]
     CaseAsksOnce,
     /// A case's key has fields that do not fit its backing.
-    #[error("a key of backing `threshold` has `t` and `n`, one of backing `hsm` has `home`")]
+    #[error("a key with backing `threshold` takes `t` and `n`, and a key with backing `hsm` takes `home`")]
     CaseKeySpec,
     /// The signed header disagrees with the files.
     #[error("the {what} here is not the one that the bundle was signed with; pack and sign it again")]
@@ -412,7 +409,7 @@ pub enum Problem {
 fn odd(character: char) -> (&'static str, &'static str) {
     match character {
         '\u{2018}'..='\u{201f}' => ("a typographic quote", "write a plain one"),
-        c if c.is_whitespace() => ("a space that is none to programs", "write a plain one"),
+        c if c.is_whitespace() => ("a non-ASCII space", "write a plain one"),
         _ => ("an invisible character", "delete it"),
     }
 }

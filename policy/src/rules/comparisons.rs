@@ -62,7 +62,7 @@ impl Known<'_> {
             let entries = self.lists.get(*name);
             entries.is_some_and(|entries| !entries.is_empty() && !entries.iter().any(is_of))
         };
-        let why = "the list has nothing of this kind: requests on chains have addresses, and payment files accounts";
+        let why = "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts";
         let names = named("List", lists).into_iter().filter(of_others);
         names.map(|name| Wrong::unlikely(name, Problem::Unlikely { given: name.into(), why })).collect()
     }
@@ -83,11 +83,11 @@ impl Known<'_> {
         let unlikely = |why| Wrong::unlikely(text, Problem::Unlikely { given: text.into(), why });
         match form {
             Form::Asset => {
-                among(self.assets.has_symbol(text), "asset", "assets are those of assets.toml", Edition::One)
+                among(self.assets.has_symbol(text), "asset", "assets are defined in assets.toml", Edition::One)
             }
             Form::DecodedChain => {
                 let of_name = Network::parse(text).map(|network| network.chain().to_owned());
-                let known = "decoded chains are those of assets.toml";
+                let known = "decoded chains are defined in assets.toml";
                 let unknown = among(self.assets.has_chain(text), "chain", known, Edition::One)?;
                 let spelt = of_name.filter(|chain| chain != text).map(|written| Problem::Spelling {
                     what: "chain",
@@ -99,20 +99,20 @@ impl Known<'_> {
             Form::Method | Form::LeaveMethod => {
                 let of_spends = SPENDING.contains(&text) && self.doubts.edition() >= Edition::Two;
                 let decoded = METHODS.contains(&text) || of_spends || self.contracts.has_method(text);
-                let known = "decoded are `transfer`, `transferFrom`, `approve` and others (see the schema), and functions of contracts.toml";
+                let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the schema), and the functions of the contracts in contracts.toml";
                 among(decoded, "method", known, Edition::One).or_else(|| self.other_action(form, text))
             }
             Form::Words(words) => among(words.all.contains(&text), words.what, words.known, words.since),
             Form::Currency => among(
                 Currency::parse(text).is_some(),
                 "currency",
-                "currencies are codes of ISO 4217 such as `EUR`",
+                "currencies are ISO 4217 codes such as `EUR`",
                 Edition::One,
             ),
             Form::OwnCurrency => among(
                 text.is_empty() || Currency::parse(text).is_some(),
                 "currency",
-                "currencies are codes of ISO 4217 such as `EUR`, or none: ``",
+                "currencies are ISO 4217 codes such as `EUR`, or an empty string",
                 Edition::Two,
             ),
             Form::Backing | Form::Scheme | Form::Purpose => {
@@ -122,15 +122,15 @@ impl Known<'_> {
             Form::Pairs => among(
                 text.contains('='),
                 "pair",
-                "a pair of an encryption context is written `key=value`",
+                "an encryption context pair is written `key=value`",
                 Edition::One,
             ),
             Form::Values => {
-                among(text.contains('='), "value of typed data", "a value is written `path=value`", Edition::One)
+                among(text.contains('='), "typed data value", "a value is written `path=value`", Edition::One)
                     .or_else(|| value_of_typed_data(text, or))
             }
             Form::Chain => {
-                let want = "a CAIP-2 chain such as `eip155:1`, or none: ``";
+                let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
                 let of_network = Network::parse(text).map(|network| network.chain().to_owned());
                 check_spelling(text, "chain", of_network.or_else(|| spelling::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
@@ -139,14 +139,14 @@ impl Known<'_> {
             }
             Form::Digits => check_spelling(text, "number", spelling::digits(text), "decimal digits"),
             Form::Salt | Form::Hex => {
-                check_spelling(text, "value in bytes", spelling::hex(text), "0x and two hex digits for each byte")
+                check_spelling(text, "byte string", spelling::hex(text), "0x and two hex digits for each byte")
             }
             Form::Bank => check_bank(text),
             Form::Banks => check_spelling(
                 text,
-                "name of a bank",
+                "bank identifier",
                 spelling::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
-                "one name: a BIC such as `DEUTDEFF`, or its number in a clearing system such as `USABA:021000021`",
+                "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as `USABA:021000021`",
             ),
             Form::Type => self.known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
             Form::Service | Form::Instrument | Form::Text => why_unlikely(form, text).map(unlikely),
@@ -168,10 +168,10 @@ impl Known<'_> {
         let (others, what, want) = match form {
             Form::Method => (
                 GIVING_LEAVE,
-                "method of a movement",
-                "it gives leave to move value: `context.allowance.method`, of the action `sign_allowance`",
+                "transfer method",
+                "it grants an allowance, so use `context.allowance.method` with the action `sign_allowance`",
             ),
-            _ => (MOVING, "method of leave", "it moves value: `context.tx.method`, of the action `sign`"),
+            _ => (MOVING, "allowance method", "it moves value, so use `context.tx.method` with the action `sign`"),
         };
         let wrong = others.contains(&method) && !self.contracts.has_method(method);
         wrong.then(|| Wrong::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
@@ -243,9 +243,9 @@ fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
         _ if text.is_empty() || text.starts_with(PROPRIETARY) => return None,
         Form::Service => (
             SERVICES.contains(&text),
-            "ISO 20022 has no such service level; they are such as `SEPA`, `URGP` and `NURG`, in capitals",
+            "ISO 20022 has no such service level; service levels are upper-case codes such as `SEPA`, `URGP` and `NURG`",
         ),
-        Form::Instrument => (code(), "codes of ISO 20022 are of capitals and digits, such as `INST`"),
+        Form::Instrument => (code(), "ISO 20022 codes consist of upper-case letters and digits, such as `INST`"),
         _ => (!text.contains(is_invisible), "there is an invisible character in it"),
     };
     (!known).then_some(why)
@@ -257,7 +257,7 @@ fn value_of_typed_data(text: &str, or: &[&str]) -> Option<Wrong> {
     let (path, value) = text.split_once('=')?;
     if path.contains(char::is_whitespace) {
         let want = "`path=value`, without spaces before the `=`";
-        let problem = Problem::Value { what: "value of typed data", given: text.into(), want };
+        let problem = Problem::Value { what: "typed data value", given: text.into(), want };
         return Some(Wrong::new(text, problem, Edition::Two));
     }
     if is_mistyped(value) {

@@ -79,11 +79,11 @@ impl Known<'_> {
         let (exists, what, known) = match kind {
             "List" => (self.lists.contains_key(id), "list", "lists are the files lists/*.txt of the bundle"),
             "Group" => {
-                (self.groups.contains(id), "group", "groups are those of clients and of `groups` in roster.toml")
+                (self.groups.contains(id), "group", "client groups are defined in roster.toml, on a client or in the top-level `groups`")
             }
             "Client" => {
                 let exists = self.roster.clients.iter().any(|c| c.id.as_str() == id);
-                (exists, "client", "clients are those of roster.toml")
+                (exists, "client", "clients are defined in roster.toml")
             }
             "Address" => {
                 return address(self.doubts.edition(), id).map(|problem| Wrong::new(id, problem, Edition::One));
@@ -97,7 +97,7 @@ impl Known<'_> {
             }
             "Key" => return self.key(id),
             "Domain" if plain_name(id).is_none() => {
-                let problem = Problem::Value { what: "name of a token domain", given: id.into(), want: NAME_FORM };
+                let problem = Problem::Value { what: "token domain name", given: id.into(), want: NAME_FORM };
                 return Some(Wrong::new(id, problem, Edition::Two));
             }
             _ => return None,
@@ -138,7 +138,7 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
         Some(_) if is_mistyped(id) => Some(Problem::Checksum { given: id.into() }),
         Some(written) => Some(Problem::Spelling { what: "address", given: id.into(), written }),
         None if edition < Edition::Two || id.starts_with("0x") => {
-            Some(no_address(edition, "address in lower case", id))
+            Some(no_address(edition, "lower-case address", id))
         }
         None => Some(no_address(edition, "address", id)),
     }

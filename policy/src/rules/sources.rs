@@ -98,7 +98,7 @@ fn out_of_range(operator: &str, of: &Value, sources: &Sources) -> Option<Wrong> 
     };
     let at_zero = holds(0)?;
     let is_constant = [given.clamp(0, most), most].into_iter().all(|score| holds(score) == Some(at_zero));
-    let want = "one that tells scores apart: they go from 0 to the `max_score` of sources.toml";
+    let want = "the comparison has the same result for every score from 0 to the `max_score` in sources.toml";
     let problem = Problem::Value { what: "bound for a score", given: given.to_string(), want };
     is_constant.then(|| Wrong::new(&given.to_string(), problem, Edition::Two))
 }

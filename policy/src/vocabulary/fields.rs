@@ -227,46 +227,46 @@ pub(crate) const SERVICES: &[&str] = &[
 
 /// Who can bear the charges of a payment (ISO 20022 `ChargeBearerType1Code`), or none where the file does not say.
 const CHARGES: Words = Words {
-    what: "bearer of charges",
+    what: "charge bearer",
     all: &["CRED", "DEBT", "SHAR", "SLEV", ""],
-    known: "they are `CRED`, `DEBT`, `SHAR`, `SLEV`, or none: ``",
+    known: "the valid values are `CRED`, `DEBT`, `SHAR`, `SLEV`, or an empty string",
     since: Edition::One,
 };
 
 /// The changes that a KEK can go through.
 const KEK_CHANGES: Words = Words {
-    what: "change of a KEK",
+    what: "KEK change",
     all: &["create", "rotate", "disable", "enable", "destroy", "cancel", "replicate"],
-    known: "they are `create`, `rotate`, `disable`, `enable`, `destroy`, `cancel` and `replicate`",
+    known: "the valid values are `create`, `rotate`, `disable`, `enable`, `destroy`, `cancel` and `replicate`",
     since: Edition::One,
 };
 
 const TOKEN_FORMS: Words = Words {
     what: "form",
     all: tally_domain::token::FORMS,
-    known: "they are `full`, `masked`, `bin-last4`, and `` where nothing is revealed",
+    known: "the valid values are `full`, `masked`, `bin-last4`, and `` where nothing is revealed",
     since: Edition::One,
 };
 
 const CHANGES: Words = Words {
-    what: "change of a token domain",
+    what: "token domain change",
     all: tally_domain::token::DOMAIN_CHANGES,
-    known: "they are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and `delete`",
+    known: "the valid values are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and `delete`",
     since: Edition::One,
 };
 
 /// The key that a change of a token domain is about ([`tally_domain::token::DomainFacts`]).
 const DOMAIN_KEYS: Words = Words {
-    what: "key of a token domain",
+    what: "token domain key",
     all: &["kek", "data", "index", ""],
-    known: "they are `kek`, `data`, `index`, and `` where the change is about none",
+    known: "the valid values are `kek`, `data`, `index`, and `` if the change involves no key",
     since: Edition::Two,
 };
 
 const DOMAIN_MODES: Words = Words {
-    what: "mode of a token domain",
+    what: "token domain mode",
     all: tally_domain::token::MODES,
-    known: "they are `strict`, `hybrid` and `one-way`",
+    known: "the valid values are `strict`, `hybrid` and `one-way`",
     since: Edition::One,
 };
 

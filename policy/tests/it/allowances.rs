@@ -496,5 +496,5 @@ fn allowance_rules_with_unknown_values_are_rejected() {
     }
     let mut files = treasury();
     change(&mut files, "assets.toml", "decimals = 0", "decimals = 1");
-    assert!(refused(&files).to_string().contains("number of decimals of pieces"), "{}", refused(&files));
+    assert!(refused(&files).to_string().contains("number of decimals for NFTs"), "{}", refused(&files));
 }

@@ -206,7 +206,7 @@ fn approvers_see_the_approval_text_and_the_clients_note() {
         told.text
     };
     let head = format!("client payout-service asks to sign with key hot\ntext message of {} bytes", message.len());
-    assert_eq!(said(""), head, "what the release shows");
+    assert_eq!(said(""), head, "edition 1 shows the same text as the first release");
     let below = format!(
         "\n  SHA-256 {}\n  > I give my half of the boat to Ines.\n  > \\u{{202e}}agreed by  all\n  it ends with a newline\n\
          note of the client: as agreed \\u{{200b}}on Monday",
@@ -231,14 +231,14 @@ fn request_too_long_to_display_in_full_cannot_be_approved() {
 fn groups_are_parsed_strictly() {
     let e = |from, to| refused(&changed("groups.toml", from, to)).to_string();
     for (from, to, start) in [
-        ("name = \"bob\"", "name = \"alice\"", "groups.toml:9:8: person `alice` is there twice"),
+        ("name = \"bob\"", "name = \"alice\"", "groups.toml:9:8: approver `alice` appears twice"),
         (
             "persons = [\"carol\", \"dave\"]",
             "persons = [\"carol\", \"eve\"]",
-            "groups.toml:29:21: there is no person `eve`",
+            "groups.toml:29:21: there is no approver `eve`",
         ),
-        ("[\"carol\", \"dave\"]", "[\"carol\", \"carol\"]", "groups.toml:29:21: person `carol` is there twice"),
-        ("name = \"risk\"", "name = \"treasury\"", "groups.toml:28:8: group `treasury` is there twice"),
+        ("[\"carol\", \"dave\"]", "[\"carol\", \"carol\"]", "groups.toml:29:21: approver `carol` appears twice"),
+        ("name = \"risk\"", "name = \"treasury\"", "groups.toml:28:8: group `treasury` appears twice"),
         ("\"payout-service\"", "\"nobody\"", "groups.toml:6:12: there is no client `nobody`"),
         ("0beef5", "0b5", "groups.toml:17:9: `ed25519:0b5a9e6"),
         (
@@ -275,10 +275,10 @@ fn unsatisfiable_quorums_fail_to_load() {
     let e = |approvals: &str| refused(&changed("policy.cedar", "2 of treasury, 1 of risk", approvals)).to_string();
     let value = "is not a valid list of approvals";
     for (approvals, part) in [
-        ("4 of treasury", "group `treasury` has 3 persons, fewer than the 4"),
-        ("1 of owners", "there is no group of persons `owners`"),
+        ("4 of treasury", "group `treasury` has 3 approvers, fewer than the 4"),
+        ("1 of owners", "there is no approver group `owners`"),
         // Carol cannot count for both groups. They have four approvers in total, and five are needed.
-        ("3 of treasury, 2 of risk", "needs more persons than its groups have together"),
+        ("3 of treasury, 2 of risk", "needs more approvers than its groups have together"),
         ("", value),
         ("0 of risk", value),
         ("two of risk", value),
@@ -298,7 +298,7 @@ fn unsatisfiable_quorums_fail_to_load() {
         "@id(\"never-to-these\")",
         "@id(\"never-to-these\")\n@approvals(\"1 of risk\")",
     ));
-    assert!(e.to_string().contains("a forbid has no @approvals"), "{e}");
+    assert!(e.to_string().contains("a forbid cannot have @approvals"), "{e}");
 }
 
 /// S-2.2 step 14: the approval text is built from the decoded content, and the digest covers all of it.

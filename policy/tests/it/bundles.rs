@@ -26,7 +26,7 @@ fn refused_after(previous: &Bundle, next: &SignedBundle) -> OpenError {
 
 fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> OpenError {
     match signed.open(trust, now) {
-        Ok(_) => panic!("the bundle was opened"),
+        Ok(_) => panic!("the bundle passed verification"),
         Err(e) => e,
     }
 }
@@ -65,7 +65,7 @@ fn a_bundle_with_one_signature_too_few_is_refused() {
     // A non-admin signature is rejected even alongside enough valid ones, because it shows an unauthorised attempt.
     assert!(matches!(open(&[ERIN, FRANK, ALICE]), Err(OpenError::Signature { .. })));
     let sentence = open(&[ERIN]).unwrap_err().to_string();
-    assert_eq!(sentence, "1 of the 2 admins that are needed have signed; let more of them sign");
+    assert_eq!(sentence, "1 of the 2 required admins have signed; collect more signatures");
 
     let pinned = signed(&treasury(), None, &[ERIN]);
     assert_eq!(refused_at(&pinned, Trust::Pinned(pinned.digest()), EVENING).to_string(), sentence);
@@ -177,7 +177,7 @@ fn newer_format_versions_are_reported() {
     assert!(e.starts_with("bundle.toml: the version here is not the one"), "{e}");
     let other_delay = edited(&first(), |body| body.loosening_delay_ms -= 1);
     let e = refused_at(&other_delay, Trust::Reopened(other_delay.digest()), EVENING).to_string();
-    assert!(e.starts_with("bundle.toml: the loosening delay here is not the one"), "{e}");
+    assert!(e.starts_with("bundle.toml: the time lock here is not the one"), "{e}");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn directory_and_signed_bundle_use_the_same_digest_function() {
     assert_eq!(packed.files().unwrap(), treasury());
     assert_eq!(directory.header().loosening_delay_ms, LOOSENING_DELAY_DEFAULT_MS);
     let e = refused(&changed("bundle.toml", "\"24h\"", "\"59m\"")).to_string();
-    assert!(e.starts_with("bundle.toml:3:19: `59m` is not a valid loosening delay: 1h to 30d"), "{e}");
+    assert!(e.starts_with("bundle.toml:3:19: `59m` is not a valid time lock: 1h to 30d"), "{e}");
 }
 
 /// Decodes the envelope, edits the body, and returns it without signatures.
@@ -279,11 +279,11 @@ fn admins_are_parsed_strictly() {
         (
             "admins_needed = 2",
             "admins_needed = 4",
-            "`admins_needed` must be there, and be 1 to the number of admins, of which there are 3",
+            "`admins_needed` must be set, to a value from 1 to the number of admins (3)",
         ),
-        ("admins_needed = 2", "admins_needed = 0", "roster.toml:6:17: `admins_needed` must be there"),
-        ("admins_needed = 2", "", "`admins_needed` must be there"),
-        ("\"frank\"", "\"erin\"", "admin `erin` is there twice"),
+        ("admins_needed = 2", "admins_needed = 0", "roster.toml:6:17: `admins_needed` must be set"),
+        ("admins_needed = 2", "", "`admins_needed` must be set"),
+        ("\"frank\"", "\"erin\"", "admin `erin` appears twice"),
         (
             "d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737",
             &pubkey(ERIN),
@@ -294,7 +294,7 @@ fn admins_are_parsed_strictly() {
         (
             "d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737",
             "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a",
-            "is there twice",
+            "appears twice",
         ),
     ] {
         let e = refused(from, to);

@@ -71,14 +71,14 @@ fn cases_are_parsed_strictly() {
         ("asset = \"USDC\"", "asset = \"USDT\"", "there is no asset `USDT`"),
         ("eip155:1", "eip155:2", "there is no asset `USDC`"),
         ("amount = \"1000\"", "amount = \"0.0000001\"", "is not a valid amount"),
-        ("2026-11-21T12:00:00Z", "2026-11-21T12:00:00+01:00", "a moment in UTC"),
+        ("2026-11-21T12:00:00Z", "2026-11-21T12:00:00+01:00", "a UTC timestamp"),
         ("rule = \"payouts-small\"", "rule = \"payouts\"", "there is no rule `payouts`"),
         ("expect = \"permit\"", "expect = \"allow\"", "`permit`, `deny` or `needs approval`"),
-        ("\"alice\", \"bob\"", "\"eve\"", "there is no person `eve`"),
+        ("\"alice\", \"bob\"", "\"eve\"", "there is no approver `eve`"),
         ("hot-usdc-day =", "hot-usdc =", "there is no limit `hot-usdc`"),
         ("rejected = [\"carol\"]", "refused = [\"carol\"]", "unknown field `refused`"),
-        ("expect = \"permit\"", "expect = \"permit\"\nraw = { bytes = 32 }", "a case asks for one of"),
-        ("above it, somebody is asked", "a small payout, up to the last unit", "is there twice"),
+        ("expect = \"permit\"", "expect = \"permit\"\nraw = { bytes = 32 }", "a case must have exactly one of"),
+        ("above it, somebody is asked", "a small payout, up to the last unit", "appears twice"),
         ("VELOCITY_LIMIT", "TOO_MUCH", "is not a valid reason"),
     ] {
         let e = e(from, to);

@@ -150,15 +150,15 @@ fn console_configuration_errors_are_reported() {
         ("console.toml", "one.tally.example", "onetally.example", "below `rp_id`"),
         ("console.toml", "one.tally.example", "one.tally.example/", "no `/`"),
         ("console.toml", "8443", "443", "unless it is 443"),
-        ("console.toml", "two.tally.example:8443", "one.tally.example", "page"),
-        ("console.toml", "pages_needed = 2", "pages_needed = 3", "no more than there are pages"),
-        ("console.toml", "\"bob\"", "\"nobody\"", "persons are those of groups.toml"),
+        ("console.toml", "two.tally.example:8443", "one.tally.example", "console URL"),
+        ("console.toml", "pages_needed = 2", "pages_needed = 3", "at most the number of console URLs"),
+        ("console.toml", "\"bob\"", "\"nobody\"", "approvers are defined in groups.toml"),
         ("console.toml", "[[passkey]]", &twice, "public key"),
         ("console.toml", "[[passkey]]", &also_a_file, "public key"),
         ("console.toml", "admin = true", "", "`zoe` has no keys"),
-        ("console.toml", "\"treasury\"", "\"nobody\"", "group of persons"),
+        ("console.toml", "\"treasury\"", "\"nobody\"", "approver group"),
         ("console.toml", "tenants = [\"acme\"]", "", "needs `tenants`"),
-        ("roster.toml", "name = \"zoe\"", "name = \"zed\"", "admins are those of roster.toml"),
+        ("roster.toml", "name = \"zoe\"", "name = \"zed\"", "admins are defined in roster.toml"),
     ] {
         let error = refused(&edited(path, from, to)).to_string();
         assert!(error.contains(said), "{to}: {error}");

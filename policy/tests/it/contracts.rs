@@ -364,7 +364,7 @@ fn arguments_are_typed_and_rules_that_misname_them_do_not_load() {
     }
     let approved = r#"@id("r") @approvals("1 of x") permit (principal, action == Action::"c.f", resource);"#;
     let e = refused(&with_abi(&functions, approved)).to_string();
-    assert!(e.contains("group") && !e.contains("wait"), "persons can approve calls: {e}");
+    assert!(e.contains("group") && !e.contains("wait"), "contract calls can require approval: {e}");
 }
 
 #[test]
@@ -407,14 +407,14 @@ fn abi_and_contract_errors_include_their_location() {
         refused(&files).to_string()
     };
     for (bad, says) in [
-        ("{", "abi/x.json:1:1: this is not the ABI of a contract"),
+        ("{", "abi/x.json:1:1: this is not a valid Solidity contract ABI"),
         (
             "[\n  {\"type\": \"function\"}\n]",
-            "abi/x.json:3:1: this is not the ABI of a contract, as Solidity's compiler writes it: missing field `name`",
+            "abi/x.json:3:1: this is not a valid Solidity contract ABI: missing field `name`",
         ),
         ("[\n\n 5]", "abi/x.json:3:"),
-        (&abi(&["f(uint256 a, bool a)"]), "abi/x.json: argument `a` is there twice"),
-        (&abi(&["f(uint256 a)", "f(uint256 b)"]), "abi/x.json: function or selector of `f(uint256)` is there twice"),
+        (&abi(&["f(uint256 a, bool a)"]), "abi/x.json: argument `a` appears twice"),
+        (&abi(&["f(uint256 a)", "f(uint256 b)"]), "abi/x.json: function or selector of `f(uint256)` appears twice"),
         (&" ".repeat(300 * 1024), "abi/x.json: the size in bytes is over the limit"),
     ] {
         let e = whole(bad, "");
@@ -430,7 +430,7 @@ fn abi_and_contract_errors_include_their_location() {
         (row("c", "eip155:1", "0x12", ""), "contracts.toml:4:11: `0x12` is not a valid contract"),
         (
             row("c", "eip155:1", "0x000000000022D473030F116dDEE9F6B43aC78BA3", ""),
-            "contracts.toml:4:11: `0x000000000022d473030f116ddee9f6b43ac78ba3` is not a valid contract: no ABI explains Permit2",
+            "contracts.toml:4:11: `0x000000000022d473030f116ddee9f6b43ac78ba3` is not a valid contract: Permit2 cannot be given an ABI",
         ),
         (good.replace("\"x\"", "\"y\""), "contracts.toml:5:7: there is no ABI `y`"),
         (row("c", "eip155:1", CONTRACT, "colour = 1"), "contracts.toml:6:1: unknown field"),
@@ -442,7 +442,7 @@ fn abi_and_contract_errors_include_their_location() {
             row("c", "eip155:1", CONTRACT, "amounts = { \"f.a\" = \"DAI\" }"),
             "contracts.toml:6:21: there is no asset `DAI`",
         ),
-        (format!("{good}{good}"), "contracts.toml:8:8: contract `c` is there twice"),
+        (format!("{good}{good}"), "contracts.toml:8:8: contract `c` appears twice"),
         (format!("{good}{}", row("d", "eip155:1", CONTRACT, "")), "contracts.toml:10:11: address `0x"),
     ] {
         let e = whole(&one, &bad);
@@ -475,17 +475,17 @@ fn an_abi_may_be_a_list_of_signatures() {
     let swap = data(&selector("swap((address,uint256),uint256[])"), &[word(VENDOR), "5", "60", "1", "9"]);
     let shown = format!("swap; from.token = {VENDOR}; from.amount = 5; steps = [9]");
     assert_eq!(read(&b, &swap), Some(shown));
-    assert!(!b.schema().contains("c.owner"), "it changes nothing");
+    assert!(!b.schema().contains("c.owner"), "read-only functions are not actions");
     for (bad, says) in [
-        ("function f(Order order)", "`function f(Order order)`: an argument has a type of its own"),
-        ("function f(uint256 a, tuple() b)", "a tuple has members"),
+        ("function f(Order order)", "`function f(Order order)`: an argument has a user-defined type"),
+        ("function f(uint256 a, tuple() b)", "a tuple must have members"),
         ("f(uint256 a)", "a function is written as"),
         ("function f(uint256 a b)", "a function is written as"),
         ("function f(uint256 a", "a function is written as"),
         ("struct Order { uint256 a; }", "a function is written as"),
     ] {
         let e = refused(&with_abi(&format!("[\"{bad}\"]"), ANY_CALL)).to_string();
-        assert!(e.starts_with("abi/x.json: this is not the ABI of a contract") && e.contains(says), "{e}");
+        assert!(e.starts_with("abi/x.json: this is not a valid Solidity contract ABI") && e.contains(says), "{e}");
     }
 }
 
@@ -502,7 +502,7 @@ fn rules_may_compare_arguments_only_with_possible_values() {
     };
     for (condition, says) in [
         ("context.tx.args.a == \"0x10\"", "policy.cedar:2:29: `0x10` never matches: this number is written `16`"),
-        ("context.tx.args.b == \"0xABCDEF01\"", "this value in bytes is written `0xabcdef01`"),
+        ("context.tx.args.b == \"0xABCDEF01\"", "this byte string is written `0xabcdef01`"),
         ("context.tx.args.c < 0", "`context.tx.args.c < 0` never holds"),
     ] {
         let e = refused(&rule(condition)).to_string();

@@ -34,7 +34,7 @@ fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
     let cases = [
         ("permit", with_rule(&base, PERMIT), Looser, Tighter),
         ("forbid", with_rule(&base, &unarmed), Tighter, Looser),
-        ("forbid that also stops who protects", with_rule(&base, forbid), Looser, Looser),
+        ("forbid that also blocks freeze and veto", with_rule(&base, forbid), Looser, Looser),
         ("limit lower", changed("limits.toml", "2_000_000", "1_999_999.999999"), Tighter, Looser),
         ("count lower", changed("limits.toml", "count = 20", "count = 19"), Tighter, Looser),
         ("quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "2 of treasury, 2 of risk"), Tighter, Looser),
@@ -116,17 +116,17 @@ fn changes_have_readable_descriptions() {
         let (_, item, words) = one(&treasury(), &other);
         format!("{item}: {words}")
     };
-    assert_eq!(told(with_rule(&treasury(), PERMIT)), "extra: a permit is new");
+    assert_eq!(told(with_rule(&treasury(), PERMIT)), "extra: a permit is added");
     assert_eq!(
         told(changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk")),
-        "payouts-large: approvals go from 2 of treasury, 1 of risk to 1 of risk"
+        "payouts-large: approvals change from 2 of treasury, 1 of risk to 1 of risk"
     );
     assert_eq!(told(changed("limits.toml", "count = 20", "count = 21")), "vendor-hour: the limit is higher");
-    let edition = ": the edition goes from 2 to 1: how requests are read, charged and shown";
+    let edition = ": the bundle edition changes from 2 to 1, which affects how requests are decoded, charged and displayed";
     assert_eq!(told(changed("bundle.toml", "edition = 2", "")), edition);
-    assert_eq!(told(changed("bundle.toml", "24h", "48h")), ": the loosening delay goes from 24h to 2d");
+    assert_eq!(told(changed("bundle.toml", "24h", "48h")), ": the time lock changes from 24h to 2d");
     let words = told(changed("lists/blocked.txt", "0x00000000000000000000000000000000deadbeef", ""));
-    assert_eq!(words, "blocked: 1 gone: 0x00000000000000000000000000000000deadbeef");
+    assert_eq!(words, "blocked: 1 removed: 0x00000000000000000000000000000000deadbeef");
 }
 
 /// If no limit uses a list, its use in rules classifies a change. Each case has the result for adding and for removing

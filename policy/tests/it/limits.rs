@@ -255,7 +255,7 @@ fn limits_are_parsed_strictly() {
     for (text, start) in [
         (
             limit("asset = \"USDT\"\nmax = \"1\""),
-            "limits.toml:4:9: there is no asset with decimals `USDT`; a limit counts assets of assets.toml",
+            "limits.toml:4:9: there is no asset with decimals `USDT`; a limit can count assets from assets.toml",
         ),
         (limit("max = \"1\""), "limits.toml:4:7: a limit with `max` must name its `asset`"),
         (limit(""), &format!("limits.toml:2:6: {both}")),
@@ -276,26 +276,26 @@ fn limits_are_parsed_strictly() {
         (limit("count = 1\nto = \"DE00\""), "limits.toml:5:6: `DE00` is not a valid bank account"),
         (
             limit("count = 1\naction = \"create_key\""),
-            "limits.toml:5:10: `create_key` is not a valid action of a limit",
+            "limits.toml:5:10: `create_key` is not a valid action for a limit",
         ),
-        (limit("count = 1\nkey = \"hot\"\ndomain = \"shop\""), "limits.toml:6:10: a limit names a `key` or a `domain`"),
-        (limit("count = 1\ndomain = \"a b\""), "limits.toml:5:10: `a b` is not a valid name of a token domain"),
+        (limit("count = 1\nkey = \"hot\"\ndomain = \"shop\""), "limits.toml:6:10: a limit cannot name both a `key` and a `domain`"),
+        (limit("count = 1\ndomain = \"a b\""), "limits.toml:5:10: `a b` is not a valid token domain name"),
         (
             limit("count = 1\naction = \"delete_token\""),
-            "limits.toml:5:10: `delete_token` is not a valid action of a limit",
+            "limits.toml:5:10: `delete_token` is not a valid action for a limit",
         ),
         (limit("count = 1\nby = [\"list\"]"), "limits.toml:5:7: `list` is not a valid field to count by"),
-        (limit("count = 1\nby = [\"key\", \"key\"]"), "limits.toml:5:14: field to count by `key` is there twice"),
+        (limit("count = 1\nby = [\"key\", \"key\"]"), "limits.toml:5:14: field to count by `key` appears twice"),
         (limit("count = 1\nkeys = \"hot\""), "limits.toml:5:1: unknown field `keys`"),
-        (format!("{}{}", limit("count = 1"), limit("count = 2")), "limits.toml:6:6: limit `l` is there twice"),
+        (format!("{}{}", limit("count = 1"), limit("count = 2")), "limits.toml:6:6: limit `l` appears twice"),
         (
             limit("count = 1").replace("24h", "59s"),
-            "limits.toml:3:7: `59s` is not a valid window of a limit: a whole number and a unit",
+            "limits.toml:3:7: `59s` is not a valid limit window: a whole number and a unit",
         ),
-        (limit("count = 1").replace("24h", "0m"), "limits.toml:3:7: `0m` is not a valid window of a limit"),
+        (limit("count = 1").replace("24h", "0m"), "limits.toml:3:7: `0m` is not a valid limit window"),
         (
             limit("count = 1").replace("24h", "367d"),
-            "limits.toml:3:7: `367d` is not a valid window of a limit: 1m to 366d",
+            "limits.toml:3:7: `367d` is not a valid limit window: 1m to 366d",
         ),
         (limit("count = 1").replace("\"l\"", "\"a b\""), "limits.toml:2:6: `a b` is not a valid limit id"),
         (

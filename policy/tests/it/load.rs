@@ -127,18 +127,18 @@ fn assert_refused(policy: &str, at: &str, message: &str) {
 fn rule_constructs_that_would_be_ignored_are_rejected() {
     let scope = "(principal, action == Action::\"sign\", resource);";
     let refused = |policy: String, at, message| assert_refused(&policy, at, message);
-    let later = "there is no group of persons `treasury`";
+    let later = "there is no approver group `treasury`";
     refused(format!("\n  @id(\"a\")\n @approvals(\"2 of treasury\") permit {scope}"), "@approvals", later);
     let more = r#"@id("a") @approvals("1 of treasury") permit (principal, action in [Action::"sign", Action::"freeze"], resource);"#;
     refused(
         more.into(),
         "@approvals",
-        "a rule with @approvals is for signatures and for `reveal`, and names action `freeze`",
+        "the rule has @approvals but names action `freeze`",
     );
     refused(format!("@id(\"a\") @advice(\"x\") permit {scope}"), "@advice", "unknown annotation `@advice`");
     refused(format!("@id(\"a\") permit {scope}\nforbid {scope}"), "forbid", "the rule has no @id");
     let twice = format!("@id(\"a\") permit {scope}\n@id ( \"a\") forbid {scope}");
-    refused(twice, "@id (", "rule `a` is there twice");
+    refused(twice, "@id (", "rule `a` appears twice");
     refused(format!("@id(\"a,b\") permit {scope}"), "@id", "`a,b` is not a valid rule id");
     let any_action = "@id(\"a\") permit (principal, action, resource);";
     refused(any_action.into(), "@id", "a permit must name its actions");
@@ -220,7 +220,7 @@ fn assets_must_be_unambiguous() {
         ),
         (
             format!("{eth}{usdc}{}", usdc.replace("0xa0", "0xa1")),
-            "assets.toml:11:10: asset `USDC on eip155:1` is there twice",
+            "assets.toml:11:10: asset `USDC on eip155:1` appears twice",
         ),
         (format!("{eth}{}", eth.replace("ETH", "WEI")), "assets.toml:7:9: contract or native coin of `eip155:1`"),
         (usdc.clone(), "assets.toml:3:9: chain `eip155:1` has assets but no native coin"),
@@ -250,8 +250,8 @@ fn roster_rejects_duplicate_keys_certificates_and_names() {
     let client_key = "intent_key = \"ed25519:3d40";
     let operator_key = roster.lines().find(|l| l.starts_with(client_key)).unwrap();
     for (from, to, part) in [
-        ("node-2\"", "node-1\"", "14:8: node `node-1` is there twice"),
-        ("id = \"operator\"", "id = \"payout-service\"", "client `payout-service` is there twice"),
+        ("node-2\"", "node-1\"", "14:8: node `node-1` appears twice"),
+        ("id = \"operator\"", "id = \"payout-service\"", "client `payout-service` appears twice"),
         (second_identity, &first_identity, "public key `p256:0360fed"),
         // Another spelling would be another name for the same key.
         (
@@ -287,7 +287,7 @@ fn fault_tolerance_has_a_default_that_the_roster_can_override() {
     for (text, part) in [
         (
             "faulty = 200\nrestored = 0",
-            "`faulty = 200, restored = 0` is not a valid tolerance: together fewer than the nodes",
+            "`faulty = 200, restored = 0` is not a valid tolerance: the sum must be less than the number of nodes",
         ),
         ("faulty = 1", "missing field `restored`"),
         ("faulty = 1\nrestored = 1\nquorum = 2", "unknown field `quorum`"),
@@ -308,8 +308,8 @@ fn versions_and_lists_are_parsed_strictly() {
     // Older nodes do not know the `edition` setting, so edition 1 is expressed by omitting it.
     assert_eq!(bundle(&with("bundle.toml", "version = 1")).edition(), Edition::One);
     assert_eq!(bundle(&with("bundle.toml", "version = 1\nedition = 2")).edition(), Edition::Two);
-    let later = format!("edition {}, and this version reads up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
-    for (edition, part) in [(0, "from 2"), (1, "leaves the key out"), (Edition::NEWEST.number() + 1, &*later)] {
+    let later = format!("edition {}, but this program supports up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
+    for (edition, part) in [(0, "from 2"), (1, "omit this setting"), (Edition::NEWEST.number() + 1, &*later)] {
         let e = refused(&with("bundle.toml", &format!("version = 1\nedition = {edition}"))).to_string();
         assert!(e.starts_with("bundle.toml:2:11: ") && e.contains(part), "{e}");
     }

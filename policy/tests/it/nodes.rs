@@ -69,7 +69,7 @@ fn new_machine_finds_its_sync_sources_in_any_later_roster() {
         |text: &str, seat| tellers(&read_roster(text).unwrap(), &name(seat)).map(|q| (q.voters().len(), q.votes()));
     let second = then(&founded(&[1, 2, 3]), &[1, 2, 13]);
     assert_eq!((told(&second, 1), told(&second, 3)), (None, Some((2, 2))));
-    assert_eq!(told(&then(&second, &[1, 12, 13]), 3), Some((1, 2)), "a lost teller lowers nothing");
+    assert_eq!(told(&then(&second, &[1, 12, 13]), 3), Some((1, 2)), "losing a sync source does not lower the quorum");
     assert_eq!(told(&then(&second, &[11, 12, 23]), 3), None, "a rebuilt cluster");
 }
 

@@ -188,7 +188,7 @@ fn unknown_names_in_payment_rules_are_rejected() {
         ("context.payment.creditor in List::\"supplier\"", "there is no list `supplier`"),
         ("context.payment.currency == \"eur\"", "there is no currency `eur`"),
         ("[\"EUR\", \"EUT\"].contains(context.payment.currency)", "there is no currency `EUT`"),
-        ("context.payment.charges == \"OUR\"", "there is no bearer of charges `OUR`"),
+        ("context.payment.charges == \"OUR\"", "there is no charge bearer `OUR`"),
         ("context.payment.creditor in Group::\"payouts\"", "policy.cedar:1:"),
         ("context.tx.asset == \"USDC\"", "not found"),
     ] {
@@ -324,7 +324,7 @@ fn rules_must_use_the_canonical_account_identifier() {
     let rule = r#"@id("r") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor == Account::"other:DEBLZ:37040044/532013000" };"#;
     let e = refused(&of_two(files(rule))).to_string();
-    assert!(e.starts_with("policy.cedar:2:") && e.contains("is `DE89370400440532013000` in every request"), "{e}");
+    assert!(e.starts_with("policy.cedar:2:") && e.contains("is normalized to `DE89370400440532013000` in every request"), "{e}");
     // Edition 1 still loads it. Nodes of the first release compare accounts as written, and have such bundles on disk.
     bundle(&files(rule));
 }
@@ -349,7 +349,7 @@ fn rules_can_check_the_account_currency_and_every_service_level() {
     assert_eq!(denied(pay(&b, payment.clone())).forbidden_by, ["no-exchange"]);
     payment.blocks[0].debtor_currency = Currency::parse("USD");
     assert_eq!(pay(&b, payment.clone()), permit("all"));
-    assert!(refused(&files(rule)).to_string().contains("`debtor_currency` is there from edition 2 on"));
+    assert!(refused(&files(rule)).to_string().contains("`debtor_currency` requires bundle edition 2"));
 
     let urgent = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
         @id("slow") forbid (principal, action == Action::"sign_payment", resource)
@@ -460,7 +460,7 @@ fn rule_matches_a_bank_by_any_of_its_identifiers() {
         when { context.payment.banks.contains("CHASUS33") };"#,
     );
     released.insert("bundle.toml".into(), b"version = 1".to_vec());
-    assert!(refused(&released).to_string().contains("`banks` is there from edition 2 on"));
+    assert!(refused(&released).to_string().contains("`banks` requires bundle edition 2"));
 }
 
 /// An IBAN identifies its bank by itself.
@@ -503,7 +503,7 @@ fn transfer_decision_does_not_depend_on_the_preceding_transfer() {
         let decide = |transfers| pay(&b, PaymentFacts { total: Amount::from(20_000), ..file(vec![transfers]) });
         let rule = |one: &CreditTransfer| if decide(vec![one.clone()]) == permit("yes") { "yes" } else { "no" };
         let alone: Vec<_> = transfers.iter().map(rule).collect();
-        assert!(alone.contains(&"yes") && alone.contains(&"no"), "{condition} tells none apart");
+        assert!(alone.contains(&"yes") && alone.contains(&"no"), "{condition} does not distinguish any transfers");
         for (first, its_rule) in transfers.iter().zip(&alone) {
             for (second, rule) in transfers.iter().zip(&alone).filter(|(_, rule)| *rule != its_rule) {
                 let both = decide(vec![first.clone(), second.clone()]);

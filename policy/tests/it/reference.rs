@@ -43,7 +43,7 @@ fn s_2_2_decisions_match_an_independent_evaluator() {
     // Every verdict must occur often enough for the comparison to be meaningful.
     let count = |word: &str| seen.iter().filter(|seen| **seen == word).count();
     let rare: Vec<_> = Verdict::WORDS.into_iter().filter(|word| count(word) * 100 < seen.len()).collect();
-    assert!(rare.is_empty(), "hardly ever: {rare:?}");
+    assert!(rare.is_empty(), "verdicts that are too rare: {rare:?}");
 }
 
 /// Compares both evaluators on the requests of one bundle, and returns the names of the verdicts.

@@ -216,15 +216,15 @@ fn restrictive_change_permits_nothing_new_and_removes_no_protective_right() {
                 continue;
             }
             let more: Vec<_> = is.difference(was).collect();
-            assert!(more.is_empty(), "seed {seed}, only now: {more:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
+            assert!(more.is_empty(), "seed {seed}, newly permitted: {more:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
             let taken: Vec<_> = was.difference(is).filter(|(_, protects)| *protects).collect();
-            assert!(taken.is_empty(), "seed {seed}, taken at once: {taken:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
+            assert!(taken.is_empty(), "seed {seed}, revoked without a time lock: {taken:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
             tightened += 1;
             less += usize::from(is.len() < was.len());
         }
     }
     let seen = [tightened, less, disarming];
-    assert!(seen.iter().all(|count| *count >= 20), "too few to mean something: {seen:?}");
+    assert!(seen.iter().all(|count| *count >= 20), "too few samples: {seen:?}");
 }
 
 fn between(old: &Files, new: &Files) -> Vec<Change> {
@@ -267,17 +267,17 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
     let (tighter, looser) = told(&before, &gone);
     assert_eq!(looser, [""; 0]);
     let expected = [
-        "own: a forbid is gone with payout-service, whom alone it was for",
-        "own: a limit is gone with payout-service, whom alone it was for",
-        "payout-service: the client is gone (tenant acme, groups payouts)",
+        "own: a forbid is removed with payout-service, the only client it applied to",
+        "own: a limit is removed with payout-service, the only client it applied to",
+        "payout-service: the client is removed (tenant acme, groups payouts)",
     ];
     assert_eq!(tighter, expected);
     let (_, back) = told(&gone, &base);
-    assert!(back.contains(&"payout-service: the client is new (tenant acme, groups payouts)".to_owned()), "{back:?}");
+    assert!(back.contains(&"payout-service: the client is added (tenant acme, groups payouts)".to_owned()), "{back:?}");
 
     let spki = "4".repeat(64);
     let second = changed("roster.toml", &format!("[\"{spki}\"]"), &format!("[\"{spki}\", \"{}\"]", "6".repeat(64)));
-    assert_eq!(told(&second, &base), (vec![format!("payout-service: TLS key {} is gone", "6".repeat(64))], vec![]));
+    assert_eq!(told(&second, &base), (vec![format!("payout-service: TLS key {} is removed", "6".repeat(64))], vec![]));
     assert_eq!(told(&base, &second).0, [""; 0]);
 
     let keys = |file, from: &str, to: &str| told(&base, &changed(file, from, to));
@@ -286,11 +286,11 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
     let graces = "    \"ed25519:66cd608b928b88e50e0efeaa33faf1c43cefe07294b0b87e9fe0aba6a3cf7633\",\n";
     assert!(keys("roster.toml", graces, "").0[0].starts_with("grace: key ed25519:66cd608b"));
     let frank = "[[admin]]\nname = \"frank\"\nkeys = [\"ed25519:d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737\"]\n";
-    assert_eq!(keys("roster.toml", frank, ""), (vec!["frank: the admin is gone".into()], vec![]));
+    assert_eq!(keys("roster.toml", frank, ""), (vec!["frank: the admin is removed".into()], vec![]));
     // Replacing a key is also a permissive change.
     let (tighter, looser) =
         keys("groups.toml", "91a28a0b74381593a4d9469579208926afc8ad82c8839b7644359b9eba9a4b3a", &public(77));
-    assert!(tighter[0].ends_with("is gone") && looser[0].ends_with("is new"), "{tighter:?} {looser:?}");
+    assert!(tighter[0].ends_with("is removed") && looser[0].ends_with("is added"), "{tighter:?} {looser:?}");
 }
 
 /// The hex digits of a public key that nobody has yet.
@@ -309,7 +309,7 @@ fn removing_an_admin_while_lowering_the_admin_quorum_is_permissive() {
     assert!(String::from_utf8(two["roster.toml"].clone()).unwrap().contains(grace));
     let (tighter, looser) = told(&three, &two);
     assert_eq!((tighter.len(), looser.len()), (0, 2), "{tighter:?} {looser:?}");
-    assert!(looser.contains(&": admins who must sign go from 3 to 2".to_owned()));
+    assert!(looser.contains(&": the number of admins who must sign changes from 3 to 2".to_owned()));
 }
 
 #[test]

@@ -131,8 +131,8 @@ fn missing_attestation_matters_only_if_rule_evaluation_reads_it() {
 #[test]
 fn invalid_risk_rules_and_providers_are_rejected() {
     for (when, said) in [
-        ("when { context has risk && context.risk.score > 70 }", "cannot ask whether a statement is there"),
-        ("when { context has risk.score }", "cannot ask whether a statement is there"),
+        ("when { context has risk && context.risk.score > 70 }", "cannot test whether an attestation is present"),
+        ("when { context has risk.score }", "cannot test whether an attestation is present"),
         ("when { {all: context}.all has risk }", "nor use `context` as a whole"),
         ("when { context.risk.verdict == \"High\" }", "there is no verdict `High`"),
         ("when { [\"low\", \"hgih\"].contains(context.risk.verdict) }", "there is no verdict `hgih`"),
@@ -149,16 +149,16 @@ fn invalid_risk_rules_and_providers_are_rejected() {
         "policy.cedar".into(),
         b"@id(\"r\") forbid (principal, action, resource) when { context.risk.score > 1 };".into(),
     );
-    assert!(refused(&freezes).to_string().contains("risk"), "no source keeps anybody from a freeze");
+    assert!(refused(&freezes).to_string().contains("risk"), "a risk provider must not be able to block a freeze");
     let (own, of_client) =
         (engine().verifying_key().to_string(), bundle(&example()).roster().clients[0].intent_key.to_string());
     for (from, to, said) in [
-        ("\"risk\"", "\"tx\"", "name of a source"),
-        ("\"risk\"", "\"a: Long, b\"", "name of a source"),
-        (&own, &of_client, "roster.toml has this one"),
+        ("\"risk\"", "\"tx\"", "risk provider name"),
+        ("\"risk\"", "\"a: Long, b\"", "risk provider name"),
+        (&own, &of_client, "roster.toml already uses this one"),
         ("[\"m1\", \"m2\"]", "[]", "`models`"),
         ("max_score = 100\nverdicts = [\"low\", \"high\"]", "", "`max_score`, `verdicts` or both"),
-        ("[[source]]", &(sources() + "[[source]]"), "is there twice"),
+        ("[[source]]", &(sources() + "[[source]]"), "appears twice"),
     ] {
         let error = refused(&files(&sources().replace(from, to), &[])).to_string();
         assert!(error.starts_with("sources.toml") && error.contains(said), "{to}: {error}");

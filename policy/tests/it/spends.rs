@@ -144,7 +144,7 @@ fn solana_sponsors_and_non_wallet_payees_must_be_listed_in_the_bundle() {
     assert_eq!(
         verdict(&wallets(), "sol", &usdc(&FREIGHT.replace('F', "f"), Payee::Wallet)),
         "POLICY_DENIED",
-        "capitals count"
+        "Base58 is case-sensitive"
     );
 }
 
@@ -204,18 +204,18 @@ fn addresses_and_settings_are_validated_wherever_they_appear() {
     let in_rule = |address: &str| format!("context.tx.to == Address::\"{address}\"");
     let listed = "context.tx.to in List::\"vendors\"";
     for (file, from, to, said) in [
-        ("lists/vendors.txt", PAPER, mistyped.as_str(), "with a right checksum"),
-        ("lists/vendors.txt", PAPER, "1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMh", "with a right checksum"),
+        ("lists/vendors.txt", PAPER, mistyped.as_str(), "with a valid checksum"),
+        ("lists/vendors.txt", PAPER, "1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMh", "with a valid checksum"),
         ("lists/vendors.txt", FREIGHT, short, "32 bytes in Base58"),
         ("lists/vendors.txt", "Paper vendor", OTHER, "two"),
-        ("policy.cedar", listed, &in_rule(&mistyped), "with a right checksum"),
+        ("policy.cedar", listed, &in_rule(&mistyped), "with a valid checksum"),
         ("policy.cedar", listed, &in_rule(&PAPER.to_uppercase()), PAPER),
         ("policy.cedar", listed, "context.tx.chain == \"bitcoin\"", "bip122:000000000019d6689c085ae165831e93"),
         ("policy.cedar", listed, "context.tx.amount.lessThan(decimal(\"0.00000546\"))", "context.tx.units"),
-        ("limits.toml", "by = [\"to\"]", &format!("to = \"{mistyped}\""), "with a right checksum"),
+        ("limits.toml", "by = [\"to\"]", &format!("to = \"{mistyped}\""), "with a valid checksum"),
         ("assets.toml", MINT, short, "32 bytes in Base58"),
         ("assets.toml", "decimals = 8", "decimals = 18", "8 decimals for BTC"),
-        ("assets.toml", "19d6", "19d7", "no network of Bitcoin or Solana"),
+        ("assets.toml", "19d6", "19d7", "no Bitcoin or Solana network"),
         ("networks.toml", "\"bitcoin-signet\"", "\"signet\"", "bitcoin-signet"),
         ("networks.toml", "\"btc\"", "\"BTC\"", "btc"),
         ("networks.toml", "\"rehearsal\"", "\"btc\"", "twice"),

@@ -94,7 +94,7 @@ fn unknown_values_are_rejected_at_load() {
         format!("@id(\"r\") permit (principal, action == Action::\"{action}\", resource) when {{ {condition} }};")
     };
     for (action, condition, says) in [
-        ("change_kek", r#"context.kek.change == "shred""#, "there is no change of a KEK `shred`"),
+        ("change_kek", r#"context.kek.change == "shred""#, "there is no KEK change `shred`"),
         ("wrap", r#"context.wrap.context.contains("ledger")"#, "there is no pair `ledger`"),
         ("wrap", r#"context.wrap.context.containsAny(["a=b", "ledger"])"#, "there is no pair `ledger`"),
         ("create_key", r#"context.spec.purpose == "wrap""#, "there is no purpose `wrap`"),

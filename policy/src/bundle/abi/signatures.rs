@@ -78,7 +78,7 @@ fn params(list: &str, depth: usize) -> Result<Vec<Param>, &'static str> {
     if list.trim().is_empty() {
         return Ok(Vec::new());
     }
-    let depth = depth.checked_sub(1).ok_or("there are too many tuples within tuples")?;
+    let depth = depth.checked_sub(1).ok_or("tuples are nested too deeply")?;
     let mut open = 0_usize;
     let between = |c: char| {
         match c {
@@ -100,7 +100,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
             let (sizes, names) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
             let components = params(inner, depth)?;
             if components.is_empty() {
-                return Err("a tuple has members: `tuple(address token, uint256 amount) item`");
+                return Err("a tuple must have members: `tuple(address token, uint256 amount) item`");
             }
             (format!("tuple{sizes}"), components, names)
         }
@@ -109,7 +109,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
             let kind = in_full(kind);
             // Selectors are computed from ABI types, so user-defined types cannot be used.
             DynSolType::parse(&kind).map_err(
-                |_| "an argument has a type of its own: write a struct as `tuple(...)`, a contract as `address`, an enum as `uint8`",
+                |_| "an argument has a user-defined type: write a struct as `tuple(...)`, a contract as `address`, an enum as `uint8`",
             )?;
             (kind, Vec::new(), names)
         }

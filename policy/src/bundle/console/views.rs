@@ -64,11 +64,11 @@ impl View {
     pub(super) fn load(source: &Source<'_>, row: &ViewToml, groups: &Groups) -> Result<Self, BundleError> {
         let group = row.group.get_ref().clone();
         if groups.group(&group).is_none() {
-            let known = "groups of persons are those of groups.toml";
-            return Err(source.error(&row.group, Problem::UnknownName { what: "group of persons", name: group, known }));
+            let known = "approver groups are defined in groups.toml";
+            return Err(source.error(&row.group, Problem::UnknownName { what: "approver group", name: group, known }));
         }
         if row.tenants.is_empty() && (row.keys.is_some() || row.screens.is_empty()) {
-            let message = "a view needs `tenants`, such as [\"acme\"] or [\"*\"], or `screens` alone".into();
+            let message = "a view needs `tenants`, such as [\"acme\"] or [\"*\"], unless it has only `screens`".into();
             return Err(source.error(&row.group, Problem::Toml { message }));
         }
         let tenant = |given| source.value(given, "tenant", NAME_FORM, |name| Tenant::parse(name).ok());

@@ -17,7 +17,7 @@ pub(super) fn why_never(scope: &Scope, known: &Known<'_>) -> Option<&'static str
     let still = scope.domain.is_some() || with_cards || action.is_some_and(|action| MOVES_NOTHING.contains(&action));
     let of_value = scope.asset.is_some() || scope.to.is_some() || scope.list.is_some();
     if with_cards && scope.key.is_some() {
-        return Some("cards are kept in a token domain and not with a key; name the `domain`");
+        return Some("card actions use a token domain, not a key; set `domain` instead");
     }
     if action.is_some() && !with_cards && scope.domain.is_some() {
         return Some("this action is for keys, and not for a token domain");
@@ -27,8 +27,7 @@ pub(super) fn why_never(scope: &Scope, known: &Known<'_>) -> Option<&'static str
     }
     if of_value && !on_chains(scope, known) && !at_banks(scope, known) {
         return Some(
-            "on chains assets of assets.toml go to addresses (`sign` and others), in payment files currencies go to bank \
-             accounts (`sign_payment`)",
+            "its asset, payee and action do not go together; assets in assets.toml are paid to addresses (`sign` and others), and currencies to bank accounts (`sign_payment`)",
         );
     }
     let entries = scope.list.as_ref().and_then(|list| known.lists.get(list));

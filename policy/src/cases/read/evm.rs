@@ -89,13 +89,13 @@ impl Reader<'_> {
     pub(super) fn call(&self, row: &CallToml) -> Result<OpaqueFacts, BundleError> {
         let contract = self.bundle.contracts.by_name(row.contract.get_ref());
         let (chain, to, mut functions) =
-            contract.ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are those of contracts.toml"))?;
+            contract.ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are defined in contracts.toml"))?;
         let function = functions.find(|function| function.word == *row.function.get_ref()).ok_or_else(|| {
-            let known = "functions are those of the contract's ABI that change something and are of no standard";
+            let known = "the function must be in the contract's ABI, and be neither read-only nor part of a token standard such as ERC-20";
             self.unknown(&row.function, "function", known)
         })?;
         let input = function.write(&row.args).ok_or_else(|| {
-            let (given, want) = (row.args.join(", "), "a text for each argument of the function, of its type");
+            let (given, want) = (row.args.join(", "), "one string per function argument, matching its type");
             self.source.error(&row.function, Problem::Value { what: "list of arguments", given, want })
         })?;
         let chain = Spanned::new(row.contract.span(), chain.to_owned());
@@ -109,8 +109,8 @@ impl Reader<'_> {
     pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
         let chain = row.chain.get_ref();
         if Network::parse(chain).is_some() && self.bundle.edition() >= Edition::Two {
-            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin or Solana asks with `spend`");
-            return Err(self.source.error(&row.chain, Problem::Value { what: "chain of a transfer", given, want }));
+            let (given, want) = (chain.clone(), "an EVM chain; a case for Bitcoin or Solana uses `spend`");
+            return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));
         }
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
         let from = self.optional(row.from.as_ref())?;
@@ -144,7 +144,7 @@ impl Reader<'_> {
             (None, true) => (self.known(chain, &row.asset)?.0, Most::Unlimited),
             (Some(_), true) | (None, false) => {
                 let (given, want) = (row.asset.get_ref().clone(), "either an `amount` or `unlimited = true`");
-                return Err(self.source.error(&row.asset, Problem::Value { what: "leave to move", given, want }));
+                return Err(self.source.error(&row.asset, Problem::Value { what: "allowance", given, want }));
             }
         };
         let contract = self.optional(row.contract.as_ref())?;
@@ -188,7 +188,7 @@ impl Reader<'_> {
     pub(super) fn typed_data(&self, row: &TypedDataToml) -> Result<TypedDataFacts, BundleError> {
         let field = |given: &Spanned<String>| {
             let split = |s: &str| s.split_once('=').map(|(path, value)| (path.to_owned(), value.to_owned()));
-            self.source.value(given, "value of typed data", "`path=value`", split)
+            self.source.value(given, "typed data value", "`path=value`", split)
         };
         Ok(TypedDataFacts {
             chain: row.chain.clone(),
@@ -216,18 +216,18 @@ impl Reader<'_> {
         let amount = Amount::from(self.units(amount, decimals)?);
         let Some(item) = item else { return Ok((asset, amount)) };
         let number = |s: &str| s.parse().ok().map(u128::into);
-        let id = self.source.value(item, "number of a piece", "decimal digits in quotes", number)?;
+        let id = self.source.value(item, "NFT ID", "decimal digits in quotes", number)?;
         Ok((AssetRef::Item { contract: asset.contract().unwrap_or_default().to_owned(), id }, amount))
     }
 
     pub(super) fn known(&self, chain: &str, symbol: &Spanned<String>) -> Result<(AssetRef, u8), BundleError> {
         let found = self.bundle.assets.by_symbol(chain, symbol.get_ref());
-        found.ok_or_else(|| self.unknown(symbol, "asset", "assets of a chain are those of assets.toml"))
+        found.ok_or_else(|| self.unknown(symbol, "asset", "a chain's assets are defined in assets.toml"))
     }
 
     fn fee(&self, chain: &Spanned<String>, fee: &Spanned<String>) -> Result<Amount, BundleError> {
         let native = self.bundle.assets.find(chain.get_ref(), &AssetRef::Native);
-        let native = native.ok_or_else(|| self.unknown(chain, "chain", "chains are those of assets.toml"))?;
+        let native = native.ok_or_else(|| self.unknown(chain, "chain", "chains are defined in assets.toml"))?;
         Ok(Amount::from(self.units(fee, native.decimals)?))
     }
 

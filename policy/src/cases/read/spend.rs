@@ -38,7 +38,7 @@ impl Reader<'_> {
         let network = self.source.value(&row.network, "network", Network::NAMES, Network::parse)?;
         let units = |given: &Spanned<String>, decimals| {
             let too_large =
-                Problem::Value { what: "amount", given: given.get_ref().clone(), want: "what 64 bits hold" };
+                Problem::Value { what: "amount", given: given.get_ref().clone(), want: "it must fit in 64 bits" };
             u64::try_from(self.units(given, decimals)?).map_err(|_| self.source.error(given, too_large))
         };
         let payout = |pay: &PayToml| {

@@ -19,13 +19,13 @@ pub(super) struct StatementToml {
 impl Reader<'_> {
     pub(super) fn statements(&self, row: &CaseToml, asked: &Asked) -> Result<Vec<SourceStatement>, BundleError> {
         if let Some(name) = row.statements.keys().next().filter(|_| !matches!(asked, Asked::Sign(_))) {
-            return Err(self.unknown(name, "source", "only requests to sign have statements"));
+            return Err(self.unknown(name, "risk provider", "only signing requests have attestations"));
         }
         row.statements.iter().map(|(name, said)| self.statement(name, said)).collect()
     }
 
     fn statement(&self, name: &Spanned<String>, row: &StatementToml) -> Result<SourceStatement, BundleError> {
-        let unknown = || self.unknown(name, "source", "sources are those of sources.toml");
+        let unknown = || self.unknown(name, "risk provider", "risk providers are defined in sources.toml");
         let mut sources = self.bundle.sources.iter();
         let (known, source) = sources.find(|(known, _)| known.as_str() == name.get_ref()).ok_or_else(unknown)?;
         let model = match &row.model {
@@ -41,8 +41,8 @@ impl Reader<'_> {
             || verdict.is_some() == source.verdicts.is_empty()
         {
             let want =
-                "the `score` up to `max_score` and the `verdict` that sources.toml has for it; for a missing one, none";
-            return Err(self.source.error(name, Problem::Value { what: "statement", given: known.to_string(), want }));
+                "give the `score` (up to `max_score`) and `verdict` that sources.toml defines for the provider; to test a missing attestation, omit the entry";
+            return Err(self.source.error(name, Problem::Value { what: "attestation", given: known.to_string(), want }));
         }
         Ok(SourceStatement {
             source: known.clone(),

@@ -14,14 +14,14 @@ fn a_limit_that_never_applies_is_refused() {
         ("count = 1\naction = \"sign_message\"\nasset = \"USDC\"".to_owned(), "this action moves nothing"),
         ("count = 1\ndomain = \"cards\"\nlist = \"vendors\"".to_owned(), "this action moves nothing"),
         ("count = 1\ndomain = \"cards\"\naction = \"sign\"".to_owned(), "this action is for keys"),
-        ("count = 1\nkey = \"hot\"\naction = \"reveal\"".to_owned(), "cards are kept in a token domain"),
+        ("count = 1\nkey = \"hot\"\naction = \"reveal\"".to_owned(), "card actions use a token domain"),
         (
             "max = \"5\"\naction = \"sign\"\nasset = \"EUR\"".to_owned(),
-            "on chains assets of assets.toml go to addresses",
+            "assets in assets.toml are paid to addresses",
         ),
-        ("max = \"5\"\naction = \"sign_payment\"\nasset = \"USDC\"".to_owned(), "on chains assets"),
-        (format!("max = \"5\"\nasset = \"USDC\"\n{iban}"), "on chains assets"),
-        (format!("count = 1\nlist = \"vendors\"\n{iban}"), "on chains assets"),
+        ("max = \"5\"\naction = \"sign_payment\"\nasset = \"USDC\"".to_owned(), "do not go together"),
+        (format!("max = \"5\"\nasset = \"USDC\"\n{iban}"), "do not go together"),
+        (format!("count = 1\nlist = \"vendors\"\n{iban}"), "do not go together"),
         (format!("count = 1\nlist = \"vendors\"\nto = \"{STRANGER}\""), "its `to` is not in its `list`"),
     ] {
         let mut files = limit(&fields);
@@ -54,7 +54,7 @@ fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
         files
     };
     let e = refused(&with_assets(&format!("{}{twice}", row("")))).to_string();
-    assert!(e.contains("`USDC on eip155:5042` is there twice") && e.contains("`also_decimals`"), "{e}");
+    assert!(e.contains("`USDC on eip155:5042` appears twice") && e.contains("`also_decimals`"), "{e}");
     assert!(refused(&with_assets(&row(&format!("also = \"{DOOR}\"")))).to_string().contains("with `also_decimals`"));
 
     let files = with_assets(&row(&format!("also = \"{DOOR}\"\nalso_decimals = 6")));

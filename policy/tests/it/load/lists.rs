@@ -27,7 +27,7 @@ fn bad_address_checksum_is_reported_as_a_typo_everywhere() {
     let e = refused_vendors(&format!("# whom we pay\n{CHECKSUMMED}\n  {swapped} # paper\n"));
     assert!(e.starts_with("lists/vendors.txt:3:3: ") && e.contains("has a typing error"), "{e}");
     let first = with("lists/vendors.txt", &swapped);
-    assert!(matches!(bundle(&first).doubts()[0].problem, Problem::Checksum { .. }), "nodes have such lists");
+    assert!(matches!(bundle(&first).doubts()[0].problem, Problem::Checksum { .. }), "edition 1 only warns");
 
     let asset = |contract: &str| {
         let rest = "symbol = \"USDC\"\nchain = \"eip155:1\"\ndecimals = 6\n";
@@ -103,7 +103,7 @@ fn payee_has_one_name_and_renaming_is_a_permissive_change() {
         let all = changes(old, new);
         assert_eq!(all.iter().map(|change| change.direction).collect::<Vec<_>>(), [Direction::Looser]);
     }
-    assert_eq!(changes(&named, &other)[0].words, format!("names of payees change: {VENDOR} is called Ink"));
+    assert_eq!(changes(&named, &other)[0].words, format!("payee names change: {VENDOR} is called Ink"));
     // Removing an entry together with its name is a restrictive change.
     assert!(tightens_only(&changes(&named, &vendors(""))));
 }
@@ -124,7 +124,7 @@ fn spreadsheet_exports_are_parsed_correctly() {
     for (bad, says) in [
         (
             format!("{VENDOR},Acme,Berlin\n"),
-            "lists/vendors.txt:1:49: a line has an address or account and at most one name",
+            "lists/vendors.txt:1:49: a line must have one address or account and at most one name",
         ),
         (format!("Vendors of 2026\n{VENDOR}\n"), "lists/vendors.txt:1:1: `Vendors of 2026` is not a valid address"),
         (format!("{VENDOR}\u{200b}\n"), "lists/vendors.txt:1:1: there is an invisible character (U+200B)"),
@@ -191,7 +191,7 @@ fn names_may_contain_separators_and_tables_may_contain_spreadsheet_artifacts() {
     let quoted = summary(&vendors(&format!("{VENDOR} = \"Unit #5 Ltd\" # paper")), &payout(1_000_000));
     assert!(quoted.contains("calls Unit #5 Ltd; fee"), "{quoted}");
     for line in [format!("{VENDOR} = Unit #5 Ltd"), format!("Unit #5 Ltd;{VENDOR}"), format!("{VENDOR},C# Ltd")] {
-        assert!(refused_vendors(&line).contains("put a name that has one into quotes"), "{line}");
+        assert!(refused_vendors(&line).contains("quote a name that contains it"), "{line}");
     }
 }
 

@@ -39,7 +39,7 @@ fn non_canonical_literal_is_rejected_with_the_canonical_form() {
     );
     assert!(e.starts_with(&start), "{e}");
     let e = refused_from_edition_two("sign_typed_data", "context.typed.fields.contains(\"sum=0x77359400\")");
-    assert!(e.contains("write `sum=2000000000`; if the value is bytes or text, ask for either"), "{e}");
+    assert!(e.contains("write `sum=2000000000`; if the value is bytes or text, match both forms"), "{e}");
     for (action, condition, literal, written) in [
         ("sign_typed_data", "context.typed.chain == \"1\"", "1", "chain is written `eip155:1`"),
         ("sign_typed_data", "\"0x1\" != context.typed.chain", "0x1", "chain is written `eip155:1`"),
@@ -60,7 +60,7 @@ fn non_canonical_literal_is_rejected_with_the_canonical_form() {
     // The first edition does not have this field.
     let banks = rule("sign_payment", "context.payment.banks.contains(\"GBDSC:20-20-15\")");
     let e = refused(&of_edition_two(&banks)).to_string();
-    assert!(e.contains("`GBDSC:20-20-15` never matches: this name of a bank is written `GBDSC:202015`"), "{e}");
+    assert!(e.contains("`GBDSC:20-20-15` never matches: this bank identifier is written `GBDSC:202015`"), "{e}");
 }
 
 #[test]
@@ -100,11 +100,11 @@ fn numbers_outside_of_a_fields_range_are_refused() {
 /// Otherwise a forbid could target transactions that cannot exist.
 #[test]
 fn a_method_belongs_to_one_action() {
-    let says = "`approve` is not a valid method of a movement: it gives leave to move value: `context.allowance.method`, of the action \
+    let says = "`approve` is not a valid transfer method: it grants an allowance, so use `context.allowance.method` with the action \
                 `sign_allowance`";
     assert_refused("sign", "context.tx.method == \"approve\"", "\"approve\"", says);
     let says =
-        "`transferFrom` is not a valid method of leave: it moves value: `context.tx.method`, of the action `sign`";
+        "`transferFrom` is not a valid allowance method: it moves value, so use `context.tx.method` with the action `sign`";
     assert_refused("sign_allowance", "context.allowance.method == \"transferFrom\"", "\"transferFrom\"", says);
     bundle(&of_edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
 }
@@ -139,11 +139,11 @@ fn unlikely_values_load_with_a_warning() {
             "3:35: `sepa` may be mistyped: ISO 20022 has no such service level",
         ),
         ("sign_payment", "context.payment.instrument == \"inst\"", "3:38: `inst` may be mistyped"),
-        ("sign_payment", "context.payment.bank == \"CHASUS33\"", "a file may name `CHASUS33` otherwise"),
+        ("sign_payment", "context.payment.bank == \"CHASUS33\"", "a payment file may identify bank `CHASUS33` differently"),
         (
             "sign_payment",
             "context.payment.creditor in List::\"vendors\"",
-            "3:42: `vendors` may be mistyped: the list has nothing of this kind",
+            "3:42: `vendors` may be mistyped: the list has no entries of this kind",
         ),
         (
             "sign_typed_data",
@@ -263,5 +263,5 @@ fn lookalike_characters_are_reported() {
     // Cedar takes a no-break space for a space, and TOML does not.
     bundle(&with("policy.cedar", &rule("sign", "context.now.hour\u{a0}< 6")));
     let e = refused(&with("bundle.toml", "version =\u{a0}1")).to_string();
-    assert!(e.starts_with("bundle.toml:1:10: there is a space that is none to programs"), "{e}");
+    assert!(e.starts_with("bundle.toml:1:10: there is a non-ASCII space"), "{e}");
 }
