@@ -65,7 +65,7 @@ pub struct Report {
     pub approvals: Vec<ApprovalLine>,
     /// Partial signatures that were released.
     pub releases: u64,
-    /// Requests with a signature that verifies.
+    /// Number of signatures that verify. A request can have several.
     pub signatures: u64,
     /// Keys that all their participants certified.
     pub keys: u64,

@@ -45,13 +45,13 @@ struct Body {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadStatement {
     /// Not canonical, or a field is not valid.
-    #[error("the statement is malformed")]
+    #[error("the signed message is malformed")]
     Malformed,
     /// The node is not in the roster, or the certificate is for another cluster.
-    #[error("the statement's node is not in the roster")]
+    #[error("the node that signed the message is not in the roster")]
     UnknownNode,
     /// A signature does not verify.
-    #[error("the statement's signature does not verify")]
+    #[error("the message's signature does not verify")]
     Signature,
 }
 

@@ -1,5 +1,4 @@
-//! Reservations against velocity limits, and the rules for when they conflict (`docs/adr/0009`). In identifiers, a
-//! "claim" is a reservation, a "line" is a limit bucket and a "piece" is a reserved range.
+//! Reservations against velocity limits, and the rules for when they conflict (`docs/adr/0009`).
 //!
 //! A limit bucket with a budget of `max` units per window is modelled as the range `[0, max)`. A request reserves
 //! subranges that add up to its charge. A node votes for a reservation only if it has not recently voted for an
@@ -194,18 +193,18 @@ impl Claims {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadClaim {
     /// Not canonical protobuf of the known fields.
-    #[error("the claim is malformed")]
+    #[error("the reservation is malformed")]
     Malformed,
     /// There are no ranges or more than eight, or they are not ascending and non-adjacent.
-    #[error("a claim has 1 to 8 pieces, ascending, with room between them")]
+    #[error("a reservation must have 1 to 8 ranges, in ascending order and not adjacent")]
     Pieces,
     /// A range extends beyond the bucket's budget.
-    #[error("a piece of the claim is outside its line")]
+    #[error("a reserved range extends beyond the limit bucket's budget")]
     Outside,
     /// The ranges do not add up to the charged amount.
-    #[error("the claim is not for the amount that is charged")]
+    #[error("the reserved ranges do not add up to the charged amount")]
     Amount,
     /// There are no buckets, too many, or two reservations in one bucket.
-    #[error("a request claims 1 to 32 lines, each once")]
+    #[error("a request must reserve budget in 1 to 32 limit buckets, once in each")]
     Lines,
 }

@@ -73,7 +73,7 @@ pub enum NoProof {
     #[error("a vote is not valid: {0}")]
     Vote(#[from] BadStatement),
     /// The votes are of two nodes.
-    #[error("the votes are not of one node")]
+    #[error("the votes were signed by different nodes")]
     TwoVoters,
     /// A correct voter could have cast both votes.
     #[error("the votes do not contradict each other")]

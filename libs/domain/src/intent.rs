@@ -32,7 +32,7 @@ pub const ENVELOPE_MAX_BYTES: usize = 64 * 1024;
 /// Maximum length of the free-text note, which is written to every audit log.
 pub const NOTE_MAX_BYTES: usize = 256;
 
-/// A decoded intent. Only [`Intent::open`] makes one from bytes, after checking the signature.
+/// A decoded intent. [`Intent::open`] checks the signature before decoding; [`Intent::read_unverified`] does not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Intent {
     /// Sixteen random bytes. Within the tenant, the id stays bound to this intent's digest for ever.
@@ -211,8 +211,7 @@ impl Intent {
         ClientId::parse(&body.client).map_err(|_| BadIntent::Field { field: "client" })
     }
 
-    /// Reads an intent without checking its signature, which is up to the caller. For showing logs, never for
-    /// decisions.
+    /// Reads an intent without checking its signature, which is up to the caller. Never base a decision on the result unless the signature has been verified.
     ///
     /// # Errors
     /// [`BadIntent`].

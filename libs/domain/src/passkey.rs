@@ -100,25 +100,25 @@ pub struct PasskeySignature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadAssertion {
     /// It is too long, or not in WebAuthn's format.
-    #[error("the passkey's answer is not well formed")]
+    #[error("the passkey's response is malformed")]
     Form,
     /// It signs a different challenge.
-    #[error("the passkey has signed something else")]
+    #[error("the passkey signed a different challenge")]
     Challenge,
     /// It comes from a console that the bundle does not list, or twice from one console.
-    #[error("the passkey was used at a page that console.toml does not name, or twice at one")]
+    #[error("the passkey was used at a console that console.toml does not list, or twice at the same console")]
     Origin,
     /// It was made in a cross-origin frame.
-    #[error("the passkey was used in a frame")]
+    #[error("the passkey was used in a cross-origin frame")]
     Frame,
     /// For another relying party.
     #[error("the passkey is for another `rp_id`")]
     Party,
     /// User presence or user verification (PIN or biometrics) is missing.
-    #[error("the device has not checked who uses it: set a PIN, a face or a finger on it")]
+    #[error("the device did not verify its user: set up a PIN, face recognition or a fingerprint on it")]
     Unverified,
     /// Synced although it was enrolled as bound to its device, or the reverse.
-    #[error("the passkey is not `synced` as it was enrolled: enrol it again")]
+    #[error("the passkey's `synced` state has changed since it was enrolled: enrol it again")]
     Backup,
     /// The cryptographic verification failed.
     #[error("the passkey's signature does not verify")]

@@ -44,9 +44,9 @@ impl ShareState {
         match self {
             Self::Opens => "has its share",
             Self::Missing => "has lost its share: its database does not have the key",
-            Self::Unsealable => "has lost its share: its token does not have the key that sealed it",
-            Self::Damaged => "has lost its share: what is on its disk does not open",
-            Self::Hollow => "has its lost share back from a backup: it signs after `tally key refresh`",
+            Self::Unsealable => "has lost its share: its HSM does not have the key that encrypted it",
+            Self::Damaged => "has lost its share: the stored share is damaged",
+            Self::Hollow => "has restored its lost share from a backup: it can sign after `tally key refresh`",
         }
     }
 }

@@ -73,7 +73,7 @@ pub enum Parts {
 
 /// Bytes that are not a public key of a supported scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are no public key of P-256, secp256k1, Ed25519 or RSA-3072 in its one encoding")]
+#[error("the bytes are not a canonically encoded P-256, secp256k1, Ed25519 or RSA-3072 public key")]
 pub struct BadPublicKey;
 
 impl PublicKey {

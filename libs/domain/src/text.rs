@@ -20,7 +20,7 @@ pub enum NotText {
     #[error("the file is UTF-16 without a byte-order mark: save it as UTF-8")]
     Unmarked,
     /// A character is cut off or invalid.
-    #[error("line {line} has a character that is no {encoding}: save the file as UTF-8")]
+    #[error("line {line} has a character that is not valid {encoding}: save the file as UTF-8")]
     Broken {
         /// The line, from 1.
         line: usize,

@@ -33,7 +33,7 @@ pub struct Token(String);
 /// Not a token: empty, too long, or with a character outside `a-z A-Z 0-9 _ -`. The error does not repeat the text,
 /// which may be a card number that was sent by mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a token: a token has 1 to 64 characters out of a-z, A-Z, 0-9, `_`, `-`")]
+#[error("the value is not a valid card token: a card token has 1 to 64 characters out of a-z, A-Z, 0-9, `_`, `-`")]
 pub struct BadToken;
 
 impl Token {

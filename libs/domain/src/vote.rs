@@ -141,7 +141,7 @@ impl VoteBody {
         })
     }
 
-    /// The owner of the reservations in `claims`.
+    /// The owner of the vote's reservations.
     pub fn claimant(&self) -> Claimant {
         let request = Claimant::of_intent(&self.tenant, self.request_id, &self.intent_digest);
         Claimant { once: self.once.unwrap_or(request.once), ..request }
@@ -169,16 +169,16 @@ pub enum BadCertificate {
     #[error("a vote is not valid: {0}")]
     Vote(#[from] BadStatement),
     /// Two votes have different bodies.
-    #[error("the votes are not for one and the same thing")]
+    #[error("the votes differ in content")]
     Differ,
     /// A member of S is missing, a node votes twice, or a node votes that may not.
-    #[error("the votes are not those of exactly S")]
+    #[error("the voters do not match the signer set")]
     NotAllOfS,
     /// A limit applies, and too few voters confirm that it has enough budget.
-    #[error("a limit applies, and the votes are too few for it")]
+    #[error("a velocity limit applies, and the votes do not reach its quorum")]
     TooFew,
     /// A certificate for a [`HomeTask`] where a session's is needed, or the other way round.
-    #[error("the votes are for another kind of work: of one node alone, or of a session")]
+    #[error("the votes are for the wrong kind of operation: a home node's task instead of a signing session, or the reverse")]
     OtherKind,
 }
 

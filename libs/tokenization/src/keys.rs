@@ -38,7 +38,7 @@ pub struct Retirable(());
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyRefusal {
     /// Tokens or data keys still depend on the key.
-    #[error("{tokens} tokens and {data_keys} data keys still depend on the key; finish the rotation first", tokens = .0.tokens, data_keys = .0.data_keys)]
+    #[error("{tokens} card tokens and {data_keys} data keys still depend on the key; finish the rotation first", tokens = .0.tokens, data_keys = .0.data_keys)]
     StillNeeded(Dependents),
     /// The key is the current one.
     #[error("the key is the current one; rotate first")]
@@ -47,7 +47,7 @@ pub enum KeyRefusal {
     #[error("the data key has been used as often as is safe; rotate it")]
     Spent,
     /// The key is not the current one.
-    #[error("the data key is not the current one; seal under the current one")]
+    #[error("the data key is not the current one; encrypt under the current one")]
     Previous,
     /// The key is destroyed.
     #[error("the key is destroyed")]

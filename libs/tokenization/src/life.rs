@@ -68,16 +68,16 @@ pub struct Shredded(());
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotUsable {
     /// It is suspended.
-    #[error("the token is suspended; resume it first")]
+    #[error("the card token is suspended; resume it first")]
     Suspended,
     /// It has no uses left.
-    #[error("the token has been used as often as its domain allows; tokenize the card again")]
+    #[error("the card token has been used as often as its domain allows; tokenize the card again")]
     UsedUp,
     /// It has expired.
-    #[error("the token has expired; tokenize the card again")]
+    #[error("the card token has expired; tokenize the card again")]
     Expired,
     /// Its card number was destroyed.
-    #[error("the token was shredded; its card number is gone for good")]
+    #[error("the card token was shredded; its card number cannot be recovered")]
     Shredded,
 }
 

@@ -47,7 +47,7 @@ pub enum BadPan {
     Issuer,
     /// More text follows a whole card number.
     #[error(
-        "there is something behind the card number, such as a verification code, which nobody may keep, or an expiry: give the number alone"
+        "the card number is followed by other data, such as a verification code (which must never be stored) or an expiry date: send only the number"
     )]
     Behind,
     /// The check digit is wrong.

@@ -42,7 +42,7 @@ struct Position {
 
 /// A page does not follow the previous one, which indicates a bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a page of a rotation does not go on from the one before")]
+#[error("a page of a rotation does not follow the previous page")]
 pub struct Backwards;
 
 impl Rotation {

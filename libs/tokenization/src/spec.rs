@@ -78,14 +78,14 @@ pub enum BadSpec {
         format: BadFormat,
     },
     /// The card token lifetime is too short or too long.
-    #[error("a token lives {LIFE_MIN_S} seconds to ten years, or for ever")]
+    #[error("a card token's lifetime must be {LIFE_MIN_S} seconds to ten years, or unlimited")]
     Life,
     /// The number of uses is too high.
-    #[error("a token's uses are 1 to {USES_MAX}, or not counted")]
+    #[error("a card token's use limit must be 1 to {USES_MAX}, or unlimited")]
     Uses,
     /// Uses are counted, but tokens are reused.
     #[error(
-        "a domain that gives the same token again cannot count its uses: two callers would share them; make it random"
+        "a domain that reuses card tokens cannot count their uses, because two callers would share the count; set reuse to `random`"
     )]
     UsesOfReused,
 }

@@ -1,4 +1,4 @@
-//! Faults of a log, in words that a person can act on.
+//! Findings: the faults that verification reports for a log.
 
 mod approval;
 mod bundle;
@@ -39,7 +39,7 @@ pub struct Finding {
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.leaf {
-            Some(leaf) => write!(f, "log of {}, leaf {leaf}: {}", self.node, self.problem),
+            Some(leaf) => write!(f, "log of {}, entry {leaf}: {}", self.node, self.problem),
             None => write!(f, "log of {}: {}", self.node, self.problem),
         }
     }

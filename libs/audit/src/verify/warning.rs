@@ -1,4 +1,4 @@
-//! Events that are allowed but worth a look, in words that a person can act on.
+//! Warnings: events that are allowed, but that an auditor should review.
 
 use std::fmt;
 use tally_domain::time::span_words;
@@ -17,7 +17,7 @@ pub struct Warning {
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "log of {}, leaf {}: {}", self.node, self.leaf, self.what)
+        write!(f, "log of {}, entry {}: {}", self.node, self.leaf, self.what)
     }
 }
 
@@ -95,7 +95,7 @@ pub enum Oddity {
     },
     /// The node was restored from an older copy, and another node's operator has accepted it.
     #[error(
-        "the node was restored from an older copy: its log goes on from leaf {to}; {by}, which had seen {seen} leaves, has the word of its operator that it is accepted"
+        "the node was restored from an older copy: its log resumes at entry {to}; {by} had seen {seen} entries, and its operator has accepted the restore"
     )]
     Restored {
         /// Index of the first entry after the restore.
@@ -154,7 +154,7 @@ pub enum Oddity {
         node: NodeName,
     },
     /// A node voted for a permissive change before its time lock had expired.
-    #[error("the node voted for policy version {version} before its wait was over; in development that may be so")]
+    #[error("the node voted for policy version {version} before its time lock expired; this is expected only in a development setup")]
     VotedEarly {
         /// The bundle's version.
         version: u64,

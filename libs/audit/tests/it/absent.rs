@@ -72,8 +72,8 @@ fn s_5_1_an_emptied_log_is_found() {
     assert_eq!(
         text,
         format!(
-            "log of node-2: node-2 voted for request {id}, attempt 1, as node-1's leaf 10 shows, but its own log does \
-             not hold the vote; leaves were removed"
+            "log of node-2: node-2 voted for request {id}, attempt 1, as node-1's log entry 10 shows, but its own log does \
+             not contain the vote; entries were removed"
         )
     );
 }

@@ -147,10 +147,10 @@ fn cancellation_is_final_and_must_come_from_the_client() {
         let mut log = good.clone();
         log.insert(at, w.cancelled(&intent, None));
         let problems: Vec<_> = check(&w, log).into_iter().map(|finding| finding.problem).collect();
-        assert_eq!(problems, vec![Problem::AfterCancellation { request }; found], "at leaf {at}");
+        assert_eq!(problems, vec![Problem::AfterCancellation { request }; found], "at entry {at}");
     }
     let forged = vec![w.boot(0), w.cancelled(&intent, Some(&key_of("stranger")))];
-    let [Finding { problem: Problem::Cancellation(bad), .. }] = &*check(&w, forged) else { panic!("it is believed") };
+    let [Finding { problem: Problem::Cancellation(bad), .. }] = &*check(&w, forged) else { panic!("the forgery was accepted") };
     assert_eq!(*bad, BadCancellation::Signature);
 }
 

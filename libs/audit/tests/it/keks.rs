@@ -52,7 +52,7 @@ fn kek_outcome_needs_a_matching_permitted_intent_and_must_be_unique() {
     // The node unwraps data that the client only asked to rewrap.
     let anew = w.wrap_wish(1, rewrap());
     let opened = Intent { action: Action::Unwrap, ..anew.clone() };
-    let What::Wrapped(mut leaf) = wrapped(&opened, 1, None) else { panic!("another leaf") };
+    let What::Wrapped(mut leaf) = wrapped(&opened, 1, None) else { panic!("unexpected event") };
     leaf.by = asked(&anew);
     assert_eq!(after_birth(&w, vec![w.received(&anew), w.permitted(&anew), What::Wrapped(leaf)]), not_asked);
     // With another KEK.
@@ -83,7 +83,7 @@ fn a_version_has_one_key_and_follows_the_one_before() {
     assert_eq!(after_birth(&w, w.kek_call(1, draw(), 2, None)), no_version);
     // The majority has named another key than the one that wraps.
     let mut log = w.kek_birth(0);
-    let What::KekMade(made) = &mut log[3] else { panic!("another leaf") };
+    let What::KekMade(made) = &mut log[3] else { panic!("unexpected event") };
     made.check_value = KeyCheckValue([7; 3]);
     let log = [log, w.kek_call(1, draw(), 1, None)].concat();
     assert_eq!(problems(&w, 0, log), [KekProblem::OtherKek { kek }]);

@@ -71,7 +71,7 @@ fn hsm_signature_needs_a_permit_the_right_key_and_its_home_node() {
     assert_eq!(problems(&w, 1, elsewhere), [Problem::NotHome { request: request(1), key, home: node_name(0) }]);
 
     let mut damaged = w.hsm_completed(&intent, 7);
-    let What::Completed { signatures, .. } = &mut damaged else { panic!("another leaf") };
+    let What::Completed { signatures, .. } = &mut damaged else { panic!("unexpected event") };
     signatures[0].signature[5] ^= 1;
     let damaged = [known(&w, 0), vec![w.received(&intent), w.permitted(&intent), damaged]].concat();
     assert_eq!(problems(&w, 0, damaged), [Problem::Signature { request: request(1) }]);

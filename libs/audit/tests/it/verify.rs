@@ -392,6 +392,6 @@ fn findings_display_as_sentences_with_a_location() {
     let found = check(&w, &log).unwrap_err();
     let id = request(1);
     let expected =
-        format!("log of node-1, leaf 1: request {id} was permitted, but the log has no intent of that digest before");
+        format!("log of node-1, entry 1: request {id} was permitted, but the log has no earlier intent with that digest");
     assert_eq!(found[0].to_string(), expected);
 }

@@ -24,7 +24,7 @@ pub(super) const SYSTEMS: [System; 15] = [
     System { code: "AUBSB", prefix: "AU", length: 6, fills: true, account: 9, form: "an Australian BSB has 6 digits, such as `062000`" },
     System { code: "CACPA", prefix: "CC", length: 9, fills: false, account: 12, form: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`" },
     System { code: "CHBCC", prefix: "SW", length: 5, fills: false, account: 12, form: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
-    System { code: "CHSIC", prefix: "SW", length: 6, fills: true, account: 12, form: "a number of SIC has 6 digits, such as `001008`" },
+    System { code: "CHSIC", prefix: "SW", length: 6, fills: true, account: 12, form: "a SIC number has 6 digits, such as `001008`" },
     System { code: "DEBLZ", prefix: "BL", length: 8, fills: false, account: 10, form: "a German bank code has 8 digits, such as `37040044`" },
     System { code: "GBDSC", prefix: "SC", length: 6, fills: true, account: 8, form: "a British sort code has 6 digits, such as `601613`" },
     System { code: "IENCC", prefix: "IE", length: 6, fills: false, account: 8, form: "an Irish sort code has 6 digits, such as `931152`" },
@@ -33,7 +33,7 @@ pub(super) const SYSTEMS: [System; 15] = [
     System { code: "PLKNR", prefix: "PL", length: 8, fills: false, account: 16, form: "a Polish bank code has 8 digits, such as `10901014`" },
     System { code: "SESBA", prefix: "SE", length: 4, fills: false, account: 10, form: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`" },
     System { code: "USABA", prefix: "FW", length: 9, fills: true, account: 17, form: "an American routing number (ABA) has 9 digits, such as `021000021`" },
-    System { code: "USPID", prefix: "CP", length: 4, fills: true, account: 17, form: "a participant's number of CHIPS has 4 digits, such as `0002`" },
+    System { code: "USPID", prefix: "CP", length: 4, fills: true, account: 17, form: "a CHIPS participant number has 4 digits, such as `0002`" },
     System { code: "ZANCC", prefix: "ZA", length: 6, fills: true, account: 13, form: "a South African branch code has 6 digits, such as `051001`" },
 ];
 

@@ -29,16 +29,16 @@ pub enum BadIban {
     #[error("there is {} in the IBAN; remove it", Hidden(*.0))]
     Hidden(char),
     /// It has separators, as in print.
-    #[error("there are spaces or other separators in the IBAN; write it without")]
+    #[error("there are spaces or other separators in the IBAN; remove them")]
     Separators,
     /// It has lowercase letters.
-    #[error("the IBAN has small letters; write it in capitals")]
+    #[error("the IBAN has lowercase letters; write it in uppercase")]
     SmallLetters,
     /// It does not begin with a country and check digits.
     #[error("an IBAN begins with the two letters of its country and two check digits")]
     Start,
     /// The country has no IBANs.
-    #[error("`{country}` has no IBANs; give the account by its number, and its bank")]
+    #[error("`{country}` has no IBANs; specify the account number and the bank instead")]
     Country {
         /// The country.
         country: String,
@@ -54,7 +54,7 @@ pub enum BadIban {
         has: usize,
     },
     /// A letter where a digit should be, or the other way round.
-    #[error("character {at} of an IBAN of {country} is {want}, and not `{given}`")]
+    #[error("character {at} of an IBAN of {country} must be {want}, not `{given}`")]
     Character {
         /// The country.
         country: String,
@@ -66,7 +66,7 @@ pub enum BadIban {
         given: char,
     },
     /// The check digits are wrong.
-    #[error("its check digits are not right; a character is wrong, or two are exchanged")]
+    #[error("its check digits do not match; a character is wrong, or two are transposed")]
     Check,
 }
 

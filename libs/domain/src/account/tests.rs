@@ -80,12 +80,12 @@ fn ibans_have_the_length_and_structure_of_their_country() {
     let why = |text: &str| Account::registered_iban(text).unwrap_err().to_string();
     // Each has right check digits.
     assert_eq!(why("DE3320000000008765432"), "an IBAN of DE has 22 characters, and this one has 21");
-    assert_eq!(why("US64SVBKUS6S3300958879"), "`US` has no IBANs; give the account by its number, and its bank");
-    assert!(why("NL69KADE007654321O").starts_with("character 18 of an IBAN of NL is a digit, and not `O`"));
+    assert_eq!(why("US64SVBKUS6S3300958879"), "`US` has no IBANs; specify the account number and the bank instead");
+    assert!(why("NL69KADE007654321O").starts_with("character 18 of an IBAN of NL must be a digit, not `O`"));
     assert_eq!(why("\u{202a}NL69KADE0076543210"), "there is an invisible character (U+202A) in the IBAN; remove it");
     assert_eq!(why("NL69\u{a0}KADE"), "there is a no-break space (U+00A0) in the IBAN; remove it");
     assert!(why("NL69 KADE 0076 5432 10").contains("spaces"));
-    assert!(why("nl69kade0076543210").contains("small letters"));
+    assert!(why("nl69kade0076543210").contains("lowercase letters"));
     assert!(why("NL70KADE0076543210").contains("check digits"));
     assert!(why("12345678").contains("begins with"));
     assert!(why("").contains("begins with"));

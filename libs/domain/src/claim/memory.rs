@@ -42,17 +42,17 @@ impl Voted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Excluded {
     /// Another request has reserved this range.
-    #[error("another request has claimed a part of the interval")]
+    #[error("another request has reserved part of the range")]
     Taken(Interval),
     /// The limit was lowered. This reservation and those of other requests would exceed it, counting the ranges above
     /// the new maximum.
-    #[error("the limit was lowered, and what others hold leaves too little of it")]
+    #[error("the limit was lowered, and other requests' reservations leave too little budget")]
     Lowered,
     /// The reservation is so old that the voter may have pruned others that conflict with it.
-    #[error("the claim was issued too early for what this node remembers of the line")]
+    #[error("the reservation is too old: this node may have pruned reservations that conflict with it")]
     Forgotten,
     /// The request has already made [`CLAIMS_MAX`] reservations in this bucket.
-    #[error("the request has claimed three times on the line")]
+    #[error("the request has already reserved budget three times in the limit bucket")]
     TooMany,
 }
 

@@ -241,22 +241,22 @@ pub struct Latency {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HsmError {
     /// The ciphertext was modified, or is bound to a different AAD.
-    #[error("the sealed data does not check: it was changed, or belongs elsewhere")]
+    #[error("the encrypted data fails its integrity check: it was modified, or belongs to another key or context")]
     Integrity,
     /// The key does not exist in the HSM.
-    #[error("the token has no {what}; it may be another token, or the key was destroyed")]
+    #[error("the HSM has no {what}; this may be the wrong HSM, or the key was destroyed")]
     KeyNotFound {
         /// Description of the key.
         what: String,
     },
     /// The key already exists in the HSM.
-    #[error("the token already has a {what}")]
+    #[error("the HSM already has a {what}")]
     KeyExists {
         /// Description of the key.
         what: String,
     },
     /// The HSM does not support this kind of key.
-    #[error("the token does not offer {what}")]
+    #[error("the HSM does not support {what}")]
     NotOffered {
         /// Description of the kind of key.
         what: String,
@@ -268,10 +268,10 @@ pub enum HsmError {
         what: String,
     },
     /// The HSM rejected the PIN. The adapter does not retry, because an HSM locks after a few failures.
-    #[error("the token refused the PIN; check the PIN file and restart the node (it will not try again by itself)")]
+    #[error("the HSM refused the PIN; check the PIN file and restart the node (it will not try again by itself)")]
     PinRefused,
     /// The HSM or its session is gone, or it returned a device error.
-    #[error("the token does not work: {operation} failed with {code}")]
+    #[error("the HSM returned an error: {operation} failed with {code}")]
     Device {
         /// Name of the operation.
         operation: &'static str,
@@ -280,7 +280,7 @@ pub enum HsmError {
     },
     /// The call timed out. An operation that had not started never will, and is safe to retry. The outcome of one that
     /// had started is unknown.
-    #[error("the token did not answer {operation} in time ({})", if *.started { "outcome unknown" } else { "not started" })]
+    #[error("the HSM did not respond to {operation} in time ({})", if *.started { "outcome unknown" } else { "not started" })]
     Deadline {
         /// Name of the operation.
         operation: &'static str,
@@ -289,12 +289,12 @@ pub enum HsmError {
     },
     /// The operation was not attempted, because the HSM has failed too often or too many calls are hung. The node
     /// probes the HSM in the background.
-    #[error("the token is down: {why}")]
+    #[error("the HSM is down: {why}")]
     Down {
         /// A description of the problem.
         why: String,
     },
     /// More operations are queued than allowed.
-    #[error("the token's queue is full")]
+    #[error("the HSM's queue is full")]
     Busy,
 }

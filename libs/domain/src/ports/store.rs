@@ -1,4 +1,4 @@
-//! The store port. A node writes in atomic write batches (`Step`). The audit log entries that record a batch are
+//! The store port. A node writes in atomic write batches. The audit log entries that record a batch are
 //! committed in the same transaction.
 
 mod approvals;

@@ -26,7 +26,7 @@ pub struct Change {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadChange {
     /// Each of the remaining nodes could be malicious or have missed a quorum certificate.
-    #[error("{stay} of the nodes stay, and it takes {needed} to be sure that an honest one knows all that was signed")]
+    #[error("{stay} of the nodes would remain, but {needed} are needed to guarantee that every quorum certificate is known to an honest one")]
     TooFewStay {
         /// Nodes that stay.
         stay: usize,
@@ -34,7 +34,7 @@ pub enum BadChange {
         needed: usize,
     },
     /// A new quorum is not guaranteed to overlap enough with an earlier one.
-    #[error("a quorum would be {votes} nodes, and it takes {needed} to meet every earlier quorum; keep more nodes")]
+    #[error("a quorum would be {votes} nodes, but {needed} are needed to overlap safely with every earlier quorum; keep more nodes")]
     QuorumTooSmall {
         /// Votes of a quorum of the new roster.
         votes: usize,
@@ -48,7 +48,7 @@ pub enum BadChange {
     )]
     History,
     /// The name of a node that has left.
-    #[error("a node named {0} has left, and its name is never given again")]
+    #[error("a node named {0} has left, and its name cannot be reused; choose another name")]
     NameReused(NodeName),
     /// A key that another machine has had.
     #[error("{0} has a key that another machine has had; a new machine needs a new identity key and a new TLS key")]
@@ -60,7 +60,7 @@ pub enum BadChange {
     #[error("the new machine of {0} has two TLS keys; begin with one")]
     TwoTlsKeys(NodeName),
     /// The order of the nodes changed. It determines the party numbers of new keys.
-    #[error("the order of the nodes has changed; keep it")]
+    #[error("the order of the nodes has changed; restore the previous order")]
     Order,
 }
 

@@ -24,11 +24,11 @@ pub struct Seat {
 pub enum BadSeat {
     /// Parts are missing.
     #[error(
-        "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values of the node's card and `,witness` after it for a witness, or NODE=none"
+        "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values from the node's enrolment file (append `,witness` for a witness), or NODE=none"
     )]
     Form,
     /// The node name is invalid.
-    #[error("the part before `=` is no name of a node")]
+    #[error("the part before `=` is not a valid node name")]
     Name,
     /// The identity key is invalid.
     #[error("the identity is not `ed25519:` and 64 hex digits or `p256:` and 66, or a digit is wrong")]

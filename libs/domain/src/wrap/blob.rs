@@ -40,7 +40,7 @@ pub struct WrapLabel {
 
 /// Bytes that are not wrapped data of this service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the bytes are no wrapped data of this service")]
+#[error("the bytes are not wrapped data from this service")]
 pub struct BadBlob;
 
 impl WrappedKey {

@@ -38,7 +38,7 @@ pub enum DrawError {
     #[error(transparent)]
     Format(#[from] BadFormat),
     /// Every draw was a card number or an invalid card token. This means a bug or a broken generator.
-    #[error("no token could be drawn; the generator of randomness is broken")]
+    #[error("no card token could be generated; the random number generator is broken")]
     Randomness,
 }
 

@@ -28,7 +28,7 @@ const PUBLISHED: &[(Brand, &[&str])] = &[
 ];
 
 fn refused(input: &[u8]) -> BadPan {
-    Pan::parse(input).err().unwrap_or_else(|| panic!("{:?} was taken", String::from_utf8_lossy(input)))
+    Pan::parse(input).err().unwrap_or_else(|| panic!("{:?} was accepted", String::from_utf8_lossy(input)))
 }
 
 fn shown(text: &str, form: Form) -> String {

@@ -142,7 +142,7 @@ fn mistyped_or_wrong_domain_opaque_token_is_detected() {
             passed += u32::from(Format::Opaque.admits(&acme(), &mistyped));
         }
     }
-    assert!(passed <= 4, "{passed} of {} mistyped tokens were taken", 28 * 31);
+    assert!(passed <= 4, "{passed} of {} mistyped tokens were accepted", 28 * 31);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_key_is_not_retired_while_anything_depends_on_it() {
     let _retirable = version(VersionState::Previous, 10, 0).retire().unwrap();
     let needed = version(VersionState::Previous, 10, 1).retire().unwrap_err();
     assert_eq!(needed, KeyRefusal::StillNeeded(Dependents { tokens: 1, data_keys: 0 }));
-    assert!(needed.to_string().starts_with("1 tokens and 0 data keys still depend"));
+    assert!(needed.to_string().starts_with("1 card tokens and 0 data keys still depend"));
     assert_eq!(version(VersionState::Current, 0, 0).retire(), Err(KeyRefusal::Current));
     assert_eq!(version(VersionState::Filling, 0, 0).retire(), Err(KeyRefusal::Current));
     assert_eq!(version(VersionState::Destroyed, 0, 0).retire(), Err(KeyRefusal::Destroyed));

@@ -8,7 +8,7 @@ use tally_domain::{PersonName, RequestId};
 #[non_exhaustive]
 pub enum ApprovalProblem {
     /// The approval is malformed or not signed by the approver.
-    #[error("what a person is said to have signed is not believed: {0}")]
+    #[error("the approval or rejection fails verification: {0}")]
     Statement(#[from] BadApproval),
     /// The bundle does not name the approver.
     #[error("{person} is not in groups.toml of the bundle under which the approval was given")]

@@ -53,7 +53,7 @@ pub enum BundleProblem {
         before: u64,
     },
     /// The bundle is in no log, or its admins have not signed it.
-    #[error("policy bundle {digest} is in no log with the signatures of the admins of the one before it")]
+    #[error("policy bundle {digest} does not appear in any log with valid signatures from the previous bundle's admins")]
     NotSigned {
         /// The bundle's digest.
         digest: Digest,
@@ -100,7 +100,7 @@ pub enum BundleProblem {
         by: NodeName,
     },
     /// The node voted for a bundle that it knew was vetoed.
-    #[error("the node voted for policy bundle {bundle} after it had written down a veto of it")]
+    #[error("the node voted for policy bundle {bundle} after it had logged a veto of that bundle")]
     VotedVetoed {
         /// The bundle.
         bundle: BundleName,

@@ -38,7 +38,7 @@ pub enum FreezeProblem {
     #[error("this node signed a freeze or an unfreeze vote without first permitting a matching intent")]
     NotPermitted,
     /// The node logged another node's unfreeze vote as its own.
-    #[error("the word that freezes shall be lifted is {by}'s, not this node's")]
+    #[error("the unfreeze vote was signed by {by}, not by this node")]
     NotItsOwn {
         /// The node that signed the vote.
         by: NodeName,
@@ -47,7 +47,7 @@ pub enum FreezeProblem {
     /// time but lacks the message.
     #[error(
         "{by} signed a message about a freeze or a key's retirement or destruction, as {shown_by} shows, but the \
-         message is missing from its own log; leaves were removed"
+         message is missing from its own log; entries were removed"
     )]
     WordRemoved {
         /// The node that signed it.

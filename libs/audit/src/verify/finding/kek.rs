@@ -75,7 +75,7 @@ pub enum KekProblem {
         event: &'static str,
     },
     /// A version was destroyed before its scheduled time.
-    #[error("version {number} of KEK {kek} was destroyed before its time")]
+    #[error("version {number} of KEK {kek} was destroyed before its scheduled time")]
     TooEarly {
         /// The KEK.
         kek: KeyName,
@@ -83,7 +83,7 @@ pub enum KekProblem {
         number: KekNumber,
     },
     /// A version changed without a request.
-    #[error("version {number} of KEK {kek} was changed, and no request asked for it")]
+    #[error("version {number} of KEK {kek} was changed without a request")]
     Unasked {
         /// The KEK.
         kek: KeyName,
@@ -105,7 +105,7 @@ pub enum KekProblem {
         home: NodeName,
     },
     /// The first version is not the one that the majority has named.
-    #[error("the first version of KEK {kek} is another key than its certificate says")]
+    #[error("the first version of KEK {kek} differs from the key in its quorum certificate")]
     OtherKek {
         /// The KEK.
         kek: KeyName,

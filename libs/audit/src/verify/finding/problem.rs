@@ -31,7 +31,7 @@ pub enum Problem {
     #[error("{0}")]
     Checkpoint(#[from] BadNote),
     /// The checkpoint's size differs from the number of entries.
-    #[error("the checkpoint is over {checkpoint} leaves, the log has {entries}; leaves are missing or were added")]
+    #[error("the checkpoint covers {checkpoint} entries, but the log has {entries}; entries are missing or were added")]
     Size {
         /// The size in the checkpoint.
         checkpoint: u64,
@@ -87,7 +87,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// A request was permitted, but its intent is not in the log.
-    #[error("request {request} was permitted, but the log has no intent of that digest before")]
+    #[error("request {request} was permitted, but the log has no earlier intent with that digest")]
     PermitWithoutIntent {
         /// The request.
         request: RequestId,
@@ -122,7 +122,7 @@ pub enum Problem {
     #[error("the outcome is not signed by a client of the request's tenant")]
     Outcome,
     /// The node proceeded with a request that its client had cancelled.
-    #[error("the node went on with request {request} after its client had cancelled it")]
+    #[error("the node proceeded with request {request} after its client had cancelled it")]
     AfterCancellation {
         /// The request.
         request: RequestId,
@@ -162,8 +162,7 @@ pub enum Problem {
     },
     /// Two requests were certified with overlapping reservations in a limit bucket.
     #[error(
-        "requests {request} and {other} were certified with overlapping reservations in one limit bucket (line \
-         {line}): the limit was exceeded"
+        "requests {request} and {other} were certified with overlapping reservations in limit bucket {line}: the limit was exceeded"
     )]
     ClaimsOverlap {
         /// The limit bucket.
@@ -261,7 +260,7 @@ pub enum Problem {
         other: NodeName,
     },
     /// The signature is not over what was certified.
-    #[error("the signature of request {request} is not over what its certificate says")]
+    #[error("the signature of request {request} does not cover the digest in its quorum certificate")]
     NotCertified {
         /// The request.
         request: RequestId,
@@ -273,7 +272,7 @@ pub enum Problem {
         request: RequestId,
     },
     /// An HSM key signed on a node other than its home node.
-    #[error("request {request} is signed with key {key}, whose home is {home}")]
+    #[error("request {request} is signed with key {key}, whose home node is {home}")]
     NotHome {
         /// The request.
         request: RequestId,
@@ -291,7 +290,7 @@ pub enum Problem {
         key: KeyName,
     },
     /// No log has a certificate for the signature.
-    #[error("the signature of request {request} has no certificate in any log")]
+    #[error("the signature of request {request} has no quorum certificate in any log")]
     NoCertificate {
         /// The request.
         request: RequestId,
@@ -342,7 +341,7 @@ pub enum Problem {
     },
     /// The node voted, and its own log continues past that time but lacks the vote.
     #[error(
-        "{voter} voted for request {request}, attempt {}, as {shown_by} shows, but its own log does not hold the vote; leaves were removed",
+        "{voter} voted for request {request}, attempt {}, as {shown_by} shows, but its own log does not contain the vote; entries were removed",
         .attempt.0
     )]
     VoteRemoved {
@@ -358,7 +357,7 @@ pub enum Problem {
     /// The node released a partial signature, and its own log continues past that time but lacks the release.
     #[error(
         "request {request} has a signature, as {shown_by} shows, but the log does not record that {signer} released \
-         its partial signature for attempt {}; leaves were removed from the log's Merkle tree",
+         its partial signature for attempt {}; entries were removed",
         .attempt.0
     )]
     ReleaseRemoved {
@@ -409,7 +408,7 @@ pub enum Problem {
     #[error("{0}")]
     Home(#[from] HomeProblem),
     /// No log has the key's certificate.
-    #[error("request {request} is signed with key {key}, whose certificate is in no log")]
+    #[error("request {request} is signed with key {key}, but no log contains that key's quorum certificate")]
     NoKey {
         /// The request.
         request: RequestId,

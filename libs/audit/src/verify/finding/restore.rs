@@ -8,10 +8,10 @@ use tally_domain::boot::BadStatement;
 #[non_exhaustive]
 pub enum RestoreProblem {
     /// The acceptance fails verification.
-    #[error("the word that this node was accepted after a restore is not believed: {0}")]
+    #[error("the signed acceptance of this node's restore fails verification: {0}")]
     Statement(BadStatement),
     /// It is about another node.
-    #[error("the word of an operator accepts {said} after a restore, not this node")]
+    #[error("the operator's acceptance is for a restore of {said}, not of this node")]
     OtherNode {
         /// The node that it names.
         said: NodeName,

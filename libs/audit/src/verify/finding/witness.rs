@@ -3,7 +3,7 @@
 use std::fmt;
 use tally_domain::NodeName;
 
-/// An entry in another node's log that serves as evidence. Unrelated to witness nodes.
+/// An entry in another node's log that serves as evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Witness {
     /// The node that owns the log.
@@ -14,6 +14,6 @@ pub struct Witness {
 
 impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}'s leaf {}", self.node, self.leaf)
+        write!(f, "{}'s log entry {}", self.node, self.leaf)
     }
 }

@@ -1,5 +1,5 @@
 //! Checks one log's token domains: each use or change follows a permitted intent for that domain, and happens
-//! while nothing froze it.
+//! while the domain is not frozen.
 
 use super::Walk;
 use crate::event::{Asked, DomainChanged, TokensUsed};

@@ -10,16 +10,16 @@ use crate::limit::LineId;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Conflict {
     /// The request ID is bound to a different intent.
-    #[error("the request id names another intent")]
+    #[error("the request ID is already used for a different intent")]
     RequestDigest,
     /// The request ID was never reserved at this node.
-    #[error("the request was never claimed")]
+    #[error("the request ID was never reserved")]
     NoRequest,
     /// Another vote was given for the attempt.
     #[error("another vote was given for the attempt")]
     Voted,
     /// The presignature was already used for a vote.
-    #[error("the presignature has served a vote")]
+    #[error("the presignature was already used for a vote")]
     Spent,
     /// No vote was given for the attempt.
     #[error("no vote was given for the attempt")]
@@ -43,7 +43,7 @@ pub enum Conflict {
     #[error("the key is retired")]
     Retired,
     /// The key's retirement, or its destruction, is not certified here.
-    #[error("the key's end is not certified that far")]
+    #[error("the key's retirement or destruction has no quorum certificate on this node")]
     NotRetired,
     /// The key's active shares are of another epoch.
     #[error("the key is in another epoch")]
@@ -52,37 +52,37 @@ pub enum Conflict {
     #[error("the epoch belongs to another change of the shares")]
     EpochTaken,
     /// This version does not continue the KEK's sequence of versions.
-    #[error("the KEK's versions do not go on with this one")]
+    #[error("the KEK version is not the next in sequence, or reuses another version's key")]
     KekVersion,
     /// The KEK's version is in another state.
     #[error("the KEK's version is in another state")]
     KekState,
     /// A freeze in force covers the key.
-    #[error("freeze {0} stops {1}")]
+    #[error("freeze {0} blocks {1}")]
     Frozen(FreezeName, Scope),
     /// An approver has rejected the request.
     #[error("{0} has rejected the request")]
     Rejected(PersonName),
     /// The client has cancelled the request.
-    #[error("its client has cancelled the request")]
+    #[error("the client has cancelled the request")]
     Cancelled,
     /// This machine is new and has not completed state sync with enough nodes.
-    #[error("this machine has not learnt what binds the others")]
+    #[error("this machine has not finished state sync")]
     Learning,
     /// Another bundle is the active one.
     #[error("another bundle is the active one")]
     OtherBundle,
     /// Another bundle has that number.
-    #[error("another bundle has that number")]
+    #[error("another bundle has that version")]
     BundleForked,
     /// The bundle has been vetoed.
     #[error("the bundle has been vetoed")]
     BundleVetoed,
     /// A monotonic counter would decrease.
-    #[error("a counter would go back")]
+    #[error("a counter would decrease")]
     Backwards,
     /// The reservation conflicts with another one, or with this node's record of the limit bucket.
-    #[error("the claim on line {}: {why}", .line.0)]
+    #[error("the reservation in limit bucket {} failed: {why}", .line.0)]
     Claim {
         /// The limit bucket.
         line: LineId,

@@ -1,6 +1,5 @@
 //! Writes and rows of state sync, in which a new machine copies the used request IDs (with their attempts, rejections
-//! and cancellations), limit reservations and key names from its peers. In identifiers, "hand-over" is state sync and a
-//! "teller" is a sync source.
+//! and cancellations), limit reservations and key names from its peers.
 
 use super::rules::{Read, RequestRef};
 use super::{HsmKeyRow, NamedLine};

@@ -346,7 +346,7 @@ pub enum VaultConflict {
     #[error("the token domain is not deleted")]
     NotDeleted,
     /// The new card tokens that conflict, with their positions.
-    #[error("{} of the new tokens do not fit", .0.len())]
+    #[error("{} of the new card tokens cannot be stored", .0.len())]
     Tokens(Vec<(usize, TokenConflict)>),
     /// The token's state does not allow the write.
     #[error(transparent)]
@@ -355,7 +355,7 @@ pub enum VaultConflict {
     #[error("there is no such key version in that state")]
     Key,
     /// Tokens or data keys still depend on the key version.
-    #[error("{tokens} tokens, or as many data keys, still need the key version")]
+    #[error("{tokens} card tokens or data keys still depend on the key version")]
     Needed {
         /// How many tokens or data keys.
         tokens: u64,
@@ -364,10 +364,10 @@ pub enum VaultConflict {
     #[error("a rotation is under way")]
     Rotating,
     /// The cursor would go back, or its state does not allow the change.
-    #[error("the cursor does not go on from there")]
+    #[error("the rotation's position or state does not allow this change")]
     Cursor,
     /// The stored import has progressed further, or is for a different file.
-    #[error("the import does not go on from there")]
+    #[error("the stored import has progressed further, or is for a different file")]
     Import,
 }
 
@@ -375,33 +375,33 @@ pub enum VaultConflict {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenConflict {
     /// The card number already has this card token, possibly from an earlier entry of the same write.
-    #[error("the card number has a token")]
+    #[error("the card number already has a card token")]
     Fingerprint(Token),
     /// The token is taken by another card number.
-    #[error("the token is taken")]
+    #[error("the card token is taken")]
     Taken,
     /// Too many card tokens share the same preserved digits.
-    #[error("too many tokens share the kept digits")]
+    #[error("too many card tokens share the preserved digits")]
     BucketFull,
     /// The token was made for a data key or index keys that the domain no longer has.
     #[error("the domain's keys have changed")]
     Keys,
     /// The data key has reached [`DATA_KEY_SEALS_MAX`].
-    #[error("the data key has encrypted as often as it may")]
+    #[error("the data key has reached its encryption limit")]
     Spent,
     /// There is no such token.
-    #[error("there is no such token")]
+    #[error("there is no such card token")]
     Unknown,
     /// It is suspended.
-    #[error("the token is suspended")]
+    #[error("the card token is suspended")]
     Suspended,
     /// It has no uses left.
-    #[error("the token is used up")]
+    #[error("the card token is used up")]
     UsedUp,
     /// It has expired.
-    #[error("the token has expired")]
+    #[error("the card token has expired")]
     Expired,
     /// Its card number was destroyed.
-    #[error("the token is shredded")]
+    #[error("the card token is shredded")]
     Shredded,
 }
