@@ -59,20 +59,20 @@ fn bench(c: &mut Criterion) {
     for claims in CLAIMS {
         let (memory, charge, by) = (memory(claims), charge(claims), who(claims + 1));
         let free = claim(&charge, claims | 1);
-        c.bench_function(&format!("a voter considers a claim/{claims}"), |b| {
+        c.bench_function(&format!("voter checks a reservation/{claims}"), |b| {
             b.iter(|| memory.consider(black_box(&by), &free, NOW).unwrap());
         });
         let taken = claim(&charge, claims & !1);
-        c.bench_function(&format!("a voter says what is in the way/{claims}"), |b| {
+        c.bench_function(&format!("voter reports conflicts/{claims}"), |b| {
             b.iter(|| find_conflict(black_box(&by), &taken, NOW, &memory).unwrap().unwrap());
         });
         // Half of the reserved units lie beyond the lowered limit, and half within it.
         let lowered = Charge { max: AMOUNT * u128::from(claims) + AMOUNT, ..charge.clone() };
         let lowered = claim(&lowered, 1);
-        c.bench_function(&format!("a voter sums up a lowered limit/{claims}"), |b| {
+        c.bench_function(&format!("voter checks a lowered limit/{claims}"), |b| {
             b.iter(|| memory.consider(black_box(&by), &lowered, NOW).unwrap());
         });
-        c.bench_function(&format!("a voter keeps a claim/{claims}"), |b| {
+        c.bench_function(&format!("voter stores a reservation/{claims}"), |b| {
             let mut memory = memory.clone();
             let mut n = claims;
             b.iter(|| {
@@ -91,7 +91,7 @@ fn leader(c: &mut Criterion, claims: u32, memory: &LineMemory, charge: &Charge) 
     let mut room = Room::of(memory, charge, NOW);
     let room_search = RoomSearch::new(std::slice::from_ref(charge)).beginning_with(LinePart { number: 1, of: 3 });
     let mut rng = StdRng::seed_from_u64(1);
-    c.bench_function(&format!("a leader looks for room/{claims}"), |b| {
+    c.bench_function(&format!("leader searches for budget/{claims}"), |b| {
         b.iter(|| {
             let see = |search: &LineSearch<'_>, rng: &mut StdRng| {
                 Ok::<_, Infallible>(room.see(memory, &by, search, std::iter::empty(), rng))
@@ -100,10 +100,10 @@ fn leader(c: &mut Criterion, claims: u32, memory: &LineMemory, charge: &Charge) 
         });
     });
     let more = Charge { amount: 9 * AMOUNT, ..charge.clone() };
-    c.bench_function(&format!("a leader says when there is room/{claims}"), |b| {
+    c.bench_function(&format!("leader computes the retry time/{claims}"), |b| {
         b.iter(|| room.room_at(memory, &by, &more));
     });
-    c.bench_function(&format!("a line is read at the start/{claims}"), |b| {
+    c.bench_function(&format!("bucket is loaded at startup/{claims}"), |b| {
         let voted: Vec<_> = memory.voted().cloned().collect();
         b.iter_batched(
             || voted.clone(),

@@ -109,7 +109,7 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
     }
     // Nodes of the first release cannot read such an intent.
     if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
-        return Err(Refusal::malformed("statements").with("detail", "the active policy bundle names no source"));
+        return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
     }
     if let Some(field) = card_field(&intent) {
         return Err(Refusal::new(Reason::CardInText).with("field", field));

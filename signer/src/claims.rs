@@ -1,9 +1,9 @@
-//! Reservations ("claims" in the code): resources that only one request may have, and the votes that guarantee this
+//! Reservations: resources that only one request may have, and the votes that guarantee this
 //! without trusting any single node.
 //!
 //! A voter casts one vote per object, and stores the vote before sending it. One kind of object is an attempt at a
 //! request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit bucket,
-//! which the same vote reserves ([`voter`], [`placement`], [`room`]). A limit bucket (a *line* in the code) spans the
+//! which the same vote reserves ([`voter`], [`placement`], [`room`]). A limit bucket spans the
 //! units from 0 to the limit's maximum.
 //!
 //! All signers of the attempt (the set S) must vote. If a limit applies, a quorum of all voters must vote too. Any two

@@ -106,10 +106,10 @@ pub enum LostState {
 impl fmt::Display for LostState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Start(Incarnation(start)) => write!(f, "its start {start}, which this one is not"),
+            Self::Start(Incarnation(start)) => write!(f, "incarnation {start}, which differs from the running one"),
             Self::Leaves(size) => write!(f, "{size} leaves of its log"),
-            Self::Leaf(index) => write!(f, "another leaf {index} of its log"),
-            Self::Log(size) => write!(f, "other first {size} leaves of its log"),
+            Self::Leaf(index) => write!(f, "a different audit log entry at index {index}"),
+            Self::Log(size) => write!(f, "an audit log whose first {size} entries differ"),
         }
     }
 }
@@ -187,10 +187,10 @@ pub enum FenceReason {
 impl fmt::Display for FenceReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Copy => "one start of it has two keys: a copy runs",
-            Self::EarlierStart => "it goes on from an earlier start",
-            Self::Shorter => "its log is shorter than it was",
-            Self::OtherLog => "its log is not the one that it was",
+            Self::Copy => "the node has two boot keys for one incarnation, so a copy of it is running",
+            Self::EarlierStart => "the node resumed from the state of an earlier incarnation",
+            Self::Shorter => "the node's audit log is shorter than before",
+            Self::OtherLog => "the node's audit log has diverged from the one seen before",
         })
     }
 }

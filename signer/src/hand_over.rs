@@ -3,8 +3,8 @@
 //! votes against one.
 //!
 //! ```text
-//! teller:  tell -> page
-//! new one: begin, at each start;  learn_page, until enough tellers are done;  finish, which settles names
+//! sync source: build_page
+//! new machine: begin (at each start) -> sync_page (until enough sources are done) -> finish (resolves key names)
 //! ```
 
 mod names;

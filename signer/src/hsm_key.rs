@@ -122,18 +122,18 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
     let order = || intent.order(intent.action);
     let requested_key = match intent.action {
         Action::CreateHsmKey => RequestedKey::Signing(
-            HsmKeySpec::from_bytes(order()?).map_err(|e| range(format!("not a specification of an HSM key: {e}")))?,
+            HsmKeySpec::from_bytes(order()?).map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
         ),
         Action::CreateKek => match KekSpec::from_bytes(order()?) {
             Ok(KekSpec::Create { home }) => RequestedKey::Kek { home },
             Ok(KekSpec::Change(_)) => return Err(Refusal::malformed("content")),
-            Err(e) => return Err(range(format!("not a specification of a KEK: {e}"))),
+            Err(e) => return Err(range(format!("the KEK specification is invalid: {e}"))),
         },
         Action::CreateDomain => RequestedKey::Tokens(checked(intent)?),
         _ => return Err(Refusal::malformed("action")),
     };
     if roster.node(requested_key.home()).is_none() {
-        return Err(range(format!("the roster has no node `{}` to be the key's home", requested_key.home())));
+        return Err(range(format!("the roster has no node `{}` to be the key's home node", requested_key.home())));
     }
     if requested_key.purpose() != intent.purpose {
         return Err(Reason::KeyPurpose.into());

@@ -165,7 +165,7 @@ pub fn judge(
     }
 }
 
-/// Judges the action that an intent asks for, with the facts that were read from the intent.
+/// Evaluates the action that an intent asks for, with the facts that were read from the intent.
 fn judge_action(
     intent: &Intent,
     key: KeyView<'_>,

@@ -209,7 +209,7 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
             let first = kek.version(KekNumber::FIRST)?;
             let number = kek.versions.last().unwrap_or(first).number.next();
             if number.0 > KEK_VERSIONS_MAX {
-                return Err(range(format!("a KEK has at most {KEK_VERSIONS_MAX} versions; create another one")));
+                return Err(range(format!("a KEK can have at most {KEK_VERSIONS_MAX} versions; create a new KEK")));
             }
             return Ok(Plan::Make(number));
         }
@@ -221,7 +221,7 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
             let delay = change.delay_ms().unwrap_or_default();
             if !(delay_min_ms..=DESTROY_DELAY_MAX_MS).contains(&delay) {
                 let (least, most) = (delay_min_ms / 1_000, DESTROY_DELAY_MAX_MS / 1_000);
-                return Err(range(format!("a destruction waits for {least} to {most} seconds")));
+                return Err(range(format!("the destruction delay must be {least} to {most} seconds")));
             }
             (number, KekEvent::DestructionScheduled { at: now.plus(delay) })
         }

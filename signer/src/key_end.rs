@@ -71,9 +71,9 @@ fn of_hsm(key: &HsmKeyRecord) -> Result<KeyFacts, Refusal> {
     let public = match &key.material {
         Material::Signing(public) => public,
         Material::Kek { .. } => {
-            return Err(other("a KEK ends version by version: `tally wrap disable`, `tally wrap destroy`"));
+            return Err(other("a KEK is retired one version at a time; use `tally wrap disable` or `tally wrap destroy`"));
         }
-        Material::Tokens { .. } => return Err(other("a token domain ends with `tally domain delete`")),
+        Material::Tokens { .. } => return Err(other("a token domain cannot be retired or destroyed as a key; use `tally domain delete`")),
     };
     let point = public.secp256k1_compressed().filter(|_| key.purpose == Purpose::Transaction);
     let evm_address = point.and_then(|point| tally_chains::evm_address(&point).ok());

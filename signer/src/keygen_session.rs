@@ -194,7 +194,7 @@ impl KeygenSession {
             | (Stage::PersistingPending { .. }, early @ Message::Statement(_)) => {
                 let kept = self.early.entry(party).or_default();
                 if kept.len() >= EARLY_MAX {
-                    return Err(violation("keygen", "too many messages ahead of time"));
+                    return Err(violation("keygen", "too many messages for later stages"));
                 }
                 kept.push_back(early);
                 Ok(Vec::new())
@@ -228,7 +228,7 @@ impl KeygenSession {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
         if hellos.insert(party, nonce).is_some() {
-            let what = "second hello".into();
+            let what = "duplicate hello message".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "hello", what });
         }
         let spec = *self.start.permit.ask();
@@ -304,17 +304,17 @@ impl KeygenSession {
         let Stage::Signing { record, statements } = &mut self.stage else { return Ok(Vec::new()) };
         let violation =
             |what: &str| SessionError::Violation { from: from.clone(), stage: "certify", what: what.into() };
-        let statement = Statement::decode(bytes).map_err(|_| violation("malformed statement"))?;
+        let statement = Statement::decode(bytes).map_err(|_| violation("malformed key record signature"))?;
         let (cert, body) =
             statement.open(KEY_TYPE, self.start.bundle.roster()).map_err(|e| violation(&e.to_string()))?;
         if cert.node != *from {
-            return Err(violation("the statement is not the sender's own"));
+            return Err(violation("the key record was not signed by its sender"));
         }
         if body != record.to_bytes() {
             return Err(SessionError::Mismatch { stage: "certify" });
         }
         if statements.insert(party, statement).is_some() {
-            return Err(violation("second statement"));
+            return Err(violation("duplicate key record signature"));
         }
         if statements.len() < usize::from(record.threshold.n()) {
             return Ok(Vec::new());

@@ -2,9 +2,9 @@
 //! announces the result, or fails with a reason. All side effects go through [`LeaderHost`].
 //!
 //! ```text
-//! sign -> attempts -> recover           what earlier attempts left
+//! sign -> attempts -> recover           resumes earlier attempts
 //!                  -> direct            one call, with a presignature that was made ahead of time
-//!                  -> attempt -> voters, room, assemble, session
+//!                  -> attempt -> voters, budget, assemble, session
 //! ```
 
 mod assemble;

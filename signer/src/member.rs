@@ -117,7 +117,7 @@ pub(crate) fn check_told_attempts(
     }
     let told = Vec::from_iter(bound.attempts.iter().cloned());
     if bound.has_used(attempt) || !proves_dead(&told, attempt, subject, abandonments, host.bundle().roster()) {
-        return Err(Refusal::new(Reason::InDoubt).with("detail", "other nodes worked on it before this machine came"));
+        return Err(Refusal::new(Reason::InDoubt).with("detail", "other nodes started signing this request before this machine joined the cluster"));
     }
     Ok(())
 }

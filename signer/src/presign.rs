@@ -2,7 +2,7 @@
 //! and every member keeps its part in its [`Pool`].
 //!
 //! ```text
-//! make -> order -> join at each member -> session -> pool
+//! generate -> request_presignatures -> join at each member -> session -> pool
 //! ```
 
 mod pool;

@@ -187,7 +187,7 @@ impl SessionError {
                 .with("detail", what),
             Self::Mismatch { stage } => Refusal::new(Reason::SessionAborted)
                 .with("round", *stage)
-                .with("detail", "the members saw different messages"),
+                .with("detail", "the nodes in the session saw different messages"),
             Self::Silent { missing, stage } => {
                 let names: Vec<_> = missing.iter().map(NodeName::as_str).collect();
                 let reason = if *stage == QUORUM { Reason::Voters } else { Reason::Signers };

@@ -57,14 +57,14 @@ impl ChangeShares {
             |detail: String| Err(Refusal::new(Reason::ParameterRange).with("field", "nodes").with("detail", detail));
         let signers: Vec<_> = roster.signers().map(|node| &node.name).collect();
         if let Some(stranger) = self.holders().iter().find(|node| !signers.contains(node)) {
-            return range(format!("{stranger} is no signer of the roster; reshare among {}", listed(signers)));
+            return range(format!("{stranger} is not a signer in the roster; reshare among {}", listed(signers)));
         }
         let (repaired, before) = (self.repaired(), &self.facts.before);
         if let Some(stranger) = repaired.iter().find(|node| !before.nodes.contains(node)) {
-            return range(format!("{stranger} is no holder of this key ({before}); a reshare makes it one"));
+            return range(format!("{stranger} is not a holder of this key ({before}); use a reshare to add it"));
         }
         if repaired.len() >= self.from.blocking_set() {
-            return range(format!("it takes {before} to repair others; restore shares from their backups first"));
+            return range(format!("a repair needs the intact shares of {before}; restore shares from their backups first"));
         }
         Ok(())
     }

@@ -186,7 +186,7 @@ impl SignSession {
             Message::Partial(bytes) => self.partial(party, from, &bytes, now),
             Message::Votes(votes) => self.passed_on(from, &votes, now),
             Message::Abort(_) | Message::Commitments { .. } | Message::Stocked => {
-                Err(SessionError::Violation { from: from.clone(), stage, what: "message of no signature".into() })
+                Err(SessionError::Violation { from: from.clone(), stage, what: "the message does not belong in a signing session".into() })
             }
         }
     }
@@ -209,7 +209,7 @@ impl SignSession {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
         if hellos.insert(party, nonce).is_some() {
-            let what = "second hello".into();
+            let what = "duplicate hello message".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "hello", what });
         }
         if hellos.len() < self.start.signers.len() {
@@ -274,7 +274,7 @@ impl SignSession {
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Combining { combiner, received, certificate } = &mut self.stage else { return Ok(Vec::new()) };
         if !received.insert(party) {
-            let what = "second partial".into();
+            let what = "duplicate partial signature".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "combine", what });
         }
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };

@@ -30,6 +30,6 @@ pub(crate) fn explained(decision: Decision, bundle: &Bundle, intent: &Intent) ->
     let wants_text = forbids.any(|rule| rule.text.contains(IS_TEXT))
         || denied.near_misses.iter().any(|miss| miss.condition.contains(IS_TEXT));
     let why = message(intent).filter(|_| wants_text).and_then(|message| not_readable(bundle.edition(), message));
-    let no_text = why.map(|why| format!("the message is no text: {why}; {}", why.way_out()));
+    let no_text = why.map(|why| format!("the message is not readable text: {why}; {}", why.way_out()));
     Decision::Deny(Denied { no_text, ..denied })
 }

@@ -134,7 +134,7 @@ fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
         tally_domain::intent::BadIntent::Field { field: field @ ("bytes" | "context") } => {
             Refusal::new(Reason::ParameterRange).with(
                 "detail",
-                format!("{field}: a data key has 16 to 64 bytes; a context has at most 16 pairs in their order"),
+                format!("{field}: a data key must be 16 to 64 bytes, and a context at most 16 sorted pairs"),
             )
         }
         other => other.into(),
@@ -233,7 +233,7 @@ fn check_plaintext(bound: &Digest, salt: &[u8], plaintext: &SecretBytes) -> Resu
     let salt: &[u8; SALT_BYTES] = salt.try_into().map_err(|_| Refusal::malformed("salt"))?;
     if !(1..=PLAINTEXT_MAX_BYTES).contains(&plaintext.len()) {
         let detail =
-            format!("what is wrapped has 1 to {PLAINTEXT_MAX_BYTES} bytes; wrap a data key and encrypt with that");
+            format!("the plaintext must be 1 to {PLAINTEXT_MAX_BYTES} bytes; encrypt larger data with a data key");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
     if commitment(salt, plaintext.expose()) == *bound { Ok(()) } else { Err(Refusal::malformed("plaintext")) }

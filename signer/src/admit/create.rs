@@ -35,7 +35,7 @@ pub fn admit_create(
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
     let spec = KeySpec::from_bytes(intent.order(Action::CreateKey)?).map_err(|_| {
-        Refusal::new(Reason::ParameterRange).with("detail", "scheme, purpose or threshold: 2 <= t <= n <= 16, 2t > n")
+        Refusal::new(Reason::ParameterRange).with("detail", "the scheme, purpose or threshold is invalid; the threshold must satisfy 2 <= t <= n <= 16, 2t > n")
     })?;
     if spec.purpose != intent.purpose {
         return Err(Reason::KeyPurpose.into());

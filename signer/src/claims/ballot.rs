@@ -81,14 +81,14 @@ pub enum BadVote {
     /// The signature, boot certificate or format is invalid.
     #[error(transparent)]
     Statement(#[from] BadStatement),
-    /// Its key id names another key than the one that signed it.
-    #[error("the vote names another key than has signed it")]
+    /// The key ID does not match the key that signed the vote.
+    #[error("the vote's key ID does not match the key that signed it")]
     Hint,
-    /// Signed by another node than the one that sent it.
-    #[error("the vote is not the sender's own")]
+    /// The vote was not signed by the node that sent it.
+    #[error("the vote was not signed by its sender")]
     NotTheSenders,
     /// The content differs from this node's own vote.
-    #[error("the vote is for something else than ours")]
+    #[error("the vote differs from this node's vote")]
     Differs {
         /// Whether the vote contradicts the sender's own earlier messages. Every member of the session has shown, in
         /// its handshake and its echo, that it computes the same session ID. That ID covers everything except the
@@ -126,10 +126,10 @@ pub enum Unclosed {
     Missing,
     /// The reservations were issued too long ago. A signature now could fall in the same window as others that used the
     /// same units.
-    #[error("the claims were issued too long ago")]
+    #[error("the limit reservations have expired")]
     Expired,
     /// The votes are for work that one node does alone, which releases no partial signature.
-    #[error("the votes are on what one node does alone")]
+    #[error("the votes are for a home node's operation, not for a signing session")]
     NoSession,
 }
 

@@ -157,14 +157,14 @@ impl HomeWork {
         let violation =
             |what: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", what);
         if self.task.home != *from {
-            return Err(violation("only its home asks for votes on what it does alone"));
+            return Err(violation("only the key's home node may request votes for this operation"));
         }
-        let claims = asked.claims.clone().ok_or_else(|| violation("no limit applies"))?;
+        let claims = asked.claims.clone().ok_or_else(|| violation("the requested vote has no limit reservation"))?;
         let claim = self.claim(asked.attempt, claims, now)?;
         if claim.body == *asked {
             Ok(claim)
         } else {
-            Err(violation("the vote is for something else than this node admits"))
+            Err(violation("the requested vote does not match this node's own decision"))
         }
     }
 }

@@ -18,7 +18,7 @@ pub const HINTS_MAX: usize = 4096;
 
 /// A limit bucket has too little budget left for the charge, as far as the leader knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("limit {limit} has no room left")]
+#[error("limit {limit} has too little budget left")]
 pub struct NoRoom {
     /// The limit.
     pub limit: LimitId,

@@ -70,7 +70,7 @@ mod tests {
         let long_ago = AT.minus(horizon_ms(HOUR_MS));
         let plain = memory(vec![voted(1, 1, 0, 40, AT), voted(2, 1, 50, 60, AT), voted(9, 1, 60, 90, long_ago)]);
         assert_eq!(usage_then(&charge, &by(3), &plain, &[], AT).taken, 50);
-        assert_eq!(usage_then(&charge, &by(1), &plain, &[], AT).taken, 10, "its own pieces are not in its way");
+        assert_eq!(usage_then(&charge, &by(1), &plain, &[], AT).taken, 10, "a request's own ranges are not counted");
         let reported = [Interval::new(30, 55).unwrap()];
         assert_eq!(usage_then(&charge, &by(3), &plain, &reported, AT).taken, 60);
         let again = memory(vec![voted(1, 1, 0, 40, AT), voted(1, 2, 20, 60, AT)]);

@@ -52,22 +52,22 @@ pub fn claim(permit: Permit, claims: Option<Claims>, now: UnixMillis) -> Result<
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotAccepted {
     /// A limit applies, but nothing is reserved in its bucket.
-    #[error("limit {limit} applies and is not claimed")]
+    #[error("limit {limit} applies but has no reservation")]
     Missing {
         /// The limit.
         limit: LimitId,
     },
     /// The reservation differs from this node's charge.
-    #[error("the claim on limit {limit} is not for what this node charges")]
+    #[error("the reservation on limit {limit} does not match this node's charge")]
     Differs {
         /// The limit.
         limit: LimitId,
     },
     /// The reservations cover more buckets than this node charges.
-    #[error("more is claimed than this node charges")]
+    #[error("the reservations cover more limit buckets than this node charges")]
     TooMuch,
     /// The issue time is too far from this node's clock.
-    #[error("the claims were issued {} away from this node's clock", span_words(*.apart_ms))]
+    #[error("the timestamp of the limit reservations is {} away from this node's clock", span_words(*.apart_ms))]
     Clock {
         /// The time difference.
         apart_ms: u64,
@@ -127,7 +127,7 @@ pub fn check(charges: &[Charge], claims: Option<&Claims>, now: UnixMillis) -> Re
 pub fn concur(permit: Permit, asked: VoteBody, me: &NodeName, now: UnixMillis) -> Result<Concurring, Refusal> {
     let violation = |what: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", what);
     if asked.signers.contains(me) {
-        return Err(violation("a signer votes in the session"));
+        return Err(violation("a signer may vote only inside the signing session"));
     }
     let binding = Binding {
         attempt: asked.attempt,
@@ -137,15 +137,15 @@ pub fn concur(permit: Permit, asked: VoteBody, me: &NodeName, now: UnixMillis) -
     };
     let claimed = claim(permit, asked.claims.clone(), now)?;
     if vote_body(&claimed, &binding) != asked {
-        return Err(violation("the vote is for something else than this node admits"));
+        return Err(violation("the requested vote does not match this node's own decision"));
     }
     let record = claimed.permit().subject().record();
     let parties = asked.signers.iter().map(|s| record.party(s)).collect::<Option<Vec<_>>>();
     if parties.is_none_or(|parties| SignerSet::new(record.threshold, &parties).is_err()) {
-        return Err(violation("the signers are not the key's"));
+        return Err(violation("the signer set is not valid for this key"));
     }
     if asked.claims.is_none() {
-        return Err(violation("no limit applies"));
+        return Err(violation("the requested vote has no limit reservation"));
     }
     Ok(Concurring { claimed, body: asked })
 }

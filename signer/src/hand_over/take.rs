@@ -53,7 +53,7 @@ pub(super) fn take(
     }
     let apart = page.time_ms.abs_diff(now.0);
     if apart > PAGE_SKEW_MAX_MS {
-        let detail = format!("the two clocks are {} apart", span_words(apart));
+        let detail = format!("the clocks of this node and its sync source are {} apart", span_words(apart));
         return Err(Refusal::new(Reason::ClockSkew).with("node", before.teller.as_str()).with("detail", detail));
     }
     let latest = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);

@@ -63,7 +63,7 @@ pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u
             return Err(AttemptError::Prior);
         }
         Ok(ProposalAnswer::Joins(()) | ProposalAnswer::InTheWay(_)) => {
-            let what = "neither a signature nor a refusal".into();
+            let what = "the response is neither a partial signature nor an error".into();
             return Err(give_up(host, &start, &SessionError::Violation { from: peer, stage: STAGE, what }).await);
         }
         Err(refusal) => return Err(refused(host, &start, refusal).await),

@@ -19,7 +19,7 @@ pub(super) async fn reply(
     offer: Offer,
 ) -> Result<Reply, Refusal> {
     if !fits(start.claimed.permit()) {
-        return Err(Refusal::new(Reason::ProtocolViolation).with("detail", "this request takes a session"));
+        return Err(Refusal::new(Reason::ProtocolViolation).with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
     let now = host.now();
     let computed = host.compute(|| {

@@ -249,7 +249,7 @@ impl Pool {
     /// signer set is too large.
     pub fn begin(self: Arc<Self>, shelf: Shelf, scheme: Scheme) -> Result<Filling, Refusal> {
         if self.of_a_key_max == 0 || shelf.signers.len() > SIGNERS_MAX {
-            return Err(Refusal::new(Reason::ParameterRange).with("detail", "this node makes no such presignatures"));
+            return Err(Refusal::new(Reason::ParameterRange).with("detail", "presignatures are disabled on this node, or the signer set is too large"));
         }
         if !self.state().filling.insert(shelf.leader.clone()) {
             return Err(Reason::Contention.into());

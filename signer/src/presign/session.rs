@@ -1,8 +1,8 @@
 //! The session that generates one batch of presignatures, as one member of the signer set sees it.
 //!
 //! ```text
-//! Committing -> Offline -> a member stocks its parts and says so
-//!                       -> the leader stocks its own when all have: it never proposes what a member lacks yet
+//! Committing -> Offline -> a member adds its parts to its pool and notifies the leader
+//!                       -> the leader adds its own last, so it never proposes one that a member does not have yet
 //! ```
 
 use super::Filling;

@@ -91,7 +91,7 @@ impl Early {
     pub(super) fn keep(&mut self, from: PartyIndex, message: Message) -> Result<(), String> {
         let kept = self.0.entry(from).or_default();
         if kept.len() >= EARLY_MAX {
-            return Err("too many messages ahead of time".into());
+            return Err("too many messages for later stages".into());
         }
         kept.push_back(message);
         Ok(())

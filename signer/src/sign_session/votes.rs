@@ -123,7 +123,7 @@ impl SignSession {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         let violation = |what: &str| SessionError::Violation { from: from.clone(), stage: "vote", what: what.into() };
         if *from != self.start.leader || ballot.missing_voters().is_empty() {
-            return Err(violation("votes that were not asked for"));
+            return Err(violation("unexpected forwarded votes"));
         }
         for vote in votes {
             let vote = Statement::decode(vote.as_slice()).map_err(|_| violation("malformed vote"))?;

@@ -51,7 +51,7 @@ pub fn admit_wrap_as_voter(
     let fits = bytes.is_none_or(|bytes| bytes == home_facts.bytes)
         && version.is_none_or(|version| version == home_facts.version);
     if !fits || !(1..=PLAINTEXT_MAX_BYTES).contains(&home_facts.bytes) {
-        let detail = "what the home tells of the call is not what its intent says";
+        let detail = "the length or KEK version that the home node reported is invalid for this intent";
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail));
     }
     decide_home(opened, &record.home, opened.digest(), PolicyAction::Wrap(facts(&spec, home_facts)), bundle, now)

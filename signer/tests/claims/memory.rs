@@ -39,8 +39,8 @@ fn adjacent_ranges_do_not_conflict_and_each_range_is_checked_separately() {
     let asked = memory.consider(&who(3), &claim(10, WINDOW, &[(6, 8)]), NOW);
     assert_eq!(asked, Err(Excluded::Taken(piece(5, 7))));
     let around = |n, from, to| memory.around(&who(n), &claim(10, WINDOW, &[(from, to)]), NOW).collect::<Vec<_>>();
-    assert_eq!(around(3, 6, 8), [piece(5, 7), piece(0, 2), piece(2, 5)], "what is in the way comes first");
-    assert_eq!(around(2, 7, 8), [piece(0, 2), piece(5, 7)], "one's own is in nobody's way");
+    assert_eq!(around(3, 6, 8), [piece(5, 7), piece(0, 2), piece(2, 5)], "the conflicting range comes first");
+    assert_eq!(around(2, 7, 8), [piece(0, 2), piece(5, 7)], "a request's own ranges are omitted");
 }
 
 #[test]
@@ -124,9 +124,9 @@ fn voter_whose_clock_ran_ahead_refuses_until_time_catches_up() {
     vote(&mut memory, 1, &mine, NOW).unwrap();
     let day = 24 * HOUR;
     vote(&mut memory, 2, &mine, NOW.plus(day)).unwrap();
-    assert_eq!(memory.len(), 1, "a day ahead nothing of today is in the way");
+    assert_eq!(memory.len(), 1, "today's reservation is pruned a day later");
     let asked = memory.consider(&who(3), &mine, NOW.plus(1_000));
-    assert_eq!(asked, Err(Excluded::Forgotten), "back in today nobody knows");
+    assert_eq!(asked, Err(Excluded::Forgotten), "today's conflicts can no longer be checked");
 
     let (elsewhere, again) = (claim(10, WINDOW, &[(5, 6)]), memory.forgotten().plus(horizon_ms(WINDOW)));
     assert_eq!(memory.consider(&who(3), &elsewhere, again.minus(1)), Err(Excluded::Forgotten));
@@ -172,6 +172,6 @@ proptest! {
             }
             forgot = forgot.max(perfect.len() - forgetful.len());
         }
-        prop_assert!(forgot > 0 || now.0 - NOW.0 < 10 * 90_000, "nothing was ever forgotten");
+        prop_assert!(forgot > 0 || now.0 - NOW.0 < 10 * 90_000, "nothing was ever pruned");
     }
 }

@@ -50,7 +50,7 @@ fn questions() -> Vec<Question> {
         Question { name: "two for one unit", max: 1, requests: at_once(&[1, 1]), pieces: 1, resent: &[] },
         Question { name: "three for two units", max: 2, requests: at_once(&[1, 1, 1]), pieces: 1, resent: &[] },
         Question { name: "two that overlap by halves", max: 3, requests: at_once(&[2, 2]), pieces: 1, resent: &[] },
-        Question { name: "two in pieces", max: 3, requests: at_once(&[2, 2]), pieces: 2, resent: &[] },
+        Question { name: "two in several ranges", max: 3, requests: at_once(&[2, 2]), pieces: 2, resent: &[] },
         Question { name: "unlike amounts", max: 3, requests: at_once(&[1, 1, 2]), pieces: 1, resent: &[] },
         Question {
             name: "one unit over time",
@@ -61,7 +61,7 @@ fn questions() -> Vec<Question> {
         },
         Question { name: "four for two units", max: 2, requests: at_once(&[1, 1, 1, 1]), pieces: 1, resent: &[] },
         Question {
-            name: "three pairs on a line of four",
+            name: "three pairs in a bucket of four",
             max: 4,
             requests: at_once(&[2, 2, 2]),
             pieces: 1,
@@ -75,14 +75,14 @@ fn questions() -> Vec<Question> {
             pieces: 1,
             resent: &[1],
         },
-        Question { name: "three in pieces", max: 3, requests: at_once(&[2, 2, 1]), pieces: 2, resent: &[] },
+        Question { name: "three in several ranges", max: 3, requests: at_once(&[2, 2, 1]), pieces: 2, resent: &[] },
     ]
 }
 
 fn long_questions() -> Vec<Question> {
     vec![
         Question { name: "five for two units", max: 2, requests: vec![(1, 0); 5], pieces: 1, resent: &[] },
-        Question { name: "three pairs on a line of five", max: 5, requests: vec![(2, 0); 3], pieces: 1, resent: &[] },
+        Question { name: "three pairs in a bucket of five", max: 5, requests: vec![(2, 0); 3], pieces: 1, resent: &[] },
     ]
 }
 
@@ -122,7 +122,7 @@ fn i5_limits_hold_with_a_quorum_and_can_be_exceeded_with_one_vote_fewer() {
             let q = tolerance.votes_needed(cluster.voters);
             let name = question.name;
             assert!(!search.exceeded(cluster, q), "{name}: exceeded by {cluster:?} with {q} votes");
-            assert!(search.exceeded(cluster, q - 1), "{name}: holds in {cluster:?} with {} votes, so is blind", q - 1);
+            assert!(search.exceeded(cluster, q - 1), "{name}: holds in {cluster:?} with {} votes, so the search misses violations", q - 1);
         }
     }
 }
@@ -203,7 +203,7 @@ impl Question {
                 }
             }
         }
-        assert!(asked.len() < 64, "a claim is a bit");
+        assert!(asked.len() < 64, "each reservation needs one bit of a u64");
         asked
     }
 

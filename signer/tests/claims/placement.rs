@@ -153,7 +153,7 @@ fn retry_reuses_its_ranges_until_there_is_a_conflict() {
 
     let changed = RoomSearch::new(&[charge(1_000, HOUR, 11)]);
     let mine = memory(&[], Some(&[piece(500, 510)]));
-    assert_eq!(placed(&changed, &mine, 1), [piece(0, 11)], "pieces for another amount are no use");
+    assert_eq!(placed(&changed, &mine, 1), [piece(0, 11)], "ranges for a different amount are not reused");
 }
 
 #[test]
@@ -162,9 +162,9 @@ fn full_bucket_gives_a_velocity_limit_error_that_names_the_limit() {
     let refused: Refusal = placed_beside(&room_search(), &full, &[], 1).unwrap_err().into();
     assert_eq!((refused.reason, refused.to_metadata()["limit"].as_str()), (Reason::VelocityLimit, "hot-day"));
     let own = memory(&[piece(0, 990)], Some(&[piece(990, 995)]));
-    assert_eq!(placed(&room_search(), &own, 1), [piece(990, 1_000)], "what the request itself holds is free to it");
+    assert_eq!(placed(&room_search(), &own, 1), [piece(990, 1_000)], "a request may reuse its own ranges");
     let nothing = placed_beside(&RoomSearch::new(&[]), &full, &[], 1);
-    assert_eq!(nothing, Ok(None), "what is not charged claims nothing");
+    assert_eq!(nothing, Ok(None), "an uncharged request reserves nothing");
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn reservation_issue_time_must_be_within_the_clock_tolerance() {
     let skewed = check(&two_charges(), Some(&claims(NOW.plus(24 * HOUR), &two_claims())), NOW).unwrap_err();
     let refusal = Refusal::from(skewed);
     assert_eq!(refusal.reason, Reason::ClockSkew);
-    assert_eq!(refusal.metadata["detail"], "the claims were issued 1 day away from this node's clock");
+    assert_eq!(refusal.metadata["detail"], "the timestamp of the limit reservations is 1 day away from this node's clock");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn ranges_must_be_sorted_disjoint_within_the_bucket_and_sum_to_the_amount() {
     assert_eq!(new(1, &[(99, 100)]), Ok(()));
     assert_eq!(new(5, &[]), Err(BadClaim::Pieces));
     assert_eq!(new(5, &[(3, 6), (0, 2)]), Err(BadClaim::Pieces), "descending");
-    assert_eq!(new(5, &[(0, 2), (2, 5)]), Err(BadClaim::Pieces), "one piece written as two");
+    assert_eq!(new(5, &[(0, 2), (2, 5)]), Err(BadClaim::Pieces), "one range written as two");
     assert_eq!(new(6, &[(0, 3), (2, 5)]), Err(BadClaim::Pieces), "a unit twice");
     assert_eq!(new(5, &[(96, 101)]), Err(BadClaim::Outside));
     assert_eq!(new(5, &[(0, 4)]), Err(BadClaim::Amount));

@@ -58,7 +58,7 @@ fn approves(w: &World, intent: &Intent, person: &str) -> Envelope {
 fn row(approval: &Approval, envelope: &Envelope, w: &World) -> ApprovalRow {
     let step = statement_step(approval, envelope, &w.boots[0], NOW);
     let [Write::Approval(ApprovalWrite::Put(row))] = &*step.writes else { panic!("{step:?}") };
-    assert_eq!(step.leaves.len(), 1, "what a person says is in the log");
+    assert_eq!(step.leaves.len(), 1, "an approver's verdict is logged");
     row.clone()
 }
 
@@ -126,7 +126,7 @@ fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
             ApprovalExpired,
         ),
         ("a rejection", Approval { verdict: Verdict::Reject, ..good("bob") }.sign(&person_key("bob")), Rejected),
-        ("of a person who is not asked", approves(&w, &intent, "dora"), ApprovalsRequired),
+        ("from an ineligible approver", approves(&w, &intent, "dora"), ApprovalsRequired),
     ] {
         let refusal = admit(&w, &intent, &[alice.clone(), second], NOW).unwrap_err();
         assert_eq!(refusal.reason, reason, "{what}");
@@ -215,7 +215,7 @@ fn approval_text_includes_the_message_and_its_note() {
     let key = w.record(&w.note().key);
     let judged =
         judge(&letter(text), KeyView::Threshold(&key), ApprovalInput::Silent, &w.bundle, NOW).unwrap().unwrap();
-    assert_eq!(judged.summary, expected, "and whoever simulates it sees the same");
+    assert_eq!(judged.summary, expected, "a simulation shows the same text");
     assert_eq!(admit(&w, &letter(text), &[], NOW).unwrap_err().reason, Reason::ApprovalsRequired);
     assert!(admit(&w, &letter(text), &[approves(&w, &letter(text), "dora")], NOW).is_ok());
 }
@@ -231,7 +231,7 @@ fn denial_by_a_text_rule_explains_why_the_message_is_not_text() {
         let refusal = admit(&w, &Intent { content: content.to_vec(), ..w.note() }, &[], NOW).unwrap_err();
         assert_eq!(
             (refusal.reason, &*refusal.metadata["detail"]),
-            (Reason::PolicyDenied, &*format!("the message is no text: {why}"))
+            (Reason::PolicyDenied, &*format!("the message is not readable text: {why}"))
         );
     }
 }

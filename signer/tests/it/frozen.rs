@@ -164,7 +164,7 @@ fn freeze_request_passes_the_usual_admission_checks() {
         assert_eq!(refusal.reason, Reason::KeyNotFound);
     }
     let opened = open(&w.bundle, w.seal(&freeze_intent(&w, &Scope::All))).unwrap();
-    assert!(admit_freeze(opened, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "everything is nobody's key");
+    assert!(admit_freeze(opened, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "a cluster freeze needs no key owner");
 }
 
 #[test]

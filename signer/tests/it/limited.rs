@@ -162,7 +162,7 @@ fn session_signer_does_not_vote_outside_the_session() {
     for signers in [vec![name(0), name(2)], vec![name(2), name(1)]] {
         let refusal = asked(&w, VoteBody { signers, ..body(&w, 1, 0) }).unwrap_err();
         assert_eq!(refusal.reason, Reason::ProtocolViolation);
-        assert_eq!(refusal.metadata["detail"], "a signer votes in the session");
+        assert_eq!(refusal.metadata["detail"], "a signer may vote only inside the signing session");
     }
 }
 

@@ -51,7 +51,7 @@ fn result_with_any_flipped_bit_fails_verification() {
     let w = World::new();
     let permit = permit(&w);
     let bytes = result(&w, &permit).encode_to_vec();
-    // The rule is the one field that no signature covers.
+    // The bytes of the rule's name are skipped here. `check` compares the rule with the signed votes.
     let rule = bytes.windows(5).position(|at| at == permit.rule().as_bytes()).unwrap();
     for at in (0..bytes.len()).filter(|at| !(rule..rule + 5).contains(at)) {
         let mut bad = bytes.clone();

@@ -48,11 +48,11 @@ impl Cluster {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
                 let certificate = Certificate::decode(certificate.as_slice()).expect("a stored certificate");
                 let Ok(body) = self.world.bundle.roster().open_past(|then| certificate.open(then)) else {
-                    broken.push(format!("I7: {name} released on a certificate that is none"));
+                    broken.push(format!("I7: {name} released under an invalid quorum certificate"));
                     continue;
                 };
                 if (&body.tenant, body.request_id, body.attempt) != (&request.0, request.1, row.attempt) {
-                    broken.push(format!("I7: {name} released on the certificate of something else"));
+                    broken.push(format!("I7: {name} released under another attempt's quorum certificate"));
                 }
                 let first = digests.entry(request.clone()).or_insert((body.digest, body.intent_digest));
                 if *first != (body.digest, body.intent_digest) {
@@ -82,7 +82,7 @@ impl Cluster {
         let broken: Vec<_> = (certified.iter().enumerate())
             .flat_map(|(i, a)| certified.iter().skip(i + 1).map(move |b| (a, b)))
             .filter(|(a, b)| shared_line(a, b).is_some())
-            .map(|(a, b)| format!("I4: requests {} and {} have a unit of the limit both", a.request_id, b.request_id))
+            .map(|(a, b)| format!("I4: requests {} and {} reserved the same unit of the limit", a.request_id, b.request_id))
             .collect();
         self.history.violations.extend(broken);
     }

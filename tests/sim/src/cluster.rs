@@ -208,7 +208,7 @@ impl Cluster {
             self.run_tasks();
             self.events += 1;
             if self.events > EVENTS_MAX {
-                self.history.broken("the run does not come to rest".into());
+                self.history.broken("the run does not terminate".into());
                 return;
             }
         }

@@ -150,7 +150,7 @@ impl Cluster {
     }
 
     fn evil(&mut self) -> &mut Evil {
-        self.evil.as_mut().expect("an evil leader that plays")
+        self.evil.as_mut().expect("the run has a malicious leader")
     }
 
     fn how(&self) -> Lie {

@@ -104,7 +104,7 @@ impl Genesis {
             // certificate.
             Some(created) => making.adopt(created),
             None => {
-                assert!(making.created.is_empty(), "a key without the silent node's word");
+                assert!(making.created.is_empty(), "a key without the silent node's signature");
                 making.all_begin(scheme, t);
                 making.play();
             }
@@ -159,7 +159,7 @@ impl Making {
             }
             let (stage, missing) = session.waiting_for();
             let failure = session.fail(&SessionError::Silent { missing, stage }, START_OF_TIME);
-            self.journals.get_mut(&name).expect("a node").commit(failure.step).expect("a step that fits");
+            self.journals.get_mut(&name).expect("a node").commit(failure.step).expect("a valid write batch");
             let (refusal, culprits, missing) = (failure.refusal, failure.culprits, failure.missing);
             told.insert(name, ReportedFailure { refusal, culprits, missing });
         }
@@ -249,7 +249,7 @@ impl Making {
             match action {
                 Action::Send { to, bytes } => self.letters.push(Letter { from: at.clone(), to, bytes }),
                 Action::Persist { id, step } => {
-                    self.journals.get_mut(at).expect("a node").commit(step).expect("a step that fits");
+                    self.journals.get_mut(at).expect("a node").commit(step).expect("a valid write batch");
                     let event = Event::Persisted(id);
                     actions.extend(session.handle(event, START_OF_TIME, &mut self.rng).expect("no trouble"));
                 }
@@ -257,7 +257,7 @@ impl Making {
                 Action::Seal(request) => {
                     actions.extend(session.sealed(request.share.expose().to_vec(), START_OF_TIME));
                 }
-                Action::Canvass { .. } => panic!("making a key takes nothing of a limit"),
+                Action::Canvass { .. } => panic!("key generation is not charged to a limit"),
                 Action::Done(created) => {
                     self.created.insert(at.clone(), created);
                 }

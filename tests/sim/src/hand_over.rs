@@ -61,7 +61,7 @@ impl Cluster {
         let mut page = Page::decode(bytes.as_slice()).expect("an own page");
         self.tales.get(at).into_iter().for_each(|tale| tale(&mut page));
         if !page.claims.is_empty() {
-            self.history.count("page with claims");
+            self.history.count("page with reservations");
         }
         Ok(page.encode_to_vec())
     }
@@ -94,7 +94,7 @@ impl LearnerHost for SimHost {
         }
         let read = |reply| match reply {
             Body::HandedOver { answer, .. } => answer,
-            _ => panic!("the answer to another question"),
+            _ => panic!("unexpected response type"),
         };
         let question = |rpc| Body::HandOver { rpc, cursor: cursor.clone() };
         self.call(std::slice::from_ref(teller), question, read).await.remove(0)

@@ -104,7 +104,7 @@ impl History {
     pub(crate) fn conflict(&mut self, at: &NodeName, conflict: &Conflict) {
         use Conflict::{Claim, Frozen, Learning, OtherBundle, Rejected, RequestDigest};
         if !matches!(conflict, RequestDigest | Claim { .. } | Rejected(_) | Frozen(..) | OtherBundle | Learning) {
-            self.broken(format!("{at} asked its store for what it must refuse: {conflict}"));
+            self.broken(format!("{at} attempted a write that its store must reject: {conflict}"));
         }
     }
 
@@ -143,9 +143,9 @@ impl History {
                 recovered.attempts.iter().for_each(|report| self.report(from, node, report));
             }
             Body::Complete { result, .. } => {
-                self.count("result told");
+                self.count("result announced");
                 if !node.journal.results().any(|(_, known)| known == result) {
-                    self.broken(format!("{from} tells of a result that it has not written down"));
+                    self.broken(format!("{from} announces a result that it has not stored"));
                 }
             }
             Body::Propose { request, .. } => {
@@ -160,11 +160,11 @@ impl History {
                 self.partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
                 self.used_once(from, part_of(from, vote.nonce_binding), reply.partial.clone());
             }
-            Body::Proposed { answer: Ok(ProposalAnswer::OutOfStock), .. } => self.count("out of stock"),
+            Body::Proposed { answer: Ok(ProposalAnswer::OutOfStock), .. } => self.count("presignature missing"),
             Body::Voted { answer: Ok(VoteAnswer::Vote(vote)), .. } => self.concurrence(from, node, vote),
             Body::Voted { answer: Ok(VoteAnswer::InTheWay(_)), .. }
             | Body::Proposed { answer: Ok(ProposalAnswer::InTheWay(_)), .. } => self.count("collision"),
-            Body::Vote { .. } => self.count("question for a vote"),
+            Body::Vote { .. } => self.count("vote request"),
             Body::Statements { envelope, statements, .. } => {
                 self.check_told_statements(from, node, envelope, statements)
             }
@@ -204,7 +204,7 @@ impl History {
     pub(crate) fn not_to_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
         let Body::Session { key, .. } = body else { return };
         if self.keys.get(key).is_some_and(|key| node.has_banned(key, to)) {
-            self.broken(format!("S-3.15: {from} goes on with {to}, which it has banned"));
+            self.broken(format!("S-3.15: {from} sends a message to {to}, which it has banned"));
         }
     }
 
@@ -221,17 +221,17 @@ impl History {
 
     /// Records that a node accepted an approval or rejection.
     pub(crate) fn note_statement(&mut self) {
-        self.count("statement of a person");
+        self.count("approver verdict");
     }
 
     /// Checks that a node forwards only approvals and rejections that are on its own disk.
     fn check_told_statements(&mut self, from: &NodeName, node: &Node, request: &Envelope, statements: &[Envelope]) {
-        self.count("news of persons");
+        self.count("verdict gossip");
         let intent = Intent::read_unverified(request).expect("an honest intent");
         let rows = node.journal.statements(&(intent.tenant, intent.request_id));
         let known: Vec<_> = rows.iter().filter_map(envelope_of).collect();
         if statements.iter().any(|statement| !known.contains(statement)) {
-            self.broken(format!("{from} tells what it has not written down that a person said"));
+            self.broken(format!("{from} gossips an approver's verdict that it has not stored"));
         }
     }
 
@@ -250,7 +250,7 @@ impl History {
         let rows = node.journal.statements(request);
         let statements: Vec<_> = rows.iter().filter_map(envelope_of).collect();
         if !enough(claimed.intent_digest, statements.iter()) {
-            self.broken(format!("{from} votes or releases what too few persons have approved"));
+            self.broken(format!("{from} votes or releases with too few approvals"));
         }
     }
 
@@ -308,7 +308,7 @@ impl History {
         self.not_frozen(from, node, &request);
         self.approved(from, node, &request);
         if node.journal.vote(&request, vote.attempt) != Some(bytes) {
-            self.broken(format!("I8: {from} votes without having written it down"));
+            self.broken(format!("I8: {from} sends a vote that it has not stored"));
         }
         vote
     }
@@ -323,7 +323,7 @@ impl History {
         for claim in vote.claims.expect("a vote for a limited request").lines() {
             let memory = node.journal.line(&claim.line());
             if !memory.voted().any(|v| v.by == by && v.intervals == claim.intervals()) {
-                self.broken(format!("I8: {from} votes without having written down what it takes"));
+                self.broken(format!("I8: {from} votes without storing its reservations"));
             }
         }
     }
@@ -335,7 +335,7 @@ impl History {
         let (from, request, attempt) = &part;
         self.not_frozen(from, node, request);
         if node.journal.vote(request, *attempt).is_none() || node.journal.released(request, *attempt) != Some(bytes) {
-            self.violations.push(format!("I7: {from} releases what is not on its disk"));
+            self.violations.push(format!("I7: {from} releases a partial signature that it has not stored"));
         }
         if self.promises.contains(&part) {
             self.violations.push(format!("{from} releases in an attempt that it promised to abandon"));

@@ -68,7 +68,7 @@ impl PresignHost for SimHost {
     async fn order(&self, peers: &[NodeName], order: &Order) -> Vec<Result<(), Refusal>> {
         let read = |reply| match reply {
             Body::Ordered { answer, .. } => answer,
-            _ => panic!("the answer to another question"),
+            _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Order { rpc, order: order.clone() }, read).await
     }

@@ -75,7 +75,7 @@ impl SimHost {
             Body::Probe { rpc } => reply(Body::Probed { rpc }),
             // The announcing node does not wait for an answer.
             Body::Complete { envelope, result } => drop(self.keep_result(from, &envelope, &result).await),
-            _ => panic!("a packet that is no call"),
+            _ => panic!("the packet is not a request"),
         }
     }
 

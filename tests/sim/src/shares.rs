@@ -141,7 +141,7 @@ impl Changes {
         let shares: Option<Vec<_>> = holders.map(|holder| self.share(holder, latest)).collect();
         tally_mpc::join(latest, &shares.ok_or("a holder has lost its share of the latest epoch")?)
             .map_err(|e| e.to_string())?;
-        if latest.identity() == self.first.identity() { Ok(()) } else { Err("the key is another".into()) }
+        if latest.identity() == self.first.identity() { Ok(()) } else { Err("the key's identity has changed".into()) }
     }
 
     fn happens(&mut self, chance: f64) -> bool {
@@ -278,7 +278,7 @@ impl Changes {
                     (!self.happens(MISHAP) && self.commit(at, step) && !self.happens(MISHAP)).then_some(())?;
                     actions.extend(session.handle(Event::Persisted(id), &mut self.rng).ok()?);
                 }
-                Action::Canvass { .. } => panic!("new shares take nothing of a limit"),
+                Action::Canvass { .. } => panic!("a share change is not charged to a limit"),
                 Action::Done(prepared) => return Some(prepared),
             }
         }

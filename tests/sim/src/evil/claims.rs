@@ -41,8 +41,8 @@ pub(super) fn at(charge: &Charge, from: u128, issued_at: UnixMillis) -> Claims {
 }
 
 fn of(charge: &Charge, pieces: Vec<Interval>, issued_at: UnixMillis) -> Claims {
-    let line = LineClaim::new(charge, pieces).expect("room on the line");
-    Claims::new(issued_at, vec![line]).expect("one line")
+    let line = LineClaim::new(charge, pieces).expect("the ranges fit in the bucket");
+    Claims::new(issued_at, vec![line]).expect("one bucket")
 }
 
 /// Builds an attack's reservations for this charge, where the free budget starts at `free`. `nth` numbers the session
@@ -62,7 +62,7 @@ pub(super) fn lied(lie: Lie, charge: &Charge, free: u128, seen: &Seen, now: Unix
         Lie::ClaimsOnMoreLines => {
             let more = Charge { line: elsewhere(), ..charge.clone() };
             let line = |c: &Charge| at(c, free, now).lines()[0].clone();
-            let claims = Claims::new(now, vec![line(&charge), line(&more)]).expect("two lines");
+            let claims = Claims::new(now, vec![line(&charge), line(&more)]).expect("two buckets");
             (vec![charge, more], Some(claims))
         }
         Lie::ClaimsOfThePast => (vec![charge.clone()], Some(at(&charge, free, now.minus(6_000)))),

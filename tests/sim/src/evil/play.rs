@@ -80,14 +80,14 @@ impl Cluster {
         let _ = self.nodes.get_mut(at).expect("a node").journal.commit(taken);
         let key = (&*held.record, held.state);
         let subject = admit::subject(opened.clone(), Some(key)).expect("an honest intent");
-        let charges = self.world.charges(&subject).expect("room on an empty line");
-        let evil = self.evil.as_ref().expect("an evil leader that plays");
+        let charges = self.world.charges(&subject).expect("the charge fits in an empty bucket");
+        let evil = self.evil.as_ref().expect("the run has a malicious leader");
         let lied = charges.first().map(|charge| lied(lie, charge, evil.free, &evil.seen, now, nth));
         let charged = lied.as_ref().map(|l| l.charges.clone()).unwrap_or_default();
         let permit = admit::admit_sign(opened, Some(key), &Freezes::default(), &bundle, now, |_| Ok(charged));
         let claims = lied.as_ref().and_then(|l| l.claims.clone());
         let issued_at = claims.as_ref().map_or(now, tally_domain::Claims::issued_at);
-        let claimed = claim(permit.expect("permitted"), claims, issued_at).expect("it believes itself");
+        let claimed = claim(permit.expect("permitted"), claims, issued_at).expect("the forged reservations match the forged charges");
         let statements = claimed.permit().approvals().to_vec();
         let (members, signers) = signer_set(&held.record, at, &peers).expect("t signers");
         let (attempt, promises) = self.attempt(at, &envelope, &peers);
@@ -140,7 +140,7 @@ impl Cluster {
             _ => Vec::new(),
         };
         if !first.is_empty() {
-            let table = self.evil().tables.get_mut(&plan.session).expect("a table that is laid");
+            let table = self.evil().tables.get_mut(&plan.session).expect("the session exists");
             (table.questions, table.held_back) = (first.len(), out);
             first.into_iter().for_each(|(voter, nth)| self.ask_before(plan.session, voter, nth));
             return;
@@ -207,7 +207,7 @@ impl Cluster {
                 AttemptState::Abandoned(bytes) => Some(bytes),
                 AttemptState::Voted(_) | AttemptState::Released { .. } => None,
             });
-            prost::Message::decode(promise.expect("a promise of an attempt that was let hang").as_slice())
+            prost::Message::decode(promise.expect("the stalled attempt was abandoned").as_slice())
         };
         match self.how() {
             Lie::AttemptZero => (Attempt(0), Vec::new()),
@@ -232,7 +232,7 @@ impl Cluster {
         let answer = answer.and_then(|answer| match answer {
             ProposalAnswer::Joins(()) | ProposalAnswer::Completed(_) => Ok(()),
             ProposalAnswer::InTheWay(_) => Err(Reason::Contention.into()),
-            ProposalAnswer::Signs(_) | ProposalAnswer::OutOfStock => panic!("the liar has proposed no presignature"),
+            ProposalAnswer::Signs(_) | ProposalAnswer::OutOfStock => panic!("the malicious leader has proposed no presignature"),
         });
         let Some(session) = self.evil().rpcs.remove(&rpc) else { return };
         let at = self.evil().node.clone();

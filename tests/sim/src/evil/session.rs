@@ -20,11 +20,11 @@ use tally_signer::sign_session::{Event, SignSession};
 impl Cluster {
     /// All members have agreed.
     pub(super) fn open_session(&mut self, key: SessionKey) {
-        let table = self.evil().tables.get_mut(&key).expect("a table that is laid");
+        let table = self.evil().tables.get_mut(&key).expect("the session exists");
         let start = table.start.take().expect("a session that has not begun");
         let early = std::mem::take(&mut table.early);
         let (machine, actions) = SignSession::start(start, &mut self.rng);
-        self.evil().tables.get_mut(&key).expect("a table that is laid").machine = Some(machine);
+        self.evil().tables.get_mut(&key).expect("the session exists").machine = Some(machine);
         self.do_all(key, actions);
         for (from, bytes) in early {
             self.at_table(&from, key, bytes);
@@ -43,7 +43,7 @@ impl Cluster {
 
     fn turn(&mut self, key: SessionKey, event: Event<'_>) {
         let now = self.now;
-        let evil = self.evil.as_mut().expect("an evil leader that plays");
+        let evil = self.evil.as_mut().expect("the run has a malicious leader");
         let Some(machine) = evil.tables.get_mut(&key).and_then(|t| t.machine.as_mut()) else { return };
         match machine.handle(event, now, &mut self.rng) {
             Ok(actions) => self.do_all(key, actions),
@@ -64,7 +64,7 @@ impl Cluster {
                 Action::Persist { id, step } => {
                     self.keep_what_fits(&at, step);
                     let now = self.now;
-                    let evil = self.evil.as_mut().expect("an evil leader that plays");
+                    let evil = self.evil.as_mut().expect("the run has a malicious leader");
                     let machine = evil.tables.get_mut(&key).and_then(|t| t.machine.as_mut());
                     let machine = machine.expect("a machine that acts");
                     match machine.handle(Event::Persisted(id), now, &mut self.rng) {
@@ -92,7 +92,7 @@ impl Cluster {
     fn give_up(&mut self, key: SessionKey, trouble: &SessionError) {
         let at = self.evil().node.clone();
         let Some(mut table) = self.evil().tables.remove(&key) else { return };
-        let machine = table.machine.take().expect("a machine in trouble");
+        let machine = table.machine.take().expect("the session has started");
         let mut failure = machine.fail(trouble, self.now);
         let step = std::mem::take(&mut failure.step);
         self.keep_what_fits(&at, step);
@@ -143,7 +143,7 @@ impl Cluster {
     fn take_vote(&mut self, key: SessionKey, vote: Statement) {
         let lie = self.how();
         let evil = self.evil();
-        let table = evil.tables.get_mut(&key).expect("a table that is laid");
+        let table = evil.tables.get_mut(&key).expect("the session exists");
         let payload = &vote.signed.as_ref().expect("a whole statement").payload;
         let body = VoteBody::from_bytes(payload).expect("a vote");
         table.votes.push(vote.clone());
@@ -156,7 +156,7 @@ impl Cluster {
 
     fn has_result(&mut self, key: SessionKey, result: &SignResult) {
         let at = self.evil().node.clone();
-        let table = self.evil().tables.remove(&key).expect("a table with a result");
+        let table = self.evil().tables.remove(&key).expect("the session exists");
         let bytes = result.encode_to_vec();
         let envelope = Arc::new(table.arrival.envelope.clone());
         let lie = self.how();

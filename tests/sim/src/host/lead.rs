@@ -115,7 +115,7 @@ impl LeaderHost for SimHost {
         let envelope = Arc::new(opened.envelope().clone());
         let read = |reply| match reply {
             Body::Recovered { answer, .. } => answer,
-            _ => panic!("the answer to another question"),
+            _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Recover { rpc, envelope: envelope.clone() }, read).await
     }
@@ -134,7 +134,7 @@ impl LeaderHost for SimHost {
         });
         let read = |reply| match reply {
             Body::Proposed { answer, .. } => answer,
-            _ => panic!("the answer to another question"),
+            _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Propose { rpc, request: request.clone() }, read).await
     }

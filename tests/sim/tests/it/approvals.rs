@@ -131,7 +131,7 @@ fn play_all(genesis: &Genesis, runs: u64, too_late: u64) {
     if std::env::var("SIM_SEED").is_err() {
         let seen = |what| counts.get(what).copied().unwrap_or(0);
         assert!(seen("rejected") > runs / 8 && seen("too late") >= too_late, "{counts:?}");
-        assert!(seen("approved vote or release") > runs && seen("statement of a person") > runs, "{counts:?}");
+        assert!(seen("approved vote or release") > runs && seen("approver verdict") > runs, "{counts:?}");
     }
 }
 
@@ -218,13 +218,13 @@ fn lies(genesis: &Genesis, run: &Liar<'_>) -> Vec<(&'static str, Vec<Envelope>, 
     vec![
         ("nobody", vec![], ApprovalsRequired),
         ("one of two", vec![alice.clone()], ApprovalsRequired),
-        ("one person twice", vec![alice.clone(), alice.clone()], AlreadyApproved),
-        ("one person with both keys", vec![alice.clone(), by("alice", Approve, "alice-2")], AlreadyApproved),
-        ("who asks", vec![alice.clone(), by("carol", Approve, "carol")], ApprovalInitiator),
-        ("a person who is not asked", vec![alice.clone(), by("dora", Approve, "dora")], ApprovalsRequired),
-        ("a person's name and a stranger's key", vec![alice.clone(), by("bob", Approve, "mallory")], ApprovalSignature),
-        ("a person's name and another's key", vec![alice.clone(), by("bob", Approve, "alice")], ApprovalSignature),
-        ("what was signed of another request", vec![of_first("alice"), of_first("bob")], ApprovalMismatch),
+        ("one approver twice", vec![alice.clone(), alice.clone()], AlreadyApproved),
+        ("one approver with both keys", vec![alice.clone(), by("alice", Approve, "alice-2")], AlreadyApproved),
+        ("the requester", vec![alice.clone(), by("carol", Approve, "carol")], ApprovalInitiator),
+        ("an ineligible approver", vec![alice.clone(), by("dora", Approve, "dora")], ApprovalsRequired),
+        ("an approver's name and a stranger's key", vec![alice.clone(), by("bob", Approve, "mallory")], ApprovalSignature),
+        ("an approver's name and another's key", vec![alice.clone(), by("bob", Approve, "alice")], ApprovalSignature),
+        ("approvals of another request", vec![of_first("alice"), of_first("bob")], ApprovalMismatch),
         ("a signature under another text", vec![alice.clone(), moved], ApprovalSignature),
         ("a rejection for an approval", vec![alice.clone(), by("bob", Reject, "bob")], Rejected),
         ("them in another order", vec![bob, alice], AlreadyApproved),

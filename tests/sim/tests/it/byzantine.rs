@@ -33,14 +33,14 @@ const BEHAVIOURS: [(Behaviour, Blame, &str); 21] = [
     (Behaviour::HelloForVote, Named, "message of an earlier stage"),
     (Behaviour::PartialForHello, Missing, "Silent"),
     (Behaviour::Twice, Named, ""),
-    (Behaviour::Flood, Named, "too many messages ahead of time"),
+    (Behaviour::Flood, Named, "too many messages for later stages"),
     (Behaviour::Replay, Named, "OtherSession"),
-    (Behaviour::VoteDigest, Named, "the vote is for something else"),
-    (Behaviour::VoteAttempt, Named, "the vote is for something else"),
-    (Behaviour::VoteSigners, Named, "the vote is for something else"),
-    (Behaviour::VoteBundle, Named, "the vote is for something else"),
+    (Behaviour::VoteDigest, Named, "the vote differs from this node's vote"),
+    (Behaviour::VoteAttempt, Named, "the vote differs from this node's vote"),
+    (Behaviour::VoteSigners, Named, "the vote differs from this node's vote"),
+    (Behaviour::VoteBundle, Named, "the vote differs from this node's vote"),
     (Behaviour::VoteNonce, Nobody, "Mismatch"),
-    (Behaviour::VoteOfAnother, Named, "not the sender's own"),
+    (Behaviour::VoteOfAnother, Named, "not signed by its sender"),
     (Behaviour::VoteForgedBoot, Named, "signature does not verify"),
     (Behaviour::VoteOtherType, Named, "signature does not verify"),
     (Behaviour::FlipPartial, Banned, "Partial"),
@@ -241,5 +241,5 @@ fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
         let broken = &cluster.history.violations;
         assert!(broken.is_empty(), "seed {seed}:\n{}", broken.join("\n"));
     }
-    assert!(hung > 0, "no attempt has hung between all and nothing");
+    assert!(hung > 0, "no attempt stalled between releasing its partials and storing a result");
 }

@@ -111,7 +111,7 @@ fn play(genesis: &Genesis, bad: Bad, seed: u64, counts: &mut BTreeMap<&'static s
     let honest = run.honest();
     run.cluster.verify_logs(honest);
     run.check(&requests);
-    assert!(before < requests.len(), "SIM_SEED={seed}: the limit was never felt");
+    assert!(before < requests.len(), "SIM_SEED={seed}: the limit was never reached");
     assert!(after > before, "SIM_SEED={seed}: {before} done before, {after} after");
     for (what, n) in &run.cluster.history.counts {
         *counts.entry(what).or_default() += n;
@@ -136,7 +136,7 @@ fn play_all(genesis: &Genesis, bad: Bad, runs: u64) {
     }
     println!("{counts:?}");
     let seen = |what| counts.get(what).copied().unwrap_or(0);
-    assert!(seen("limited release") > runs && seen("collision") > 0 && seen("question for a vote") > runs);
+    assert!(seen("limited release") > runs && seen("collision") > 0 && seen("vote request") > runs);
 }
 
 #[test]

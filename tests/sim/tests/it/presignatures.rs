@@ -56,7 +56,7 @@ fn a_restart_empties_the_pool_and_the_leader_finds_out_within_the_call() {
         cluster.mend(None);
         assert!(others.iter().all(|name| cluster.presignatures(name) == (0, 0)));
         let (request, signed) = ask(&mut cluster, genesis, leader, 1);
-        assert!(signed && count(&cluster, "out of stock") > 0);
+        assert!(signed && count(&cluster, "presignature missing") > 0);
         cluster.verify(genesis, &[request], |_| true);
         cluster.verify_logs(|_| true);
         fail_if_broken(&cluster, 5);
@@ -92,7 +92,7 @@ fn expired_presignature_is_not_used() {
     cluster.skip_to(cluster.now().plus(20_000));
     assert!(ask(&mut cluster, genesis, leader, 1).1);
     assert_eq!((count(&cluster, "direct reply"), count(&cluster, "session with a presignature")), (0, 0));
-    assert_eq!(cluster.presignatures(leader).0, 1, "and the demand of then no longer counts");
+    assert_eq!(cluster.presignatures(leader).0, 1, "expired demand no longer counts");
 }
 
 /// The malicious node is in every signer set that the first node presigns with. In half of the runs it leads.
@@ -112,7 +112,7 @@ fn malicious_node_cannot_get_a_chosen_signature_or_reuse_a_presignature() {
             // With three signers, the leader may only see another member abort, and so pick the malicious node again.
             let goes_on = !leads && genesis.created.record.threshold.t() == 2;
             assert!(!goes_on || asked.iter().all(|(_, signed)| *signed), "{lie:?}: {:#?}", cluster.history.failures);
-            let noticed = cluster.history.failures.len() as u64 + count(&cluster, "out of stock");
+            let noticed = cluster.history.failures.len() as u64 + count(&cluster, "presignature missing");
             // These cases have no effect: direct signing never sends the leader's partial, and a member proposes
             // nothing.
             let is_idle = (lie, leads) == (SamePresignature, false) || (lie, leads) == (FlipPartial, true);

@@ -52,7 +52,7 @@ fn finish_learning(cluster: &mut Cluster, seat: u8) {
     cluster.mend(None);
     activate(cluster);
     // The first round may have begun among the faults.
-    assert!(cluster.learn(&n(seat)) || cluster.learn(&n(seat)), "node-{seat} does not learn");
+    assert!(cluster.learn(&n(seat)) || cluster.learn(&n(seat)), "node-{seat} does not finish state sync");
 }
 
 /// Makes the first node malicious. It votes for every reservation and stores none, so it reports none in state sync.
@@ -113,7 +113,7 @@ fn play(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
         cluster.verify(genesis, &requests, |name| *name != n(1) && restored.is_none_or(|i| *name != n(i)));
         fail_if_broken(&cluster, seed);
         releases += cluster.history.counts["limited release"] - 1;
-        pages += cluster.history.counts.get("page with claims").unwrap_or(&0);
+        pages += cluster.history.counts.get("page with reservations").unwrap_or(&0);
     }
     assert!(releases > 0 && pages > 0, "{releases} releases, {pages} pages");
 }
