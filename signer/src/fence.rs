@@ -107,7 +107,7 @@ impl fmt::Display for LostState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start(Incarnation(start)) => write!(f, "incarnation {start}, which differs from the running one"),
-            Self::Leaves(size) => write!(f, "{size} leaves of its log"),
+            Self::Leaves(size) => write!(f, "an audit log of {size} entries"),
             Self::Leaf(index) => write!(f, "a different audit log entry at index {index}"),
             Self::Log(size) => write!(f, "an audit log whose first {size} entries differ"),
         }
