@@ -72,7 +72,7 @@ impl Asked {
     async fn run(self, client: &Client, verdict: Verdict, reason: &str) -> anyhow::Result<Shown> {
         let key = signing_key(&self.key).map_err(ClientError::from)?;
         if !self.yes && !std::io::stdin().is_terminal() {
-            return Err(Usage("without a terminal, look with `tally request show` first and give --yes".into()).into());
+            return Err(Usage("cannot ask for confirmation without a terminal; review the request with `tally request show`, then pass --yes".into()).into());
         }
         let agreed = agreed(client, self.id).await?;
         let person = match person::of(&agreed, &key.verifying_key(), verdict)? {
@@ -135,11 +135,11 @@ fn confirm(agreed: &Agreed, verdict: Verdict) -> anyhow::Result<()> {
     let mut err = std::io::stderr().lock();
     let word = word(verdict);
     let lines = agreed.lines().join("\n");
-    write!(err, "{lines}\nTo {word} exactly this, type `{word}`: ").context("cannot ask")?;
-    err.flush().context("cannot ask")?;
+    write!(err, "{lines}\nTo {word} exactly this, type `{word}`: ").context("cannot write the confirmation prompt")?;
+    err.flush().context("cannot write the confirmation prompt")?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer).context("cannot read the answer")?;
-    if answer.trim() == word { Ok(()) } else { bail!("nothing is signed") }
+    if answer.trim() == word { Ok(()) } else { bail!("not confirmed; nothing was signed") }
 }
 
 /// The result of submitting the decision to each endpoint.
@@ -176,12 +176,12 @@ async fn submit(client: &Client, envelope: &Envelope) -> anyhow::Result<Taken> {
 fn shown(agreed: &Agreed, person: &PersonName, verdict: Verdict, taken: &Taken) -> Shown {
     let head = match verdict {
         Verdict::Approve => format!("APPROVED by {person}"),
-        Verdict::Reject => format!("REJECTED by {person}, finally"),
+        Verdict::Reject => format!("REJECTED by {person}; the rejection is final"),
     };
     let mut lines = vec![head];
     lines.extend(agreed.lines());
-    lines.push(field("taken by", taken.by.join(", ")));
-    lines.extend(taken.not_by.iter().map(|(endpoint, why)| field("not yet by", format!("{endpoint}: {why}"))));
+    lines.push(field("accepted by", taken.by.join(", ")));
+    lines.extend(taken.not_by.iter().map(|(endpoint, why)| field("not accepted by", format!("{endpoint}: {why}"))));
     lines.push(field("state", &taken.last.state));
     lines.extend(show::missing_lines(&taken.last));
     let not_by: Vec<_> = taken.not_by.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();

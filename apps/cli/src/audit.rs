@@ -79,7 +79,7 @@ impl Audit {
                     return Ok(bad(&[finding]));
                 }
                 let shown = verified(&dir, &bundle, if partial { Extent::Partial } else { Extent::All }, verbose)?;
-                Ok(if root.is_some() { shown.and_if_done("the log has had the report's root") } else { shown })
+                Ok(if root.is_some() { shown.and_if_done("the root hash in the report matches the audit log") } else { shown })
             }
         }
     }
@@ -99,11 +99,11 @@ fn other_root(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     let read =
         parts.and_then(|[node, size, root]| Some((NodeName::parse(node).ok()?, size.parse::<usize>().ok()?, root)));
     let (node, size, root) =
-        read.ok_or_else(|| Usage("--root is NODE:LEAVES:ROOT, as the end of a report has it".into()))?;
+        read.ok_or_else(|| Usage("--root must be NODE:LEAVES:ROOT, as printed at the end of a report".into()))?;
     let entries = parse_entries(&input::file(&dir.join(node.as_str()).join(ENTRIES_FILE), LOG_MAX_BYTES)?)?;
     let hashes = entries.get(..size).map(|first| first.iter().map(|leaf| merkle::leaf_hash(leaf)).collect::<Vec<_>>());
     let is_it = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));
-    Ok((!is_it).then(|| format!("log of {node}: its first {size} leaves do not have the report's root")))
+    Ok((!is_it).then(|| format!("log of {node}: its first {size} entries do not match the root hash in the report")))
 }
 
 /// The logs that verification requires.
@@ -161,7 +161,7 @@ pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Resul
 pub fn counts(report: &Report) -> String {
     let waiting = waiting(report);
     format!(
-        "{} leaves, {} intents, {} permits, {} refusals, {waiting} waiting for persons, {} releases, \
+        "{} entries, {} intents, {} permits, {} refusals, {waiting} pending approval, {} releases, \
          {} signatures, {} keys, {} wraps, {} cards",
         report.entries,
         report.intents,
@@ -306,7 +306,7 @@ mod tests {
             tokens: 0,
             warnings: Vec::new(),
         };
-        assert!(counts(&report).contains("0 permits, 1 refusals, 2 waiting for persons, 0 releases, 0 signatures"));
+        assert!(counts(&report).contains("0 permits, 1 refusals, 2 pending approval, 0 releases, 0 signatures"));
         let json = to_json(&report);
         assert_eq!((&json["waiting_for_persons"], json["refusals"].as_array().unwrap().len()), (&json!(2), 3));
     }

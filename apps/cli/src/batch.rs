@@ -54,7 +54,7 @@ impl Batch {
         let (intents, again) = kept.seal(client.profile(), &orders)?;
         if again {
             out.note(
-                "this batch was interrupted before; it goes on with the same requests, and nothing is signed twice",
+                "resuming an interrupted batch with the same requests; nothing is signed twice",
             );
         }
         let mut told = Outcomes::of(lines.into_iter().zip(intents.iter().map(SealedIntent::request_id)), out);
@@ -270,7 +270,7 @@ impl Outcomes {
         let open = ranges(self.lines.iter().filter(|line| line.outcome.is_none()).map(|line| line.number));
         if interrupted {
             text.push_str(&format!(
-                "; interrupted before an answer to lines {open}: the same command goes on with them"
+                "; interrupted with no response for lines {open}: run the same command again to resume"
             ));
         }
         Ok(Shown::with_exit(self.exit(), text, Value::Null))
@@ -298,7 +298,7 @@ impl Line {
         let mut document = match &self.outcome {
             Some(Ok(signed)) => crate::sign::to_json(signed),
             Some(Err(unsigned)) => unsigned.to_json(),
-            None => json!({ "reason": null, "error": "interrupted before there was an answer; ask for the request" }),
+            None => json!({ "reason": null, "error": "interrupted before a response arrived; check the result with `tally request show`" }),
         };
         insert(&mut document, "line", self.number.into());
         insert(&mut document, "request_id", self.request.to_string().into());
@@ -397,7 +397,7 @@ mod tests {
         told.take(1, Err(Unsigned::Wrong("no signature".into())));
         let shown = format!("{:?}", told.end(true).unwrap());
         assert!(
-            shown.contains("0 of 6 signed; interrupted before an answer to lines 1, 4-6, 9: the same command"),
+            shown.contains("0 of 6 signed; interrupted with no response for lines 1, 4-6, 9: run the same command"),
             "{shown}"
         );
     }

@@ -92,9 +92,9 @@ impl Sign {
         let key = client.key(&self.key).await?;
         let of_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
         let (fits, hint) = match key.purpose {
-            Purpose::Transaction => (of_transactions, "give --evm, or --transfers or --inputs"),
+            Purpose::Transaction => (of_transactions, "pass --evm, --transfers or --inputs"),
             Purpose::Raw => (self.digests.is_some(), "give --digests"),
-            _ => (!of_transactions && self.digests.is_none(), "leave --evm out, and --transfers and --digests"),
+            _ => (!of_transactions && self.digests.is_none(), "omit --evm, --transfers, --inputs and --digests"),
         };
         if !fits {
             return Err(Usage(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
@@ -191,10 +191,10 @@ fn shown(did: String, floor: &Outcome, measured: &Outcome, json: Value) -> Shown
 fn shown_with(did: String, floor: &Outcome, measured: &Outcome, more: Vec<String>, json: Value) -> Shown {
     let mut lines = vec![
         did,
-        field("rate", format!("{:.1} a second", measured.rate())),
+        field("rate", format!("{:.1} per second", measured.rate())),
         field("p50 p90 p99", quantiles(measured)),
-        field("floor p50 p90 p99", format!("{} (bare mTLS call, {:.0} a second)", quantiles(floor), floor.rate())),
-        field("p50 to floor", format!("{:.1} times", to_floor(floor, measured))),
+        field("baseline", format!("{} (bare mTLS call, {:.0} per second)", quantiles(floor), floor.rate())),
+        field("p50 / baseline", format!("{:.1} times", to_floor(floor, measured))),
     ];
     lines.extend(more);
     lines.extend(measured.errors.iter().map(|(reason, count)| field("errors", format!("{count} {reason}"))));

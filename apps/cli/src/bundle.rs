@@ -31,7 +31,7 @@ pub fn create(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<(
         anyhow::ensure!(is_below, "the bundle has a file outside its directory: {name:?}");
         let path = dir.join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(dir))
-            .with_context(|| format!("cannot make {}", dir.display()))?;
+            .with_context(|| format!("cannot create {}", dir.display()))?;
         disk::create(&path, content, Mode::Public)?;
     }
     Ok(())
@@ -45,7 +45,7 @@ fn read(dir: &Path, prefix: &str, files: &mut BTreeMap<String, Vec<u8>>) -> anyh
         let entry = entry.with_context(|| format!("cannot read {}", dir.display()))?;
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         if name == ".git" {
-            let advice = "a bundle is a folder of its own: move its files into one below, beside `.git`";
+            let advice = "a bundle needs a directory of its own: move its files into a subdirectory";
             return Err(Usage(format!("{} is a repository, and {advice}", dir.display())).into());
         }
         if entry.path().is_dir() {
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(
             plain(".DS_Store", vec![0xff]),
             Ok(vec![0xff]),
-            "whatever it is, the bundle says what to do with it"
+            "unknown files are passed on unchanged"
         );
         assert_eq!(plain("lists/x.txt", b"\nM\xfcller".to_vec()), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
     }

@@ -24,7 +24,7 @@ pub enum Entry {
 impl Card {
     /// Reads an enrolment file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let no_card = |why: &str| Usage(format!("{} is no card: {why}", path.display()));
+        let no_card = |why: &str| Usage(format!("{} is not a valid enrolment file: {why}", path.display()));
         let text = input::text(path)?;
         let roster =
             tally_policy::read_roster(&text).map_err(|e| no_card(e.to_string().trim_start_matches("roster.toml:")))?;
@@ -32,12 +32,12 @@ impl Card {
         let entry = match (roster.nodes.as_slice(), roster.clients.as_slice(), tables.len()) {
             ([node], [], 2) if node.next_tls_spki_sha256.is_none() => Entry::Node(node.clone()),
             ([], [client], 2) if !client.groups.is_empty() => {
-                return Err(no_card("it names `groups`, and only the admins give those, by --group").into());
+                return Err(no_card("it contains `groups`, which only the admins can assign, with --group").into());
             }
             ([], [client], 2) if client.tls_spki_sha256.len() == 1 => Entry::Client(client.clone()),
             _ => {
                 return Err(
-                    no_card("a card has `cluster`, one [[node]] or [[client]] with one TLS key, and no more").into()
+                    no_card("it must contain `cluster`, one [[node]] or [[client]] with one TLS key, and nothing else").into()
                 );
             }
         };
@@ -46,7 +46,7 @@ impl Card {
 
     /// The text of its file.
     pub fn text(&self) -> String {
-        let note = "# A card for the roster. It holds no secret; compare its keys with its owner before you use it.";
+        let note = "# Enrolment file for the roster. It contains no secrets. Confirm its keys with its owner before you use it.";
         format!("{note}\ncluster = \"{}\"\n{}", self.cluster, self.entry.table())
     }
 }

@@ -113,14 +113,14 @@ impl Sign {
             (Some(name), _) => (Subject::Node(name, self.hosts), NODE_DAYS),
             (None, Some(id)) => (Subject::Client(id), CLIENT_DAYS),
             (None, None) => {
-                return Err(Usage("say whom it is for: --node NAME --host HOST, or --client ID".into()).into());
+                return Err(Usage("specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into()).into());
             }
         };
         let key = Requested::read(&self.request)?;
         let cert = Authority::open(&self.authority)?.certify(&subject, &key, self.days.unwrap_or(days))?;
         disk::create(&self.out, cert, Mode::Public)?;
         let (cert, ca) = (quoted(&self.out), quoted(&self.authority.join(authority::CERT)));
-        written(&self.out, format!("Its owner runs: tally cert install DIR {cert} --ca {ca}"))
+        written(&self.out, format!("To install it, its owner runs: tally cert install DIR {cert} --ca {ca}"))
     }
 }
 
@@ -140,7 +140,7 @@ fn show(file: &Path) -> anyhow::Result<Shown> {
         ));
     }
     let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| Facts::of(der)).collect();
-    let all = all.ok_or_else(|| Usage(format!("a certificate after the first in {} does not read", file.display())))?;
+    let all = all.ok_or_else(|| Usage(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
     let text: Vec<_> = all.iter().map(|facts| format!("certificate\n{}", facts.lines().join("\n"))).collect();
     Ok(Shown::done(text.join("\n"), json!({ "certificates": all.iter().map(Facts::to_json).collect::<Vec<_>>() })))
 }

@@ -65,13 +65,13 @@ impl Demo {
         // Dropping the tour stops its nodes.
         tokio::select! {
             shown = self.tour(out) => shown,
-            () = stop.requested() => anyhow::bail!("stopped half-way"),
+            () = stop.requested() => anyhow::bail!("the demo was interrupted"),
         }
     }
 
     async fn tour(self, out: Out) -> anyhow::Result<Shown> {
         let began = Instant::now();
-        let scratch = tempfile::Builder::new().prefix("tally-demo-").tempdir().context("cannot make a directory")?;
+        let scratch = tempfile::Builder::new().prefix("tally-demo-").tempdir().context("cannot create a directory")?;
         let dir = self.keep.clone().unwrap_or_else(|| scratch.path().to_owned());
         let mut tour = Tour::new(dir.clone(), self.tallyd.clone(), self.store);
         let mut told = Vec::new();
@@ -120,7 +120,7 @@ fn any_ran(dir: &Path) -> bool {
 fn kept(dir: &Path, client: &tally_client::Client) -> String {
     format!(
         "{}\nThe nodes keep running. Stop them: tally dev down --dir {}\n\n\
-         A payment waits for you. Open this page, choose \"Try as alice\", and approve it:\n  {}",
+         A payment is pending your approval. Open the console, choose \"Try as alice\", and approve it:\n  {}",
         hints(dir, client, Keys::OfTheTour),
         quoted(dir),
         crate::dev::console::first_page(dir).unwrap_or_default()

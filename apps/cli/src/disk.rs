@@ -54,7 +54,7 @@ pub fn own_as(path: &Path, other: &Path) -> std::io::Result<()> {
 pub fn must_be_new(path: &Path) -> Result<(), Usage> {
     match path.symlink_metadata() {
         Ok(_) => {
-            Err(Usage(format!("{} is there already, and is never overwritten; name another place", path.display())))
+            Err(Usage(format!("{} already exists, and is never overwritten; choose another path", path.display())))
         }
         Err(_) => Ok(()),
     }
@@ -62,7 +62,7 @@ pub fn must_be_new(path: &Path) -> Result<(), Usage> {
 
 /// Creates a directory that only its owner can access, unless it exists.
 pub fn make_dir(dir: &Path) -> anyhow::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(|| format!("cannot make {}", dir.display()))
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).with_context(|| format!("cannot create {}", dir.display()))
 }
 
 /// Appends a suffix to a path, as in `node.key` to `node.key.next`.

@@ -184,7 +184,7 @@ impl Domain {
             Self::Resume(of) => changed(&client, &kept, of, DomainChange::Resume).await,
             Self::Delete(delete) if delete.yes => changed(&client, &kept, delete.of, DomainChange::Delete).await,
             Self::Delete(delete) => {
-                let what = format!("all card numbers of {} are gone for good then; do it with --yes", delete.of.name);
+                let what = format!("this permanently deletes all card numbers in {}; confirm with --yes", delete.of.name);
                 Err(Usage(what).into())
             }
         }
@@ -200,7 +200,7 @@ impl Create {
         let keeping = match (self.mode.as_str(), self.uses) {
             ("one-way", None) => Keeping::OneWay,
             ("one-way", Some(_)) => {
-                return Err(Usage("a one-way domain reveals nothing: leave --uses out".into()).into());
+                return Err(Usage("a one-way domain cannot reveal card numbers: omit --uses".into()).into());
             }
             ("strict", uses) => Keeping::Reversible { mode: Mode::Strict, uses },
             (_, uses) => Keeping::Reversible { mode: Mode::Hybrid, uses },
@@ -223,7 +223,7 @@ impl Create {
         let mut document = to_json(&domain);
         if let Some(too_small) = checked.too_small() {
             let shorter = format!("card numbers of fewer than {} digits: {too_small}", checked.digits_min());
-            text.push_str(&format!("\n{}", field("not taken", shorter)));
+            text.push_str(&format!("\n{}", field("not accepted", shorter)));
         }
         if let Value::Object(members) = &mut document {
             members.insert("card_digits_min".into(), checked.digits_min().into());
@@ -315,14 +315,14 @@ fn record(d: &DomainInfo) -> String {
         lines.push(field("tokens", format!("{}, {}, {}", d.format, d.reuse, d.mode)));
     }
     lines.extend(d.uses.map(|uses| field("uses", uses)));
-    lines.extend(d.life_s.map(|life| field("life", format!("{life} s"))));
+    lines.extend(d.life_s.map(|life| field("token lifetime", format!("{life} s"))));
     if !d.brands.is_empty() {
         lines.push(field("brands", d.brands.join(", ")));
     }
     for key in &d.keys {
         let count = if key.key == "index" { String::new() } else { format!(", {} depend on it", key.dependents) };
         let name = format!("{} key {}", key.key, key.version);
-        lines.push(field(&name, format!("{}{count}, made {}", key.state, utc(key.made_at))));
+        lines.push(field(&name, format!("{}{count}, created {}", key.state, utc(key.made_at))));
     }
     for rotation in &d.rotations {
         let shred = if rotation.shred { ", then shreds" } else { "" };
@@ -375,6 +375,6 @@ fn rotated(word: &str) -> Result<RotatedKey, String> {
 }
 
 fn span(text: &str) -> Result<NonZeroU32, String> {
-    let seconds = parse_span(text).ok_or("a span is a number with s, m, h or d, such as 30d")?;
-    NonZeroU32::new(seconds).ok_or_else(|| format!("{}; leave it out for tokens that live for ever", BadSpec::Life))
+    let seconds = parse_span(text).ok_or("expected a duration such as 30d")?;
+    NonZeroU32::new(seconds).ok_or_else(|| format!("{}; omit --life for card tokens that never expire", BadSpec::Life))
 }

@@ -79,7 +79,7 @@ impl Events {
         if let Some(seconds) = parse_span(text) {
             return Ok((now().minus(u64::from(seconds) * 1_000).to_string(), None));
         }
-        match text.parse().map_err(|error| Usage(format!("--since: {error}, or a span such as 24h")))? {
+        match text.parse().map_err(|error| Usage(format!("--since: {error}, or a duration such as 24h")))? {
             Since::Cursor(node, _) => Ok((text.into(), Some(node))),
             Since::Moment(_) => Ok((text.into(), None)),
         }

@@ -45,9 +45,9 @@ fn from_hex(text: &str) -> Result<Vec<u8>, Usage> {
     let digits: String = text.strip_prefix("0x").unwrap_or(text).split_ascii_whitespace().collect();
     if let Some(c) = digits.chars().find(|c| !c.is_ascii_hexdigit()) {
         let what = "the transaction is neither JSON, which begins with {, nor hex";
-        return Err(Usage(format!("{what}: {c:?} (U+{:04X}) is no hex digit", u32::from(c))));
+        return Err(Usage(format!("{what}: {c:?} (U+{:04X}) is not a hex digit", u32::from(c))));
     }
-    hex::decode(&digits).map_err(|_| Usage(format!("the transaction is cut off: it has {} hex digits", digits.len())))
+    hex::decode(&digits).map_err(|_| Usage(format!("the transaction is truncated: it has {} hex digits", digits.len())))
 }
 
 /// Makes sure that the key is the sender that a file names.
@@ -64,7 +64,7 @@ pub async fn check_sender(
     }
     let child = if path.is_root() { String::new() } else { format!(" at {path}") };
     let what = format!("`from` is 0x{}, but the address of key `{key}`{child} is {address}", hex::encode(from));
-    Err(Usage(format!("{what}; name the key that has it, or leave `from` out")).into())
+    Err(Usage(format!("{what}; use the key with that address, or omit `from`")).into())
 }
 
 #[cfg(test)]

@@ -116,7 +116,7 @@ fn verify_each(
         None => signatures.push(first),
     }
     let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|one| &one.path));
-    ensure!(has_all, "the answer has not one signature for each of the {} paths that were asked for", jobs.count());
+    ensure!(has_all, "the node's response does not have exactly one signature for each of the {} requested paths", jobs.count());
     jobs.iter().zip(&signatures).try_for_each(|(job, one)| verify(&job.to_sign, one))
 }
 

@@ -84,7 +84,7 @@ impl Freeze {
         let mut lines = vec![
             match &frozen.rule {
                 Some(rule) => format!("FROZEN {scope} by {by}, permitted by rule {rule}"),
-                None => format!("FROZEN {scope} by {by} before, by this very request"),
+                None => format!("FROZEN {scope} by {by} (already done by this request)"),
             },
             field("request", asked.intent.request_id()),
             field("freeze", frozen.freeze.name.id),
@@ -92,10 +92,10 @@ impl Freeze {
         ];
         lines.extend(told_lines(&frozen.told));
         if !open.is_empty() {
-            let others = "enough nodes have not heard of it to use them still; `tally node status` shows which";
+            let others = "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
             lines.push(field("NOT YET STOPPED", format!("{}: {others}", open.join(", "))));
         }
-        lines.push(field("lift it", format!("tally unfreeze{}", option(&scope))));
+        lines.push(field("to unfreeze", format!("tally unfreeze{}", option(&scope))));
         let mut document = to_json(&frozen.freeze);
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "frozen".into());
@@ -194,7 +194,7 @@ pub fn told_lines(told: &Told) -> Vec<String> {
         let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
         (!nodes.is_empty()).then(|| field(name, nodes.join(", ")))
     };
-    [line("acknowledged by", &told.acknowledged), line("not yet by", &told.waiting)].into_iter().flatten().collect()
+    [line("acknowledged by", &told.acknowledged), line("not received by", &told.waiting)].into_iter().flatten().collect()
 }
 
 /// Formats node names as JSON.

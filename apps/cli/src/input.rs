@@ -97,5 +97,5 @@ pub fn network(text: &str) -> Result<Network, String> {
 /// Parses a duration such as `30m` into milliseconds.
 pub fn span(text: &str) -> Result<u64, String> {
     let seconds = tally_domain::time::parse_span(text).filter(|seconds| *seconds > 0);
-    seconds.map(|seconds| u64::from(seconds) * 1_000).ok_or_else(|| "a span is such as 90s, 30m, 8h or 1d".into())
+    seconds.map(|seconds| u64::from(seconds) * 1_000).ok_or_else(|| "expected a duration such as 90s, 30m, 8h or 1d".into())
 }

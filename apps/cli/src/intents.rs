@@ -119,7 +119,7 @@ impl Kept {
             file.write_all(&intent.to_bytes())?;
             file.sync_all()
         };
-        write().with_context(|| format!("cannot keep the signed intent in {}", path.display()))
+        write().with_context(|| format!("cannot store the signed intent in {}", path.display()))
     }
 
     /// Removes intents that expired long ago. Files that are not this profile's intents stay.

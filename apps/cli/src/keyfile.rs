@@ -48,9 +48,9 @@ impl Keyfile {
                 let public = create(&file, scheme)?.verifying_key().to_string();
                 disk::create(&public_file, format!("{public}\n"), Mode::Public)?;
                 let lines = [
-                    format!("made the private key {}", file.display()),
+                    format!("created the private key {}", file.display()),
                     field("public key", &public),
-                    format!("Hand out {} only.", public_file.display()),
+                    format!("Share only {}.", public_file.display()),
                 ];
                 Ok(Shown::done(
                     lines.join("\n"),
@@ -74,7 +74,7 @@ pub fn is_public(path: &Path) -> bool {
 pub fn read(path: &Path) -> Result<SigningKey, Usage> {
     // An Ed25519 public key would also parse as a private key.
     if is_public(path) {
-        return Err(Usage(format!("{} is a public half; name the file without `.pub`", path.display())));
+        return Err(Usage(format!("{} is a public key; pass the file without `.pub`", path.display())));
     }
     tally_client::signing_key(path).map_err(|e| Usage(e.to_string()))
 }

@@ -37,7 +37,7 @@ impl Completion {
 impl Man {
     /// Runs the command.
     pub fn run(&self) -> anyhow::Result<Shown> {
-        std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot make {}", self.dir.display()))?;
+        std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot create {}", self.dir.display()))?;
         let mut command = crate::Args::command();
         command.build();
         let mut pages = Vec::new();

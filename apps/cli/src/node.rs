@@ -78,14 +78,14 @@ fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
     let keys = signer_health(answers);
     let up = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
     let mut text = vec![brief::verdict(up, answers.len(), wrong.len())];
-    text.extend(wrong.iter().map(|what| format!("NOT WELL: {what}")));
+    text.extend(wrong.iter().map(|what| format!("UNHEALTHY: {what}")));
     // Show which nodes can sign with each key, and the effect of losing one more.
     text.extend(keys.iter().map(SignerHealth::line).filter(|line| !wrong.contains(line)));
     text.extend(votes.as_ref().filter(|votes| votes.suffice()).map(Votes::words));
     let record = if verbose { record } else { brief::record };
     text.extend(answers.iter().map(|(endpoint, answer)| record(endpoint, answer)));
     if is_off(own_off_ms) {
-        text.push(format!("This machine's clock is {}, by most nodes' clocks: set it.", offset_words(own_off_ms)));
+        text.push(format!("This machine's clock is {}, compared with most nodes: correct it.", offset_words(own_off_ms)));
     }
     let nodes: Vec<_> = answers.iter().map(|(endpoint, answer)| to_json(endpoint, answer)).collect();
     let off = clocks_off(answers);
@@ -101,7 +101,7 @@ fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
 fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     let node = match answer {
         Ok(node) => node,
-        Err(error) => return format!("{endpoint} down\n{}", field("why", error)),
+        Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
     let mut lines = vec![
         format!("{} up at {endpoint}", node.node),
@@ -109,7 +109,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
         field("version", format!("{}, start {}", node.version, node.incarnation.0)),
         field("bundle", format!("{} (version {})", node.bundle_digest, node.bundle_version)),
         field("", Validity::of(node).words()),
-        field("log", format!("{} leaves", node.log_size)),
+        field("log", format!("{} entries", node.log_size)),
         field("work", format!("{} keys, {} sessions", node.keys, node.sessions)),
     ];
     lines.extend(certificates::lines(node));
@@ -119,7 +119,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     lines.extend(node.hsm.standby.iter().flat_map(|standby| hsm("standby", standby)));
     lines.extend(learning::lines(node));
     if node.recovering {
-        lines.push(field("RECOVERING", "restored from an older copy; takes part in nothing until its peers accept it"));
+        lines.push(field("RECOVERING", "restored from an older copy; inactive until its peers accept it"));
     }
     lines.extend(node.peers.iter().map(|p| {
         let same = p.bundle_digest.is_none_or(|d| d == node.bundle_digest);
@@ -129,13 +129,13 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
             Some(ms) => format!("reachable, clock {}{bundle}", offset_words(ms)),
             None if p.reachable => format!("reachable{bundle}"),
             None => match p.last_heard {
-                Some(at) => format!("away for {}", span_words(node.time.0.saturating_sub(at.0) / 1_000 * 1_000)),
-                None => "away".into(),
+                Some(at) => format!("unreachable for {}", span_words(node.time.0.saturating_sub(at.0) / 1_000 * 1_000)),
+                None => "unreachable".into(),
             },
         };
-        let edition = p.edition.map(|edition| format!(", reads edition {edition}")).unwrap_or_default();
+        let edition = p.edition.map(|edition| format!(", supports bundle edition {edition}")).unwrap_or_default();
         let fence = if p.fenced { ", FENCED" } else { "" };
-        let new = if p.learning { ", LEARNING" } else { "" };
+        let new = if p.learning { ", SYNCING" } else { "" };
         field("peer", format!("{} ({}) at {}: {how}{edition}{fence}{new}", p.node, p.role.as_str(), p.address))
     }));
     lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
@@ -340,16 +340,16 @@ pub mod tests {
         for part in [
             "node-1 up at https://one",
             "node-2 (signer) at node-2.example:7101: reachable, clock 1 s 250 ms behind",
-            "node-3 (signer) at node-3.example:7101: away for 2 h, FENCED",
+            "node-3 (signer) at node-3.example:7101: unreachable for 2 h, FENCED",
             "2 keys, 6 sessions",
             "hot (active): last signature 90 s ago",
-            "cold (active): no signature of late",
-            "41 calls, 9 of them wait; 33 requests",
-            "certificates read again 60 s ago",
+            "cold (active): no recent signature",
+            "41 calls, 9 queued; 33 requests",
+            "TLS certificates reloaded 60 s ago",
             "ok, tally-node-1 (Soft 2.6, serial 0123abcd)",
             "breaker closed, 1 workers, 1 hung, 5 queued, PIN ok, last signed 4 s ago",
             "17 sign_identity: p50 250 us, p99 900 us",
-            "812 leaves",
+            "812 entries",
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
@@ -380,25 +380,25 @@ pub mod tests {
     #[test]
     fn status_starts_with_the_verdict_and_prints_one_line_per_healthy_node() {
         let text = |node, verbose| format!("{:?}", shown(&[("a", Ok(node))], 0, verbose));
-        assert!(text(node("node-1"), false).contains("\"WELL: 1 of 1 nodes answer\\n"));
+        assert!(text(node("node-1"), false).contains("\"HEALTHY: 1 of 1 nodes respond\\n"));
         assert_eq!(
             brief::record("a", &Ok(node("node-1"))),
-            "node-1 up at a: signer, 0.1.0, bundle 1, token ok, 0 of 0 peers"
+            "node-1 up at a: signer, 0.1.0, bundle 1, HSM ok, 0 of 0 peers"
         );
         assert!(brief::record("a", &Ok(eloquent())).contains("FENCED"));
-        assert!(text(eloquent(), true).contains("812 leaves") && !text(eloquent(), false).contains("812 leaves"));
+        assert!(text(eloquent(), true).contains("812 entries") && !text(eloquent(), false).contains("812 entries"));
     }
 
     #[test]
     fn unhealthy_status_is_reported_and_exits_nonzero() {
         let well = format!("{:?}", shown(&[("a", Ok(node("node-1")))], 250, false));
-        assert!(!well.contains("NOT WELL") && !well.contains("This machine"));
+        assert!(!well.contains("UNHEALTHY") && !well.contains("This machine"));
         let behind = format!("{:?}", shown(&[("a", Ok(node("node-1")))], -420_000, false));
         assert!(
-            behind.contains("This machine's clock is 7 min behind, by most nodes' clocks") && behind.contains("Done")
+            behind.contains("This machine's clock is 7 min behind, compared with most nodes") && behind.contains("Done")
         );
         let over = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
         let text = format!("{:?}", shown(&[("a", Ok(over))], 0, false));
-        assert!(text.contains("NOT WELL: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
+        assert!(text.contains("UNHEALTHY: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
     }
 }

@@ -186,8 +186,7 @@ fn error_document(exit: Exit, message: &str) -> Value {
 }
 
 /// The note that replaces a long number that was given in the wrong place.
-const NOT_AN_ARGUMENT: &str = "note: a long number is not repeated here, as it may be a card number, and a card number is never an \
-argument: it comes on standard input. Other users may have seen the command line, and the shell may keep it.";
+const NOT_AN_ARGUMENT: &str = "note: a long number was redacted because it may be a card number. Pass card numbers on standard input, never as arguments. Other users may have seen the command line, and it may be in the shell history.";
 
 /// Prints an argument error or the requested help, and returns the exit code.
 pub fn misread(wrong: &clap::Error) -> ExitCode {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(path) = given {
         let found = path.is_file().then(|| std::path::absolute(path));
-        let found = found.ok_or_else(|| Usage(format!("{} is no file", path.display())))?;
+        let found = found.ok_or_else(|| Usage(format!("{} is not a file", path.display())))?;
         return found.context("cannot determine the current directory");
     }
     let beside = std::env::current_exe().ok().and_then(|me| Some(me.parent()?.join(name)));
@@ -16,6 +16,6 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     let on_path = std::env::split_paths(&path).map(|dir| dir.join(name));
     let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
     let missing =
-        format!("the program `{name}` is not beside `tally`; give {option} PATH, or install cargo's package {name}");
+        format!("the program `{name}` was not found next to `tally` or on the PATH; pass {option} PATH, or install the Cargo package {name}");
     found.ok_or_else(|| Usage(missing).into())
 }

@@ -52,7 +52,7 @@ impl Report {
         };
         let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         if !["html", "htm", "csv"].contains(&ending.as_str()) {
-            return Err(Usage("--out ends with .html or .csv".into()).into());
+            return Err(Usage("--out must end with .html or .csv".into()).into());
         }
         crate::disk::must_be_new(path)?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -74,7 +74,7 @@ impl Report {
             file.write_all(report().await?.found.html.as_bytes()).with_context(cannot)?;
         }
         file.persist_noclobber(path).with_context(cannot)?;
-        Ok(Shown::done(format!("{} is written", path.display()), json!({ "file": path })))
+        Ok(Shown::done(format!("wrote {}", path.display()), json!({ "file": path })))
     }
 }
 

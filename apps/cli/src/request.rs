@@ -79,7 +79,7 @@ impl Request {
             Self::List(list) => list.run(client, out).await,
             Self::Outcome { id, progress, transaction } => {
                 let untold = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
-                let lines = untold.iter().map(|(endpoint, why)| field("not told", format!("{endpoint}: {why}")));
+                let lines = untold.iter().map(|(endpoint, why)| field("not notified", format!("{endpoint}: {why}")));
                 let lines: Vec<_> =
                     std::iter::once(format!("request {id} is {}", progress.as_str())).chain(lines).collect();
                 let untold: Vec<_> = untold.iter().map(|(endpoint, _)| endpoint).collect();
@@ -93,21 +93,21 @@ impl Request {
 }
 
 fn cancelled(request: &RequestInfo) -> Shown {
-    let head = "CANCELLED: nobody can sign it any more";
+    let head = "CANCELLED: the request can no longer be signed";
     Shown::done(format!("{head}\n{}", record(request)), with(request, json!({ "verdict": "cancelled" })))
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.
 fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
     let (would, head) = match &request.state {
-        _ if request.client != *me => (false, format!("it is of {}, who alone can cancel it", request.client)),
-        RequestState::Completed(_) => (false, "it is done, and stays so".into()),
-        RequestState::Refused(word) if word == Reason::Cancelled.as_str() => (false, "it is cancelled already".into()),
+        _ if request.client != *me => (false, format!("the request belongs to {}, and only that client can cancel it", request.client)),
+        RequestState::Completed(_) => (false, "the request is completed, and cannot be cancelled".into()),
+        RequestState::Refused(word) if word == Reason::Cancelled.as_str() => (false, "the request is already cancelled".into()),
         _ if !Action::CANCELLABLE.iter().any(|action| action.as_str() == request.action) => {
-            (false, format!("{} is nothing that can be cancelled", request.action))
+            (false, format!("{} requests cannot be cancelled", request.action))
         }
         RequestState::Received | RequestState::AwaitingApproval(_) | RequestState::Refused(_) => {
-            (true, "would be cancelled, for good: nobody could sign it any more".into())
+            (true, "would be cancelled permanently: the request could no longer be signed".into())
         }
     };
     let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would });
@@ -135,7 +135,7 @@ fn word(r: &RequestInfo) -> String {
             if r.action == Action::Sign.as_str() {
                 "approved, not signed yet".into()
             } else {
-                "approved, its client must ask again".into()
+                "approved, its client must resend it".into()
             }
         }
         RequestState::AwaitingApproval(_) => "awaiting approval".into(),
@@ -145,8 +145,7 @@ fn word(r: &RequestInfo) -> String {
 }
 
 /// The text for a request that a node has started and not finished, even if an earlier attempt was refused.
-const OPEN: &str = "The request has no result yet: it is worked on at this moment, or the last try ended without one because \
-                    nodes were away. Sent again with the same id it goes on.";
+const OPEN: &str = "The request has no result yet: it is in progress, or the last attempt failed because nodes were unreachable. Send it again with the same request ID to resume it.";
 
 /// Explains a state. Returns `None` for an error reason that this version does not know.
 fn why(state: &RequestState) -> Option<&'static str> {
@@ -159,7 +158,7 @@ fn why(state: &RequestState) -> Option<&'static str> {
 
 fn record(r: &RequestInfo) -> String {
     let mut lines = vec![format!("request {}", r.request_id), field("state", word(r))];
-    lines.extend(why(&r.state).map(|sentence| field("why", sentence)));
+    lines.extend(why(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend([
         field("action", &r.action),
         field("key", &r.key),
@@ -174,7 +173,7 @@ fn record(r: &RequestInfo) -> String {
         lines.extend(approve::pending_lines(pending));
     }
     if matches!(r.state, RequestState::Completed(None)) && r.action == Action::Sign.as_str() {
-        lines.push(field("signature", format!("told to {} alone, who asked for it", r.client)));
+        lines.push(field("signature", format!("visible only to the requesting client, {}", r.client)));
     }
     if let RequestState::Completed(Some(signed)) = &r.state {
         lines.push(field("rule", &signed.rule));
@@ -246,20 +245,20 @@ mod tests {
             ..request(RequestState::AwaitingApproval(None))
         };
         for (request, would, part) in [
-            (request(RequestState::AwaitingApproval(None)), true, "would be cancelled, for good"),
+            (request(RequestState::AwaitingApproval(None)), true, "would be cancelled permanently"),
             (request(RequestState::Received), true, "would be cancelled"),
             (request(refused("POLICY_DENIED")), true, "would be cancelled"),
-            (request(refused("CANCELLED")), false, "is cancelled already"),
-            (request(RequestState::Completed(None)), false, "it is done"),
-            (made, false, "create_key is nothing that can be cancelled"),
-            (theirs, false, "it is of payouts-2"),
+            (request(refused("CANCELLED")), false, "is already cancelled"),
+            (request(RequestState::Completed(None)), false, "is completed"),
+            (made, false, "create_key requests cannot be cancelled"),
+            (theirs, false, "belongs to payouts-2"),
         ] {
             let shown = format!("{:?}", planned(&request, &me));
             assert!(shown.contains(part) && shown.contains("01010101"), "{shown}");
             assert!(shown.contains(&format!("\"would_cancel\": Bool({would})")), "{shown}");
         }
         let shown = format!("{:?}", cancelled(&request(refused("CANCELLED"))));
-        for part in ["CANCELLED: nobody can sign", Reason::Cancelled.sentence(), "\"verdict\": String(\"cancelled\")"] {
+        for part in ["CANCELLED: the request can no longer be signed", Reason::Cancelled.sentence(), "\"verdict\": String(\"cancelled\")"] {
             assert!(shown.contains(part), "{part}: {shown}");
         }
     }
@@ -272,7 +271,7 @@ mod tests {
         assert!(text.contains("2026-11-21T22:01:00.000Z") && text.contains("2026-11-21T22:01:00.007Z"), "{text}");
         assert_eq!(to_json(&request)["sentence"], Reason::PolicyDenied.sentence());
         let newer = RequestInfo { state: RequestState::Refused("OF_A_LATER_VERSION".into()), ..request };
-        assert!(!record(&newer).contains("why") && to_json(&newer)["sentence"].is_null());
+        assert!(!record(&newer).contains("reason") && to_json(&newer)["sentence"].is_null());
         let open = RequestInfo { state: RequestState::Received, ..newer };
         assert!(record(&open).contains("no result yet") && !record(&open).contains("refused"), "{}", record(&open));
     }

@@ -36,7 +36,7 @@ impl std::str::FromStr for Address {
             })
         };
         read().ok_or(
-            "write the host and port that others call, such as node-1.example:7101, 10.0.0.1:7101 or [fd00::1]:7101",
+            "expected the host and port at which the node is reached, such as node-1.example:7101, 10.0.0.1:7101 or [fd00::1]:7101",
         )
     }
 }
@@ -58,13 +58,13 @@ fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
 /// Writes the first certificate request. Call this after writing the enrolment file.
 fn first_request(dir: &Path) -> anyhow::Result<Shown> {
     let holder = Holder::open(dir)?;
-    let then = format!("Give the card to the admins. Then: tally cert install {} CERT --ca FILE", quoted(dir));
+    let then = format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", quoted(dir));
     holder.request(&pem::read_key(&holder.tls.key)?, &then)
 }
 
 fn write_card(dir: &Path, card: &Card) -> anyhow::Result<Shown> {
     let file = dir.join(CARD);
     disk::replace(&file, card.text())?;
-    let text = format!("{}\n{}", card.entry.lines().join("\n"), field("card", file.display()));
+    let text = format!("{}\n{}", card.entry.lines().join("\n"), field("enrolment file", file.display()));
     Ok(Shown::done(text, json!({ "card_file": file, "card": card.entry.to_json() })))
 }

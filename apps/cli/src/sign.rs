@@ -194,7 +194,7 @@ impl Sign {
             && signed.home.is_none()
         {
             notes.push(
-                "no wallet of this key hands out the root's address; prove one that it does with --path m/0/0".into(),
+                "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0".into(),
             );
         }
         shown(&intent, &signed, &verified, &notes, self.out.as_deref())
@@ -260,11 +260,11 @@ fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
             without_mark(content).len() < content.len(),
             "the message begins with a byte-order mark, which is signed with it",
         ),
-        (wide, "the message is UTF-16, and is signed as it is: in UTF-8 it would be another one"),
+        (wide, "the message is UTF-16, and is signed as it is: the signature is not valid for its UTF-8 form"),
         (content.ends_with(b"\n"), "the message ends with a newline, which is signed with it"),
         (
             content.windows(2).any(|pair| pair == b"\r\n"),
-            "lines of the message end with CR LF, as on Windows: whoever verifies it with LF alone has another one",
+            "lines of the message end with CR LF, as on Windows: the signature is not valid for the same text with LF endings",
         ),
     ];
     all.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what).collect()

@@ -37,7 +37,7 @@ impl Sources {
         let request = draft.source_request();
         for (command, number) in self.commands.iter().zip(1..) {
             // Identify the command by number, because its text may contain a credential.
-            let unsent = || format!("no node was asked, because of --source number {number}");
+            let unsent = || format!("the request was not sent, because --source number {number} failed");
             draft.add_statement(&ask(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
         Ok(draft.seal(client.profile())?)

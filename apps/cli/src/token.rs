@@ -161,7 +161,7 @@ impl Create {
         let order = Order::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
         let asked = kept.seal(client, order.note(&note).request_id(id), request_id)?;
         let given = kept.settle(&asked, client.tokenize(&asked.intent, &card).await)?;
-        let known = if given.created { "new" } else { "the card had it" };
+        let known = if given.created { "new" } else { "existing" };
         let fields = vec![field("token", format!("{} ({known})", given.token))];
         let document = json!({ "token": given.token.as_str(), "created": given.created });
         Ok(done(&domain, &id, &given.by, fields, document))
@@ -239,7 +239,7 @@ impl Delete {
         let call = match (&whose, self.token) {
             (Some(whose), _) => Call::DeleteSubject { subject: whose.commitment() },
             (None, Some(token)) => Call::Delete { token },
-            (None, None) => return Err(Usage("name a token, or give --subject".into()).into()),
+            (None, None) => return Err(Usage("pass a card token or --subject".into()).into()),
         };
         let order = Order::tokens(domain.clone(), "", call).note(&note).request_id(id);
         let asked = kept.seal(client, order, request_id)?;
@@ -247,7 +247,7 @@ impl Delete {
         let (what, exit) = match (deleted.deleted, &whose) {
             // Report a failure, because a mistyped subject would otherwise look as if all its cards were deleted.
             (0, Some(_)) => ("none: the domain has no card numbers of this subject".into(), Exit::Other),
-            (0, None) => ("none: it was deleted before".into(), Exit::Done),
+            (0, None) => ("none: it was already deleted".into(), Exit::Done),
             (1, _) => ("1 card number".into(), Exit::Done),
             (many, _) => (format!("{many} card numbers"), Exit::Done),
         };
@@ -282,7 +282,7 @@ fn card_on_stdin() -> anyhow::Result<SecretBytes> {
 }
 
 fn to_fields_and_json(t: &TokenInfo) -> (Vec<String>, Value) {
-    let mut fields = vec![field("token", &t.token), field("state", &t.state), field("made", utc(t.made_at))];
+    let mut fields = vec![field("token", &t.token), field("state", &t.state), field("created", utc(t.made_at))];
     fields.extend(t.brand.as_ref().map(|brand| field("brand", brand)));
     if let (Some(bin), Some(last4)) = (&t.bin, &t.last4) {
         fields.push(field("card", format!("{bin}…{last4}, {} digits", t.digits)));

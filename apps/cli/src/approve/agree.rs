@@ -92,7 +92,7 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
     for other in &shown {
         ensure!(
             summary_digest(&other.summary) == other.summary_digest,
-            "{} shows a text and says the digest of another; do not approve, and tell its operator",
+            "{} shows a summary that does not match its digest; do not approve, and notify its operator",
             other.node
         );
         differs(&first, other)?;
@@ -107,13 +107,13 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
         if let Some(refused) = over {
             return Err(ClientError::Refused(refused).into());
         }
-        let from = if needed > 1 { format!("{needed} nodes") } else { format!("its home {}", first.owner) };
+        let from = if needed > 1 { format!("{needed} nodes") } else { format!("its home node {}", first.owner) };
         let why = if away.is_empty() {
-            "the profile names no other endpoint: give it those of more nodes".to_owned()
+            "the profile has no other endpoint: add the endpoints of more nodes".to_owned()
         } else {
-            format!("of the others, {}", away.join("; "))
+            format!("other endpoints: {}", away.join("; "))
         };
-        bail!("only {} told of the request, and {from} must, each as it decodes it; {why}", nodes.join(", "));
+        bail!("only {} reported the request, but {from} must decode and report it; {why}", nodes.join(", "));
     }
     let said = shown.into_iter().flat_map(|p| p.said).collect();
     Ok(Agreed { shown: first, endpoint: first_endpoint.unwrap_or_default(), said, nodes, away })
@@ -141,7 +141,7 @@ fn differs(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
         let lines: Vec<_> = p.summary.lines().skip(same.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
         format!("{}:\n{}", p.node, lines.join("\n"))
     });
-    bail!("{} and {} {what}; do not approve, and tell their operators\n{}", a.node, b.node, texts.join("\n"))
+    bail!("{} and {} {what}; do not approve, and notify their operators\n{}", a.node, b.node, texts.join("\n"))
 }
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ pub mod tests {
         // The node shows a different text but reports the other nodes' digest.
         let lie = changed(told("node-2", "pay eve"), |p| p.summary_digest = summary_digest("pay bob"));
         assert!(
-            why(vec![told("node-1", "pay bob"), lie]).contains("node-2 shows a text and says the digest of another")
+            why(vec![told("node-1", "pay bob"), lie]).contains("node-2 shows a summary that does not match its digest")
         );
         let steering = told("node-2", "pay bob\u{1b}[2K");
         assert!(why(vec![told("node-1", "pay bob"), steering]).contains("control characters"));
@@ -220,10 +220,10 @@ pub mod tests {
     #[test]
     fn agreement_needs_as_many_distinct_nodes_as_signing_does() {
         assert!(why(vec![told("node-1", "pay bob"), away("node-2")]).contains("2 nodes must"));
-        assert!(why(vec![told("node-1", "pay bob"), told("node-1", "pay bob")]).contains("only node-1 told"));
+        assert!(why(vec![told("node-1", "pay bob"), told("node-1", "pay bob")]).contains("only node-1 reported"));
         assert!(why(vec![away("node-1"), away("node-2")]).contains("https://node-2"));
         let alone = why(vec![told("node-1", "pay bob")]);
-        assert!(alone.ends_with("the profile names no other endpoint: give it those of more nodes"), "{alone}");
+        assert!(alone.ends_with("the profile has no other endpoint: add the endpoints of more nodes"), "{alone}");
         // Two nodes have signed the request and the third does not know yet. The error must say that the request is
         // done.
         let done = |node: &str| {
@@ -243,6 +243,6 @@ pub mod tests {
         assert!(agree(vec![told("node-1", "pay bob"), done("node-2"), told("node-3", "pay bob")]).is_ok());
         let in_hsm = |node| changed(told(node, "pay bob"), |p| p.signers = 1);
         assert!(agree(vec![in_hsm("node-1"), away("node-2")]).is_ok());
-        assert!(why(vec![away("node-1"), in_hsm("node-2"), in_hsm("node-3")]).contains("its home node-1 must"));
+        assert!(why(vec![away("node-1"), in_hsm("node-2"), in_hsm("node-3")]).contains("its home node node-1 must"));
     }
 }

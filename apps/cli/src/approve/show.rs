@@ -47,7 +47,7 @@ fn waits(p: &PendingInfo, now: UnixMillis) -> bool {
 fn listing(listed: &[PendingInfo], left_out: usize, now: UnixMillis) -> Shown {
     let mut lines: Vec<_> = listed.iter().map(|p| line(p, now)).collect();
     if lines.is_empty() {
-        lines.push("nothing waits for approvals".into());
+        lines.push("no requests are pending approval".into());
     }
     if left_out > 0 {
         lines.push(format!("{left_out} rejected, denied or expired: see them with --all"));
@@ -103,10 +103,10 @@ fn why_not(p: &PendingInfo) -> Option<String> {
         why.insert_str(0, "not signed yet: ");
     }
     if let Some(limit) = &p.limit {
-        why.push_str(&format!(", limit {limit} has no room"));
+        why.push_str(&format!(", limit {limit} has too little budget left"));
     }
     if let Some(at) = p.room_at {
-        why.push_str(&format!("; room in {}", lasting(at.0.saturating_sub(now().0))));
+        why.push_str(&format!("; available in {}", lasting(at.0.saturating_sub(now().0))));
     }
     Some(why)
 }
@@ -232,7 +232,7 @@ mod tests {
     fn list_reports_number_of_omitted_entries() {
         let now = UnixMillis(0);
         let text = |listed: &[PendingInfo], left_out| format!("{:?}", listing(listed, left_out, now));
-        assert!(text(&[], 0).contains("nothing waits for approvals") && !text(&[], 0).contains("--all"));
+        assert!(text(&[], 0).contains("no requests are pending approval") && !text(&[], 0).contains("--all"));
         assert!(text(&[], 2).contains("2 rejected, denied or expired: see them with --all"));
         assert!(text(&[request("waiting", 1)], 0).contains("pay bob"));
     }

@@ -80,7 +80,7 @@ async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
     let Answered { client, info, checkpoint } = answered;
     // The name comes from the node. `.` and `..` are valid node names but unsafe as directory names.
     if info.node.as_str().bytes().all(|b| b == b'.') {
-        return Err(Usage(format!("the node calls itself `{}`, which is no directory", info.node)).into());
+        return Err(Usage(format!("the node reports the name `{}`, which is not a valid directory name", info.node)).into());
     }
     let mut entries = Vec::new();
     let mut too_large = Ok(());
@@ -99,10 +99,10 @@ async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
     Ok(checkpoint.size)
 }
 
-/// Creates a directory that only this user can read. A log reveals payees and amounts, and contains every signed token.
+/// Creates a directory that only this user can read. A log reveals payees and amounts, and contains every signed JWT.
 fn private_dir(dir: &Path, recursive: bool) -> anyhow::Result<()> {
     let made = std::fs::DirBuilder::new().recursive(recursive).mode(0o700).create(dir);
-    made.with_context(|| format!("cannot make {}", dir.display()))
+    made.with_context(|| format!("cannot create {}", dir.display()))
 }
 
 fn private_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
@@ -117,7 +117,7 @@ pub fn shown(logs: &[Exported]) -> Shown {
         let node = log.node.as_ref().map(NodeName::as_str);
         match &log.outcome {
             Ok(leaves) => {
-                lines.push(format!("{}: {leaves} leaves", node.unwrap_or(&log.endpoint)));
+                lines.push(format!("{}: {leaves} entries", node.unwrap_or(&log.endpoint)));
                 documents.push(json!({ "endpoint": log.endpoint, "node": node, "leaves": leaves }));
             }
             Err(error) => {
@@ -145,7 +145,7 @@ mod tests {
         private_file(&file, b"leaves").unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!([mode(dir.parent().unwrap()), mode(&dir), mode(&file)], [0o700, 0o700, 0o600]);
-        assert!(private_file(&file, b"others").is_err(), "what is there may be evidence");
+        assert!(private_file(&file, b"others").is_err(), "an existing file may be evidence, and must not be overwritten");
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Token {
             }
         })
         .await;
-        let mut did = format!("{} cards kept in {} by {} workers", keeping.done(), self.domain, self.concurrency);
+        let mut did = format!("{} cards tokenized in {} by {} workers", keeping.done(), self.domain, self.concurrency);
         let mut json = json!({
             "domain": self.domain.as_str(), "concurrency": self.concurrency,
             "keeping": keeping.to_json(), "floor": floor.to_json(), "p50_to_floor": to_floor(&floor, &keeping),
@@ -81,7 +81,7 @@ impl Token {
                 }
             })
             .await;
-            did.push_str(&format!("; revealed {:.0} a second, p50 {:.2} ms", showing.rate(), showing.quantile_ms(0.5)));
+            did.push_str(&format!("; revealed {:.0} per second, p50 {:.2} ms", showing.rate(), showing.quantile_ms(0.5)));
             if let Some(members) = json.as_object_mut() {
                 members.insert("revealing".into(), showing.to_json());
             }
@@ -122,14 +122,14 @@ impl Token {
         stream.end();
         let kept = tokens.len() as f64 / began.elapsed().as_secs_f64();
         let mut lines = vec![
-            format!("{} cards kept in {} in one stream", tokens.len(), self.domain),
-            field("rate", format!("{kept:.0} a second")),
+            format!("{} cards tokenized in {} in one stream", tokens.len(), self.domain),
+            field("rate", format!("{kept:.0} per second")),
             field("refused", refused),
         ];
         let mut json = json!({ "domain": self.domain.as_str(), "kept": tokens.len(), "kept_per_second": kept, "refused": refused });
         if let Some(purpose) = &self.purpose {
             let shown = revealed(client, &self.domain, purpose, tokens).await?;
-            lines.push(field("revealed", format!("{shown:.0} a second")));
+            lines.push(field("revealed", format!("{shown:.0} per second")));
             if let Some(members) = json.as_object_mut() {
                 members.insert("revealed_per_second".into(), shown.into());
             }

@@ -73,7 +73,7 @@ impl Authority {
         disk::make_dir(dir)?;
         let key = pem::create_key(&dir.join(KEY))?;
         let cert = dated(own_params(cluster, &key), after(days))?.self_signed(&key);
-        disk::create(&dir.join(CERT), cert.context("cannot make the certificate authority")?.pem(), Mode::Public)?;
+        disk::create(&dir.join(CERT), cert.context("cannot create the certificate authority")?.pem(), Mode::Public)?;
         Self::open(dir)
     }
 
@@ -81,12 +81,12 @@ impl Authority {
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (own, key) = (pem::Chain::read(&dir.join(CERT))?.first, pem::read_key(&dir.join(KEY))?);
         if own.spki_sha256 != pem::spki_sha256(&key) {
-            return Err(Usage(format!("{KEY} and {CERT} in {} do not belong together", dir.display())).into());
+            return Err(Usage(format!("{KEY} and {CERT} in {} do not match", dir.display())).into());
         }
         let cluster = own.subject.strip_prefix(&format!("CN={}, OU=", common_name(&key)));
         let cluster = cluster.and_then(|name| ClusterId::parse(name).ok()).ok_or_else(|| {
             Usage(format!(
-                "`tally cert authority` has not made {}; sign with that authority's own tools",
+                "{} was not created by `tally cert authority`; sign with that CA's own tools",
                 dir.display()
             ))
         })?;
@@ -97,7 +97,7 @@ impl Authority {
     pub fn certify(&self, subject: &Subject, key: &impl PublicKeyData, days: u32) -> anyhow::Result<String> {
         anyhow::ensure!(
             now() < self.not_after,
-            "the certificate authority's validity has ended at {}; create a new authority with `tally cert \
+            "the certificate authority expired at {}; create a new authority with `tally cert \
              authority`",
             self.not_after
         );

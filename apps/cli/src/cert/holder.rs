@@ -119,10 +119,10 @@ impl Holder {
         let card_file = entry.map(|_| self.dir.join(CARD));
         let mut lines =
             entry.map_or_else(|| vec![self.subject.uri(&self.cluster), field("TLS key", &hash)], Entry::lines);
-        lines.extend(card_file.iter().map(|card| field("card", card.display())));
+        lines.extend(card_file.iter().map(|card| field("enrolment file", card.display())));
         lines.extend([
             field("request", file.display()),
-            "Have the request signed by your company's authority, or by the cluster's own:".into(),
+            "Have the request signed by your company's CA, or by the cluster's CA:".into(),
             format!("  tally cert sign {} --authority CA_DIR {whom} --out CERT", quoted(&file)),
             then.into(),
         ]);

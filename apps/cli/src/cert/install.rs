@@ -39,7 +39,7 @@ impl Install {
         let is_new_key = fits(&holder.next_key())?;
         if !is_new_key && !fits(&tls.key)? {
             return Err(Usage(format!(
-                "the first certificate in {shown} is for another key than {}",
+                "the first certificate in {shown} does not match the private key {}",
                 tls.key.display()
             ))
             .into());
@@ -60,7 +60,7 @@ impl Install {
         }
         disk::replace(&tls.cert, chain.text()?)?;
         next.push(match holder.subject {
-            Subject::Node(..) => "A node that runs reads it on SIGHUP.".into(),
+            Subject::Node(..) => "Send SIGHUP to a running node to load the new TLS certificate.".into(),
             Subject::Client(_) => "Programs use it when they next read the profile.".into(),
         });
         super::written(&tls.cert, next.join("\n"))
@@ -71,7 +71,7 @@ impl Install {
         let given = self.ca.as_deref().map(Chain::read).transpose()?;
         if !trusted.exists() {
             return Ok(
-                given.ok_or_else(|| Usage("no authority is trusted yet; give its certificate: --ca FILE".into()))?
+                given.ok_or_else(|| Usage("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?
             );
         }
         let mut chain = Chain::read(trusted)?;
@@ -83,7 +83,7 @@ impl Install {
 
     /// Checks that the roster lists the new key. Otherwise a node would not start, and a client would be rejected.
     fn must_be_in_roster(&self, holder: &Holder, hash: &str) -> anyhow::Result<()> {
-        let needed = "this is for the new key, which the roster must name first; give the active bundle: --bundle FILE";
+        let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active bundle with --bundle FILE";
         let file = self.bundle.as_deref().ok_or_else(|| Usage(needed.into()))?;
         let bundle = policy::any(file)?.bundle;
         let named = match &holder.subject {
@@ -93,7 +93,7 @@ impl Install {
             }
         };
         let what = format!(
-            "{} does not name the new key yet; give the admins the card, and wait for their bundle",
+            "{} does not list the new key yet; send the enrolment file to the admins, and wait for the next bundle",
             file.display()
         );
         if named { Ok(()) } else { Err(Usage(what).into()) }

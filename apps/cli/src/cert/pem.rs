@@ -51,7 +51,7 @@ pub fn spki_sha256(key: &impl PublicKeyData) -> String {
 
 /// Generates a P-256 key and writes it to a new file as PKCS#8.
 pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
-    let key = KeyPair::generate().context("cannot make a key")?;
+    let key = KeyPair::generate().context("cannot create a key")?;
     disk::create(path, Zeroizing::new(key.serialize_pem()).as_bytes(), Mode::Secret)?;
     Ok(key)
 }
@@ -60,7 +60,7 @@ pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
 pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
     let (bytes, shown) = (Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?), path.display());
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().and_then(|der| KeyPair::try_from(&*Zeroizing::new(der)).ok());
-    let key = key.ok_or_else(|| Usage(format!("{shown} holds no private key in PEM, or an encrypted one")))?;
+    let key = key.ok_or_else(|| Usage(format!("{shown} does not contain an unencrypted private key in PEM format")))?;
     if path.metadata()?.permissions().mode() & 0o077 != 0 {
         return Err(
             Usage(format!("{shown} holds a private key but others can read it; run: chmod 0400 {shown}")).into()
@@ -79,7 +79,7 @@ fn objects<T: PemObject + From<Vec<u8>>>(path: &Path) -> anyhow::Result<Vec<T>> 
     let text = input::as_text(&bytes, path)?.replace("NEW CERTIFICATE REQUEST", "CERTIFICATE REQUEST");
     let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
     let all: Result<_, _> = T::pem_slice_iter(text.as_bytes()).collect();
-    Ok(all.map_err(|_| Usage(format!("{} is PEM that was cut or changed; get it again", path.display())))?)
+    Ok(all.map_err(|_| Usage(format!("{} contains truncated or corrupt PEM; get a new copy", path.display())))?)
 }
 
 impl Chain {
@@ -156,16 +156,16 @@ impl Requested {
     }
 
     fn of(der: &[u8]) -> Result<Self, &'static str> {
-        let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is no certificate request")?;
+        let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is not a valid certificate request")?;
         let (info, signature) = (&request.certification_request_info, &request.signature_value.data);
         let key = &info.subject_pki.subject_public_key.data;
         let mut kinds = KINDS.iter().map(|kind| Self { key: key.to_vec(), kind });
         let found = kinds.find(|found| found.subject_public_key_info() == info.subject_pki.raw);
-        let found = found.ok_or("is for a key that is none of P-256, P-384, Ed25519 and RSA")?;
+        let found = found.ok_or("has an unsupported key type; use P-256, P-384, Ed25519 or RSA")?;
         let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
         match algorithms.iter().any(|algorithm| algorithm.verify_signature(key, info.raw, signature).is_ok()) {
             true => Ok(found),
-            false => Err("has no good signature of its own key: it was changed, or uses SHA-1 or RSA under 2048 bits"),
+            false => Err("has an invalid self-signature: it was changed, or uses SHA-1 or RSA under 2048 bits"),
         }
     }
 }

@@ -31,7 +31,7 @@ impl Renew {
         holder.add_hosts(self.hosts.clone());
         let (make_card, enrol) = match &holder.subject {
             Subject::Node(_, hosts) if hosts.is_empty() => {
-                return Err(Usage("no card or certificate says where this node is called; give --host".into()).into());
+                return Err(Usage("no enrolment file or TLS certificate contains this node's host name; pass --host".into()).into());
             }
             Subject::Client(_) if !self.hosts.is_empty() => {
                 return Err(Usage("a client's certificate has no hosts; leave out --host".into()).into());
@@ -41,7 +41,7 @@ impl Renew {
         };
         let next = holder.next_key();
         if self.new_key && holder.card.is_none() {
-            return Err(Usage(format!("a new key needs a card for the roster; make one first: {make_card}")).into());
+            return Err(Usage(format!("a new key needs an enrolment file for the roster; create one first: {make_card}")).into());
         }
         let key = match self.new_key {
             false => pem::read_key(&holder.tls.key)?,
@@ -60,6 +60,6 @@ impl Renew {
         disk::replace(&self.dir.join(CARD), card.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
         holder
-            .request(&key, &format!("Give the card to the admins (`{enrol}`). When their bundle is active: {install}"))
+            .request(&key, &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"))
     }
 }

@@ -31,15 +31,15 @@ pub async fn approved(tour: &Tour) -> StepReport {
     let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", waits(client, &large).await?)];
     let agreed = decide(client, id, &key(tour, "alice"), Verdict::Approve).await?;
     ensure!(agreed.text().contains("2500 USDC"), "the summary is {:?}", agreed.text());
-    lines.push(format!("alice approves what {} nodes agree on: {}", agreed.count(), agreed.text().replace('\n', " ")));
+    lines.push(format!("alice approves the summary that {} nodes agree on: {}", agreed.count(), agreed.text().replace('\n', " ")));
     lines.push(format!("still {}", waits(client, &large).await?));
     match decide(client, id, &key(tour, "carol"), Verdict::Approve).await {
         Err(error) => lines.push(format!("carol operates the client: {error}")),
-        Ok(_) => bail!("the initiator's approval was taken"),
+        Ok(_) => bail!("the initiator's approval was accepted"),
     }
     decide(client, id, &key(tour, "bob"), Verdict::Approve).await?;
     let signed = signed(client, id).await?;
-    lines.extend(sign::permitted(tour, "bob approves; without the client", &large, &signed)?);
+    lines.extend(sign::permitted(tour, "bob approves, and the nodes sign without the client", &large, &signed)?);
     ensure!(client.sign(&large).await? == signed, "the client is given another signature");
 
     let other = client.seal(order(21, 2_600)?)?;
@@ -52,7 +52,7 @@ pub async fn approved(tour: &Tour) -> StepReport {
         let never = [Reason::Rejected, Reason::NotASigner].contains(&refused.reason);
         ensure!(never, "refused for {}", refused.reason.as_str());
     }
-    lines.push("2600 USDC: bob rejects; DENIED REJECTED at every signer, whoever approves after that".into());
+    lines.push("2600 USDC: bob rejects; DENIED REJECTED at every signer, regardless of later approvals".into());
     Ok(lines)
 }
 
@@ -80,7 +80,7 @@ pub async fn signed(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
     loop {
         match client.request(id).await?.state {
             RequestState::Completed(Some(signed)) => return Ok(*signed),
-            state if Instant::now() > end => bail!("nobody has signed it; it is {state:?}"),
+            state if Instant::now() > end => bail!("the request was not signed in time; its state is {state:?}"),
             _ => tokio::time::sleep(LOOK).await,
         }
     }

@@ -12,7 +12,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let path = DerivationPath::parse("m/0/7")?;
     let fast = client.key(&KeyName::parse("fast")?).await?;
-    let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("fast is no threshold key") };
+    let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("fast is not a threshold key") };
     let chain_code = chain_code.context("fast has no chain code")?;
     let child = foreign::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
     let by_fast = by_child(client, &fast.name, &path, &child).await?;
@@ -26,7 +26,7 @@ pub async fn signed(tour: &Tour) -> StepReport {
         format!("PERMITTED by rule {by_fast}, verified by AWS-LC under that child"),
         tap_line,
         format!(
-            "tap {path}: {}, the output that libsecp256k1 makes too",
+            "tap {path}: {}, the output that libsecp256k1 computes too",
             taproot_address(&output, BitcoinNetwork::Main)?
         ),
         format!("PERMITTED by rule {by_tap}, verified by libsecp256k1 as BIP-340 under that output's key"),
@@ -39,7 +39,7 @@ async fn by_child(client: &Client, key: &KeyName, path: &DerivationPath, child: 
     let order = Order::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());
     let intent = client.seal(order)?;
     let signed = client.sign(&intent).await?;
-    ensure!(signed.public_key == child, "the answer names another key than the child");
+    ensure!(signed.public_key == child, "the public key in the response is not the child key");
     foreign::verify(intent.intent(), &signed)?;
     Ok(signed.rule)
 }

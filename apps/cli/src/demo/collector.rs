@@ -32,7 +32,7 @@ impl Collector {
     /// Listens on this machine.
     pub async fn start() -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.context("cannot listen for traces")?;
-        let endpoint = format!("http://{}", listener.local_addr().context("cannot tell the collector's address")?);
+        let endpoint = format!("http://{}", listener.local_addr().context("cannot determine the collector's address")?);
         let kept = Arc::new(Mutex::new(Kept::default()));
         let into = kept.clone();
         let listening = tokio::spawn(async move {

@@ -13,7 +13,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     let at_another = client.pinned(1).context("there is no second node")?;
     let frozen = at_another.freeze(&client.seal(Order::freeze(&scope)?.note("demo"))?).await?;
     let by = &frozen.freeze.name.by;
-    ensure!(frozen.told.waiting.is_empty(), "{:?} have not heard of it", frozen.told.waiting);
+    ensure!(frozen.told.waiting.is_empty(), "{:?} have not acknowledged the freeze", frozen.told.waiting);
 
     let order = Order::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(9, 10)?);
     let intent = client.seal(order)?;
@@ -25,7 +25,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     ensure!(refused.reason == Reason::Frozen, "refused for {}", refused.reason.as_str());
     ensure!(client.key(&hot.name).await?.state == "frozen", "the key is not shown as frozen");
     let mut lines = vec![format!(
-        "{scope} is frozen by {by}, {} other nodes know; node-1 says DENIED {}",
+        "{scope} is frozen by {by}, {} other nodes acknowledge it; node-1 responds DENIED {}",
         frozen.told.acknowledged.len(),
         refused.reason.as_str()
     )];
@@ -35,7 +35,7 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     let lifts = client.with_duplicates(&frozen.freeze).await?;
     let lifted = client.unfreeze(&client.seal(Order::unfreeze(&scope, lifts)?.note("demo"))?).await?;
     ensure!(lifted.signers >= 2, "{} nodes lifted it", lifted.signers);
-    lines.push(format!("lifted by the words of {} nodes", lifted.signers));
+    lines.push(format!("lifted by the votes of {} nodes", lifted.signers));
     let signed = client.sign(&intent).await?;
     lines.extend(sign::permitted(tour, "the same request", &intent, &signed)?);
     Ok(lines)

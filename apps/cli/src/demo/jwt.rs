@@ -33,12 +33,12 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let intent = client.seal(Order::sign_message(key.name.clone(), input.clone().into_bytes()))?;
     let signed = client.rotated(1).sign(&intent).await?;
     let token = format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(&signed.signature));
-    ensure!(verified(&key, &token)? == claims, "the token says something else than was signed");
+    ensure!(verified(&key, &token)? == claims, "the JWT's claims differ from the signed claims");
     let other = json!({ "iss": "tally-demo", "sub": "invoice-8", "iat": now, "exp": now + VALID_SECONDS });
-    ensure!(verified(&key, &token.replace(&part(&claims), &part(&other))).is_err(), "a changed token was verified");
+    ensure!(verified(&key, &token.replace(&part(&claims), &part(&other))).is_err(), "a modified JWT passed verification");
     Ok(vec![
         format!("jwt: {} in the HSM of {home} by rule {}", key.backing.scheme(), created.rule),
-        format!("PERMITTED by rule {}, asked for at another node; the jsonwebtoken crate verifies it", signed.rule),
+        format!("PERMITTED by rule {}, requested through another node; the jsonwebtoken crate verifies it", signed.rule),
         token,
     ])
 }
@@ -50,10 +50,10 @@ pub fn order(message: &[u8]) -> anyhow::Result<Order> {
 
 /// Returns the JWT's claims if the `jsonwebtoken` crate verifies it with the exported key.
 fn verified(key: &KeyInfo, token: &str) -> anyhow::Result<Value> {
-    let public = key.to_public_key().context("the public key does not read")?;
+    let public = key.to_public_key().context("cannot parse the public key")?;
     let jwk: Jwk = serde_json::from_value(key::jwk(key, &public))?;
     let read = jsonwebtoken::decode::<Value>(token, &DecodingKey::from_jwk(&jwk)?, &Validation::new(Algorithm::ES256));
-    Ok(read.context("the jsonwebtoken crate refuses the token")?.claims)
+    Ok(read.context("the jsonwebtoken crate rejects the JWT")?.claims)
 }
 
 fn part(json: &Value) -> String {

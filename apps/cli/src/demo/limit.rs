@@ -41,12 +41,12 @@ pub async fn reached(tour: &Tour) -> StepReport {
     let (limit, times) = refused.first_key_value().context("nothing was refused")?;
     ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "refused for {refused:?}");
     let mut lines = vec![
-        format!("{ASKED} transfers of {SMALL} USDC through {SIGNERS} leaders at once: {signed} USDC signed"),
+        format!("{ASKED} transfers of {SMALL} USDC through {SIGNERS} leaders concurrently: {signed} USDC signed"),
         format!("{times} refused: RESOURCE_EXHAUSTED {}, limit {limit}", Reason::VelocityLimit.as_str()),
     ];
     let shown = policy::limits_left(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
     ensure!(shown == "0", "{shown} USDC are shown to be left");
-    lines.push("`tally policy limits` shows nothing left for this vendor, and what is left for the other".into());
+    lines.push("`tally policy limits` shows no budget left for this vendor, and the remaining budget for the other".into());
     Ok(lines)
 }
 

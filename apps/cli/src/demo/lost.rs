@@ -39,7 +39,7 @@ pub async fn replaced(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     let (hot, made) = create(&client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
     let (tallyd, recover) = (cluster.tallyd().to_owned(), programs::find("tally-recover", "the PATH", None)?);
     backed_up(&lost, &domain).await?;
-    let lines = RefCell::new(vec![made, format!("a card is kept at node-1, and backed up: {}", card.as_str())]);
+    let lines = RefCell::new(vec![made, format!("a card is tokenized at node-1, and backed up: {}", card.as_str())]);
 
     let replacement = Replacement::check(&cluster, &client, &name).await?;
     replacement.seat(&mut cluster, &|line| lines.borrow_mut().push(line.into())).await?;
@@ -59,14 +59,14 @@ pub async fn replaced(dir: &Path, tallyd: Option<&Path>) -> StepReport {
     lines.push(format!("both operators agreed, and their nodes repaired its share: epoch {}", repaired.epoch.0));
     lines.push(signs(&lost, &hot).await?);
     lines.push(old_share_is_void(&client.only(1).context("there is no second node")?, &hot).await?);
-    ensure!(token::shown(&lost, &domain, &card, Form::Full, "refund").await? == token::CARD, "the card is another");
-    lines.push("the card that the lost machine kept is revealed again".into());
+    ensure!(token::shown(&lost, &domain, &card, Form::Full, "refund").await? == token::CARD, "the revealed card number is wrong");
+    lines.push("the card that the lost machine stored is revealed again".into());
 
     audit::export::export(&client, &dir.join("logs")).await?;
     if let Err(findings) = audit::verify(&dir.join("logs"), &policy::any(&dir.join("policy.bundle"))?, Extent::All)? {
         bail!("the logs do not verify:\n{}", findings.join("\n"));
     }
-    lines.push("the logs of all three verify".into());
+    lines.push("the audit logs of all three nodes verify".into());
     cluster.stop_all().await?;
     Ok(lines)
 }
@@ -133,11 +133,11 @@ async fn old_share_is_void(stayed: &Client, hot: &KeyInfo) -> anyhow::Result<Str
         _ => {}
     };
     stayed.read_log(stayed.checkpoint().await?.size, take).await?;
-    let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else { bail!("the log has not two epochs") };
+    let [lost, old_second, _, new, new_second, _] = &shares.concat()[..] else { bail!("the audit log does not contain exactly two epochs") };
     let gives_key = |first, second| foreign::joined(first, second).map(|key| key == hot.public_key);
-    ensure!(gives_key(lost, old_second)? && gives_key(new, new_second)?, "shares of one epoch do not give the key");
-    ensure!(!gives_key(lost, new_second)?, "the lost share joins with a new one");
-    Ok("two new public shares give the key, by libsecp256k1; the lost one and a new one do not".into())
+    ensure!(gives_key(lost, old_second)? && gives_key(new, new_second)?, "shares of one epoch do not combine to the key");
+    ensure!(!gives_key(lost, new_second)?, "the lost share combines with a new one");
+    Ok("two new public shares combine to the public key (checked with libsecp256k1); the lost one and a new one do not".into())
 }
 
 fn run(dir: &Path, program: &Path, arguments: &str) -> anyhow::Result<String> {

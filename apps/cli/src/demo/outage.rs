@@ -68,16 +68,16 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
 pub async fn token_lost(tour: &mut Tour) -> StepReport {
     let (here, away) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
     let client = tour.client()?.clone();
-    std::fs::rename(&here, &away).context("cannot take the token away")?;
-    let mut lines = vec![format!("the token of node-1 is taken away: {}", jwt_refused(&client).await?)];
+    std::fs::rename(&here, &away).context("cannot remove the HSM's files")?;
+    let mut lines = vec![format!("the HSM of node-1 is disconnected: {}", jwt_refused(&client).await?)];
     lines.extend(sign::message(tour).await?);
-    std::fs::rename(&away, &here).context("cannot put the token back")?;
+    std::fs::rename(&away, &here).context("cannot restore the HSM's files")?;
     let began = Instant::now();
     while client.sign(&client.seal(jwt::order(b"back")?)?).await.is_err() {
-        ensure!(began.elapsed() < TOKEN_BACK_MAX, "the token is back, and node-1 does not sign with it");
+        ensure!(began.elapsed() < TOKEN_BACK_MAX, "the HSM is back, and node-1 does not sign with it");
         tokio::time::sleep(TOKEN_POLL).await;
     }
-    lines.push(format!("the token is back: the key `jwt` signs again, {:.1} s later", began.elapsed().as_secs_f64()));
+    lines.push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", began.elapsed().as_secs_f64()));
     Ok(lines)
 }
 
@@ -91,7 +91,7 @@ async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
             }
             Err(other) => return Err(other).context("expected UNAVAILABLE HSM"),
             // The module may use its cache for a moment.
-            Ok(_) => ensure!(began.elapsed() < TOKEN_BACK_MAX, "the key signs without its token"),
+            Ok(_) => ensure!(began.elapsed() < TOKEN_BACK_MAX, "the key signs without its HSM"),
         }
         tokio::time::sleep(TOKEN_POLL).await;
     }

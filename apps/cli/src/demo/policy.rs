@@ -23,27 +23,27 @@ forbid (principal, action == Action::"sign_message", resource) when { context.me
 pub async fn changed(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let large = || anyhow::Ok(Order::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
-    client.sign(&client.seal(large()?)?).await.context("a large message is permitted so far")?;
+    client.sign(&client.seal(large()?)?).await.context("the first bundle should permit a large message")?;
 
     let tighter = next(tour, client, 2, |policy| policy + FORBID).await?;
     let proposed = client.propose(tighter).await?.proposal;
-    ensure!(proposed.state == "active", "what tightens is {}", proposed.state);
+    ensure!(proposed.state == "active", "the restrictive change is {}", proposed.state);
     let mut lines =
-        vec![format!("version 2 forbids large messages: active at once by {} votes", proposed.voted_by.len())];
+        vec![format!("version 2 forbids large messages: active immediately with {} votes", proposed.voted_by.len())];
     let refused = denied(&client.rotated(1), large()?).await?;
     lines.push(format!("the same message once more: DENIED {} by {refused}", Reason::PolicyDenied.as_str()));
     sign::message(tour).await?;
 
     let loosen = |policy: String| policy.replace("decimal(\"1000\")", "decimal(\"9000\")");
     let proposed = client.propose(next(tour, client, 3, loosen).await?).await?.proposal;
-    ensure!(proposed.state == "waiting", "what loosens is {}", proposed.state);
+    ensure!(proposed.state == "waiting", "the permissive change is {}", proposed.state);
     let hot = tour.hot()?.name.clone();
     let transfer = Order::sign_evm(hot, "eip155:1", sign::usdc_transfer(21, 5_000)?);
     denied(client, transfer).await?;
     let change = proposed.changes.first().context("no change is shown")?;
-    lines.push(format!("version 3 loosens {}: it waits, and a transfer of 5000 is denied as before", change.item));
+    lines.push(format!("version 3 relaxes {}: it is time-locked, and a transfer of 5000 is denied as before", change.item));
     let vetoed = client.rotated(2).veto(&client.seal(Order::veto_policy(proposed.name)?.note("demo"))?).await?;
-    ensure!(vetoed.proposal.state == "vetoed", "what was vetoed is {}", vetoed.proposal.state);
+    ensure!(vetoed.proposal.state == "vetoed", "the vetoed bundle is {}", vetoed.proposal.state);
     let by: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();
     lines.push(format!("vetoed by {}, which the others honour", by.join(", ")));
     Ok(lines)

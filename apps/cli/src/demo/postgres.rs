@@ -50,7 +50,7 @@ fn run(command: &mut Command) -> anyhow::Result<()> {
 impl Postgres {
     /// Initializes a server and starts it.
     pub async fn start() -> anyhow::Result<Self> {
-        let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot make a directory")?;
+        let dir = tempfile::Builder::new().prefix("tally-postgres-").tempdir().context("cannot create a directory")?;
         let (data, file, mut password) = (dir.path().join("data"), dir.path().join("password"), [0; 16]);
         getrandom::fill(&mut password).ok().context("there is no randomness")?;
         let password = hex::encode(password);

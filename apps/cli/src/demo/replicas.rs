@@ -77,7 +77,7 @@ impl Replicas {
             ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");
         }
         Ok(vec![format!(
-            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; nobody is fenced"
+            "before this step, kill -9 of node-1's owner: {seconds:.1} s later its replica at {next} has signed; no node is fenced"
         )])
     }
 }

@@ -102,7 +102,7 @@ async fn arrived(receiver: &mut Receiver, requests: &[String]) -> StepReport {
         }
     }
     let kinds: Vec<_> = ours.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
-    ensure!(kinds == TOLD, "the webhook was told {kinds:?}");
+    ensure!(kinds == TOLD, "the webhook received {kinds:?}");
     let words: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
     Ok(vec![
         format!(

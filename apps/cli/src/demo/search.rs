@@ -60,7 +60,7 @@ pub async fn everything(tour: &Tour) -> StepReport {
     let (pages, _) = metrics(&tour.dir).await?;
     let files = files(&tour.dir)?;
     // Writing to a string does not fail.
-    let _ = write!(line, ", {pages} pages of metrics, {files} files of databases, logs and tokens");
+    let _ = write!(line, ", {pages} pages of metrics, {files} files of databases, logs and HSMs");
     Ok(vec![format!("{line} searched for the card number: 0 hits")])
 }
 

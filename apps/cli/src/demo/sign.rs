@@ -34,7 +34,7 @@ pub async fn message(tour: &Tour) -> StepReport {
     let intent = client.seal(Order::sign_message(KeyName::parse("fast")?, text))?;
     let signed = client.sign(&intent).await?;
     let key = client.key(&KeyName::parse("fast")?).await?;
-    ensure!(signed.public_key == key.public_key, "the answer names another public key than the key has");
+    ensure!(signed.public_key == key.public_key, "the response has the wrong public key");
     foreign::verify(intent.intent(), &signed)?;
     Ok(vec![
         format!("PERMITTED by rule {}, verified by AWS-LC", signed.rule),
@@ -74,7 +74,7 @@ pub async fn again(tour: &Tour) -> StepReport {
     let conflict = conflict.await?;
     ensure!(conflict.reason == Reason::RequestIdConflict, "refused for {}", conflict.reason.as_str());
     Ok(vec![
-        format!("request {id}: the same signature, transaction and certificate from every node"),
+        format!("request {id}: the same signature, transaction and quorum certificate from every node"),
         format!("with 251 instead of 250: REFUSED {}", conflict.reason.as_str()),
     ])
 }
@@ -99,7 +99,7 @@ pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>
 pub fn permitted(tour: &Tour, what: &str, intent: &SealedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
     let sender = foreign::verify(intent.intent(), signed)?.sender;
     ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
-    ensure!(signed.certificate.votes.len() == 2, "the certificate has {} votes", signed.certificate.votes.len());
+    ensure!(signed.certificate.votes.len() == 2, "the quorum certificate has {} votes", signed.certificate.votes.len());
     Ok(vec![
         format!(
             "{what}: PERMITTED by rule {}, sender {} recovered by libsecp256k1",

@@ -21,7 +21,7 @@ pub async fn kept(tour: &Tour) -> StepReport {
     let dir = tour.dir.clone();
     let client = tour.client()?;
     let (domain, home, rule) = created(client).await?;
-    let mut lines = vec![format!("cards: tokens in the HSM of {home}, hybrid, by rule {rule}")];
+    let mut lines = vec![format!("cards: token domain in the HSM of {home}, hybrid, by rule {rule}")];
 
     let given = tokenized(client, &domain).await?;
     lines.push(format!("a card ending in 4242: {}", given.as_str()));
@@ -32,7 +32,7 @@ pub async fn kept(tour: &Tour) -> StepReport {
     let masked = shown(client, &domain, &given, Form::Masked, "support").await?;
     let full = shown(client, &domain, &given, Form::Full, "refund").await?;
     ensure!(masked == "************4242" && full == CARD, "another card was shown");
-    lines.push(format!("found by its number; shown as {masked} for support, and in full for a refund"));
+    lines.push(format!("found by its number; revealed as {masked} for support, and in full for a refund"));
     let none = refusal(shown(client, &domain, &given, Form::Full, "").await)?;
     let wrong = refusal(shown(client, &domain, &given, Form::Full, "support").await)?;
     ensure!((none, wrong) == (Reason::PurposeRequired, Reason::PolicyDenied), "{none:?} {wrong:?}");
@@ -40,9 +40,9 @@ pub async fn kept(tour: &Tour) -> StepReport {
 
     changed(client, &domain, DomainChange::Rotate(RotatedKey::Data)).await?;
     settled(client, &domain, false).await?;
-    ensure!(shown(client, &domain, &given, Form::Full, "refund").await? == CARD, "the card is another");
-    ensure!(tokenized(client, &domain).await? == given, "the token is another");
-    lines.push("the data key was rotated: the same token, the same card".into());
+    ensure!(shown(client, &domain, &given, Form::Full, "refund").await? == CARD, "the revealed card number is wrong");
+    ensure!(tokenized(client, &domain).await? == given, "the card token has changed");
+    lines.push("the data key was rotated: the card token and the card number are unchanged".into());
 
     let delete = Order::tokens(domain.clone(), "", Call::Delete { token: given.clone() });
     client.delete_token(&client.seal(delete)?, None).await?;
@@ -107,6 +107,6 @@ fn refusal(outcome: Result<String, ClientError>) -> anyhow::Result<Reason> {
     match outcome {
         Err(ClientError::Refused(refused)) => Ok(refused.reason),
         Err(other) => Err(other.into()),
-        Ok(_) => bail!("a card was shown that must not be"),
+        Ok(_) => bail!("a reveal that must be refused succeeded"),
     }
 }

@@ -84,38 +84,38 @@ impl Step {
     /// Describes what the step demonstrates.
     pub fn title(self) -> &'static str {
         match self {
-            Self::Start => "three signers and two witnesses start, each with its own token, database and log",
-            Self::Keys => "two keys are made by all signers; no machine ever has one",
+            Self::Start => "three signers and two witnesses start, each with its own HSM, database and audit log",
+            Self::Keys => "the signers generate two threshold keys; no machine ever holds a whole key",
             Self::Transfers => "transfers that policy permits are signed",
             Self::Message => "a message is signed with Ed25519",
             Self::Children => {
-                "children of an Ed25519 key and of one for Taproot sign; others compute the same children"
+                "Ed25519 and Taproot child keys sign; independent libraries derive the same keys"
             }
             Self::Jwt => "a key in one node's HSM signs a JWT that a stock JOSE library verifies",
-            Self::Wrap => "a data key is wrapped in an HSM, wrapped anew after a rotation, and opened again",
+            Self::Wrap => "a data key is wrapped in an HSM, rewrapped after a rotation, and unwrapped",
             Self::Card => {
-                "a card is tokenized, found, shown for a purpose only, carried to another key, shredded, and in no file"
+                "a card is tokenized, found, revealed for a stated purpose, re-encrypted and shredded; no file contains it"
             }
-            Self::TooMuch => "the same transfer of 5000 is denied",
-            Self::Unknown => "a contract call that nobody understands is denied",
-            Self::Again => "the same request gives the same bytes, at any node; its id names nothing else",
-            Self::Approve => "a large transfer waits until two persons have approved it; another is rejected, finally",
+            Self::TooMuch => "the same transfer for 5000 USDC is denied",
+            Self::Unknown => "a contract call that the nodes cannot decode is denied",
+            Self::Again => "a retry returns the same bytes at any node; its request ID cannot be reused",
+            Self::Approve => "a large transfer is signed after two approvals; another is rejected permanently",
             Self::Bitcoin => {
                 "one Bitcoin transaction pays two vendors; the same with its change sent elsewhere is denied"
             }
-            Self::Solana => "a token on Solana is paid once two persons have approved it",
-            Self::Risk => "a payment is refused for its risk score and permitted with a better one; a webhook is told",
-            Self::Limit => "a storm of small transfers through three leaders at once hits a limit exactly",
-            Self::Freeze => "one node freezes a key for all of them; a majority lifts that, and it signs again",
-            Self::Policy => "a policy that tightens bites at once; one that loosens waits, and one node vetoes it",
+            Self::Solana => "a USDC transfer on Solana is signed after two approvals",
+            Self::Risk => "a payment is refused for its risk score and permitted with a better one; a webhook is notified",
+            Self::Limit => "concurrent small transfers through three leaders stop exactly at a velocity limit",
+            Self::Freeze => "one node freezes a key across the cluster; a majority unfreezes it, and it signs again",
+            Self::Policy => "a restrictive policy change applies immediately; a permissive one is time-locked and vetoed",
             Self::OneDown => "with one node stopped the others still sign",
-            Self::TwoDown => "with two nodes stopped nothing is signed, and nothing is half done",
-            Self::TokenLost => "a node loses its token, goes on with the shares it has opened, and gets the token back",
+            Self::TwoDown => "with two nodes stopped nothing is signed, and the request can be retried",
+            Self::TokenLost => "a node loses its HSM, keeps signing with the shares in its memory, and reconnects",
             Self::Restart => "after a restart the same keys sign from their sealed shares",
             Self::Logs => "the logs are exported and verified offline; one flipped byte is found",
-            Self::Search => "the card number of before is in no database, log, trace or metric",
-            Self::MachineLost => "of three signers without a witness one is lost; its keys and cards outlive it",
-            Self::Console => "a payment is left waiting for one more person, at a node's page",
+            Self::Search => "the card number appears in no database, log, trace or metric",
+            Self::MachineLost => "one of three signers (no witnesses) is lost; its keys and cards are recovered",
+            Self::Console => "a payment is left pending one more approval, in a node's console",
         }
     }
 }
@@ -178,25 +178,25 @@ impl Tour {
 
     /// Leaves the nodes running, and returns the output of `hints`.
     pub fn keep_running(self, hints: impl FnOnce(&Client) -> String) -> anyhow::Result<String> {
-        let (cluster, client) = self.running.context("no node runs")?;
+        let (cluster, client) = self.running.context("no node is running")?;
         cluster.release();
         Ok(hints(&client))
     }
 
     /// The client.
     pub fn client(&self) -> anyhow::Result<&Client> {
-        Ok(&self.running.as_ref().context("no node runs")?.1)
+        Ok(&self.running.as_ref().context("no node is running")?.1)
     }
 
     /// The nodes and the client.
     pub fn cluster(&mut self) -> anyhow::Result<(&mut Cluster, &Client)> {
-        let (cluster, client) = self.running.as_mut().context("no node runs")?;
+        let (cluster, client) = self.running.as_mut().context("no node is running")?;
         Ok((cluster, client))
     }
 
     /// The collector that receives the nodes' traces.
     pub fn collector(&self) -> anyhow::Result<&Collector> {
-        self.collector.as_ref().context("nobody takes traces")
+        self.collector.as_ref().context("the trace collector is not running")
     }
 
     /// The key `hot`.
@@ -235,7 +235,7 @@ impl Tour {
         let (Some(replicas), Some((cluster, client))) = (&mut self.replicas, &mut self.running) else {
             return Ok(Vec::new());
         };
-        search::traced(self.collector.as_ref().context("nobody takes traces")?).await?;
+        search::traced(self.collector.as_ref().context("the trace collector is not running")?).await?;
         let lines = replicas.kill_owner(client).await?;
         cluster.ready(client).await.map(|()| lines)
     }

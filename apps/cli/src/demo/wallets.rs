@@ -51,7 +51,7 @@ pub async fn solana(tour: &Tour) -> StepReport {
     let agreed = decide(client, id, &key(tour, "alice"), Verdict::Approve).await?;
     ensure!(
         ["2500 USDC", "DOES NOT EXPIRE"].iter().all(|part| agreed.text().contains(part)),
-        "shown is {:?}",
+        "the summary is {:?}",
         agreed.text()
     );
     waits(client, &intent).await?;

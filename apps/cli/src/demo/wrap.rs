@@ -24,16 +24,16 @@ pub async fn opened(tour: &Tour) -> StepReport {
     ensure!(rotated == "enabled", "the new version is {rotated}");
     let order = Order::rewrap(vault.clone(), context("7")?, &key.wrapped.blob, None);
     let anew = client.rewrap(&client.seal(order)?, &key.wrapped.blob).await?;
-    ensure!(anew.by.version == KekNumber(2), "version {} has wrapped it anew", anew.by.version);
+    ensure!(anew.by.version == KekNumber(2), "version {} rewrapped it", anew.by.version);
     let order = Order::unwrap(vault.clone(), context("7")?, &anew.blob);
     let again = client.unwrap(&client.seal(order)?, &anew.blob).await?;
-    ensure!(again.plaintext.expose() == plaintext.expose(), "another key came out than went in");
+    ensure!(again.plaintext.expose() == plaintext.expose(), "the unwrapped key differs from the original");
 
     let order = Order::unwrap(vault.clone(), context("8")?, &anew.blob);
     let wrong = match client.unwrap(&client.seal(order)?, &anew.blob).await {
         Err(ClientError::Refused(refused)) => refused.reason,
         Err(other) => return Err(other.into()),
-        Ok(_) => bail!("it was opened with another context"),
+        Ok(_) => bail!("it was unwrapped with the wrong context"),
     };
     ensure!(wrong == Reason::BlobTampered, "refused for {}", wrong.as_str());
     let first = KekNumber(1);
@@ -47,8 +47,8 @@ fn report(home: &NodeName, rule: &str, first: &Wrapped, anew: &Wrapped, wrong: R
     vec![
         format!("vault: AES-256 in the HSM of {home} by rule {rule}"),
         format!("a data key of 32 bytes: PERMITTED by rule {}, {} bytes wrapped", first.by.rule, first.blob.len()),
-        format!("rotated and wrapped anew by version {}: the same key comes out", anew.by.version),
-        format!("with invoice=8 for invoice=7: INVALID_ARGUMENT {}", wrong.as_str()),
+        format!("rotated and rewrapped by version {}: it unwraps to the same key", anew.by.version),
+        format!("with invoice=8 instead of invoice=7: INVALID_ARGUMENT {}", wrong.as_str()),
         "version 1 was to be destroyed in a day; that was cancelled, and it is disabled".into(),
     ]
 }

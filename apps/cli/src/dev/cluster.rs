@@ -64,7 +64,7 @@ impl Cluster {
         let nodes: Vec<_> = names.map(|name| Node { name, state: State::Stopped }).collect();
         if nodes.is_empty() {
             return Err(Usage(format!(
-                "{} holds no cluster; make one: tally dev init --dir {}",
+                "{} contains no cluster; create one: tally dev init --dir {}",
                 dir.display(),
                 quoted(&dir)
             ))
@@ -177,7 +177,7 @@ impl Cluster {
         match self.exited()?.first() {
             None => Ok(()),
             Some((name, status)) => {
-                bail!("{name} stopped by itself ({status}); the end of its log:\n{}", self.log_tail(name))
+                bail!("{name} exited unexpectedly ({status}); the end of its log:\n{}", self.log_tail(name))
             }
         }
     }

@@ -103,7 +103,7 @@ pub const RISK_KEY: &str = "risk.key";
 /// `sources.toml`, with the risk engine's public key.
 pub fn sources(key: &str) -> String {
     format!(
-        "# Whose signed statements rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
+        "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
          keys = [\"{key}\"]\nmodels = [\"{RISK_MODEL}\"]\nmax_score = 100\n"
     )
 }
@@ -112,7 +112,7 @@ pub fn sources(key: &str) -> String {
 pub const VENDOR_DAY: u64 = 5_000;
 
 /// `limits.toml`
-pub const LIMITS: &str = r#"# How much in all, whichever rule permits and whichever nodes sign. Counted over any 24 hours.
+pub const LIMITS: &str = r#"# Velocity limits. They apply regardless of the permitting rule and the signing nodes, and are counted over any 24 hours.
 
 [[limit]]
 id = "vendor-usdc-day"
@@ -132,7 +132,7 @@ per = "24h"
 
 /// `lists/vendors.txt`
 pub const VENDORS: &str = "\
-# Who is paid without asking anyone. The second and third accounts of every local EVM node.
+# Payees that need no approval for small amounts. The second and third accounts of every local EVM node.
 0x70997970C51812dc3A010C7d01b50e0d17dc79C8 = Hosting vendor
 0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC
 # Addresses from the test vectors of standards: everybody has their keys.
@@ -150,7 +150,7 @@ pub const PEOPLE: [&str; 3] = ["alice", "bob", "carol"];
 /// `groups.toml`, with the approvers' public keys in the order of [`PEOPLE`].
 pub fn groups(keys: &[String]) -> String {
     let mut text =
-        String::from("# Who approves what rules with @approvals permit. Their keys are in client/people/.\n");
+        String::from("# The approvers for rules with @approvals. Their keys are in client/people/.\n");
     for (name, key) in PEOPLE.iter().zip(keys) {
         // Writing to a String cannot fail.
         let _ = write!(text, "\n[[person]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
@@ -158,7 +158,7 @@ pub fn groups(keys: &[String]) -> String {
     let names: Vec<_> = PEOPLE.iter().map(|name| format!("\"{name}\"")).collect();
     let _ = write!(
         text,
-        "clients = [\"{CLIENT}\"]    # carol operates it: what it asks for, others approve\n\n[[group]]\n\
+        "clients = [\"{CLIENT}\"]    # carol operates this client, so she cannot approve its requests\n\n[[group]]\n\
          name = \"treasury\"\npersons = [{}]\n",
         names.join(", ")
     );

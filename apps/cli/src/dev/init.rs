@@ -62,8 +62,8 @@ impl Init {
         lines.extend(addresses.iter().enumerate().map(|(i, a)| field(&format!("node-{}", i + 1), a)));
         lines.push(field("profile", format!("{dir}/client/profile.toml")));
         lines.push(field("policy", format!("{dir}/policy, signed: {dir}/policy.bundle")));
-        lines.push(field("admins", format!("{dir}/client/admins, any two of them")));
-        lines.push(field("backups", format!("{dir}/backups, opened by any two parts in {dir}/custodians")));
+        lines.push(field("admins", format!("{dir}/client/admins (any two sign a bundle)")));
+        lines.push(field("backups", format!("{dir}/backups, decrypted by any two recovery shares in {dir}/custodians")));
         lines.push(format!("Run it: tally dev up --dir {}", quoted(&self.dir)));
         let profile = self.dir.join("client/profile.toml");
         Ok(Shown::done(lines.join("\n"), json!({ "dir": self.dir, "addresses": addresses, "profile": profile })))

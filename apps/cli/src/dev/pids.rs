@@ -38,7 +38,7 @@ pub fn ensure_down(dir: &Path) -> anyhow::Result<()> {
     match running(dir)?.first() {
         None => Ok(()),
         Some(node) => {
-            let what = format!("{} runs already; stop it: tally dev down --dir {}", node.name, quoted(dir));
+            let what = format!("{} is already running; stop it: tally dev down --dir {}", node.name, quoted(dir));
             Err(Usage(what).into())
         }
     }
@@ -47,7 +47,7 @@ pub fn ensure_down(dir: &Path) -> anyhow::Result<()> {
 /// `tally dev down`
 pub async fn down(dir: &Path) -> anyhow::Result<Shown> {
     if !dir.is_dir() {
-        return Err(Usage(format!("{} is no directory", dir.display())).into());
+        return Err(Usage(format!("{} is not a directory", dir.display())).into());
     }
     let mut stopped = Vec::new();
     for node in running(dir)? {
@@ -55,7 +55,7 @@ pub async fn down(dir: &Path) -> anyhow::Result<Shown> {
         stopped.push(node.name);
     }
     write(dir, std::iter::empty())?;
-    let text = if stopped.is_empty() { "nothing runs".into() } else { format!("stopped {}", stopped.join(", ")) };
+    let text = if stopped.is_empty() { "no nodes are running".into() } else { format!("stopped {}", stopped.join(", ")) };
     Ok(Shown::done(text, json!({ "stopped": stopped })))
 }
 

@@ -52,14 +52,14 @@ impl Replace {
         let json = json!({ "node": node, "replaced": !self.dry_run, "version": plan.version });
         if self.dry_run {
             let folder = quoted(&self.dir.join(node.as_str()));
-            return Ok(Shown::done(format!("{node} can be replaced; that deletes {folder} with its token"), json));
+            return Ok(Shown::done(format!("{node} can be replaced; that deletes {folder} and its software HSM"), json));
         }
         plan.seat(&mut cluster, &|line| out.say(line)).await?;
         plan.start(&mut cluster, &client).await?;
         cluster.release();
         let text = format!(
-            "the new {node} has learnt from the others, and votes. It holds no shares; for each key that had one there:\n  \
-             tallyd --config node.toml --accept-repair KEY {node}    (in the folder of each node that holds one)\n  \
+            "the new {node} has finished state sync and can vote. It holds no shares; for each key that had one there:\n  \
+             tallyd --config node.toml --accept-repair KEY {node}    (in the directory of each node that holds one)\n  \
              tally key repair KEY --node {node}"
         );
         Ok(Shown::done(text, json))
@@ -131,7 +131,7 @@ impl Replacement {
         if folder.exists() {
             std::fs::remove_dir_all(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
         }
-        say(&format!("{name} is lost: its folder and its token are deleted"));
+        say(&format!("{name} is lost: its directory and software HSM are deleted"));
 
         let tls = init::node(&folder, name, &self.old.address, &self.authority, &self.module)?;
         let identity = identity(cluster.tallyd(), &config)?;
@@ -142,7 +142,7 @@ impl Replacement {
         disk::create(&folder.join("first.bundle"), signed.to_bytes(), Mode::Public)?;
         let pinned = files::pinned(&signed.digest().to_string(), "first.bundle");
         disk::replace(&config, std::fs::read_to_string(&config)? + &pinned)?;
-        say(&format!("the admins have signed bundle {version}, which gives it the seat"));
+        say(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
 
         for (other, _) in &self.others {
             accept(cluster.tallyd(), &dir.join(other.as_str()), &seat)?;

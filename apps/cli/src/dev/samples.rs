@@ -48,7 +48,7 @@ impl Samples {
             let pay = |change| psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change);
             [("vendors.psbt", pay(Change::Own)?), ("false-change.psbt", pay(Change::Elsewhere)?)]
         };
-        std::fs::create_dir_all(&self.out).with_context(|| format!("cannot make {}", self.out.display()))?;
+        std::fs::create_dir_all(&self.out).with_context(|| format!("cannot create {}", self.out.display()))?;
         let mut paths = Vec::new();
         for (name, bytes) in files {
             crate::disk::create(&self.out.join(name), format!("{}\n", BASE64_STANDARD.encode(bytes)), Mode::Public)?;

@@ -80,7 +80,7 @@ impl Doctor {
             "label": self.token, "serial": self.serial, "pin_file": self.pin_file,
             "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.patience,
         });
-        let progress = Progress::start("examining the token", None);
+        let progress = Progress::start("testing the HSM", None);
         let output = ask(&program, &order).await.with_context(|| format!("cannot run {}", program.display()))?;
         drop(progress);
         if !output.status.success() {
@@ -114,10 +114,10 @@ fn verdict(report: &Report) -> String {
         bad.map(|finding| finding.check.as_str()).collect::<Vec<_>>().join(", ")
     };
     match (report.usable, lacking(false)) {
-        (None, _) => "nothing has been done".into(),
-        (Some(true), lacks) if lacks.is_empty() => "a node can use this token".into(),
-        (Some(true), lacks) => format!("a node can use this token, without: {lacks}"),
-        (Some(false), _) => format!("a node cannot use this token as it is; it needs: {}", lacking(true)),
+        (None, _) => "dry run: no checks were run".into(),
+        (Some(true), lacks) if lacks.is_empty() => "a node can use this HSM".into(),
+        (Some(true), lacks) => format!("a node can use this HSM, without: {lacks}"),
+        (Some(false), _) => format!("a node cannot use this HSM as it is; it needs: {}", lacking(true)),
     }
 }
 

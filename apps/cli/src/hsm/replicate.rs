@@ -94,12 +94,12 @@ fn to_line_and_json(kek: &KekInfo, version: &KekVersionInfo, outcome: &Outcome) 
     let home = &kek.home;
     let (word, text) = match outcome {
         Outcome::Replicated(check_value) => {
-            ("replicated", format!("on both tokens of {home}, check value {check_value}"))
+            ("replicated", format!("in both HSMs of {home}, check value {check_value}"))
         }
-        Outcome::Planned => ("would be replicated", format!("to the standby token of {home}")),
+        Outcome::Planned => ("would be replicated", format!("to the standby HSM of {home}")),
         Outcome::PrimaryOnly => {
-            let why = "made before the node had two tokens, if it has; with two, rotate the KEK and rewrap";
-            ("primary only", format!("on one token of {home}: {why}"))
+            let why = "created without a standby HSM; once the node has one, rotate the KEK and rewrap";
+            ("primary only", format!("in only one HSM of {home}: {why}"))
         }
         Outcome::Failed(error) => ("not replicated", error.to_string()),
     };

@@ -8,7 +8,7 @@ use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 
 /// The node's identity key is in the primary HSM. The standby's canary key carries no authority, and only shows that
 /// the HSM has not been swapped.
-const STANDBY_CANARY: &str = "a key of its own, which is not the node's identity,";
+const STANDBY_CANARY: &str = "the standby's test key (not the identity key)";
 
 pub async fn run(client: &Client) -> anyhow::Result<Shown> {
     let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
@@ -23,17 +23,17 @@ pub async fn run(client: &Client) -> anyhow::Result<Shown> {
 fn block(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     let node = match answer {
         Ok(node) => node,
-        Err(error) => return format!("{endpoint} down\n{}", field("why", error)),
+        Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
     let hsm = &node.hsm;
     let how = if hsm.error.is_none() { "works" } else { "DOES NOT WORK" };
-    let mut lines = vec![format!("{} token {how}, at {endpoint}", node.node)];
-    lines.extend(hsm.error.as_ref().map(|error| field("why", error)));
+    let mut lines = vec![format!("{} HSM {how}, at {endpoint}", node.node)];
+    lines.extend(hsm.error.as_ref().map(|error| field("reason", error)));
     lines.extend(token(hsm, "the identity key"));
     if let Some(standby) = &hsm.standby {
         let how = if standby.error.is_none() { "works" } else { "DOES NOT WORK" };
-        lines.push(format!("{} standby token {how}", node.node));
-        lines.extend(standby.error.as_ref().map(|error| field("why", error)));
+        lines.push(format!("{} standby HSM {how}", node.node));
+        lines.extend(standby.error.as_ref().map(|error| field("reason", error)));
         lines.extend(token(standby, STANDBY_CANARY));
     }
     lines.join("\n")
@@ -41,16 +41,16 @@ fn block(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
 
 fn token(hsm: &HsmInfo, canary: &str) -> Vec<String> {
     let place = match (hsm.isolation.as_str(), hsm.process) {
-        ("process", Some(process)) => format!("process {process}, replaced {} times", hsm.restarts),
-        ("process", None) => format!("NO PROCESS, replaced {} times", hsm.restarts),
+        ("process", Some(process)) => format!("process {process}, restarted {} times", hsm.restarts),
+        ("process", None) => format!("NO PROCESS, restarted {} times", hsm.restarts),
         (other, _) => format!("a {other} of the node"),
     };
     if hsm.serial.is_empty() {
-        let why = "which token it is, and how it stands, is told to auditors where clients are of several tenants";
-        return vec![field("token", why), field("canary", format!("{canary} last signed {}", proven(hsm)))];
+        let why = "details are shown only to auditors in a cluster with several tenants";
+        return vec![field("HSM", why), field("canary", format!("{canary} last signed {}", proven(hsm)))];
     }
     let mut lines = vec![
-        field("token", format!("{}, serial {}", hsm.label, hsm.serial)),
+        field("HSM", format!("{}, serial {}", hsm.label, hsm.serial)),
         field("model", format!("{}, hardware {}, firmware {}", hsm.model, hsm.hardware, hsm.firmware)),
         field("module", format!("{}, PKCS#11 {}", hsm.module, hsm.cryptoki)),
         field("runs in", place),
@@ -63,7 +63,7 @@ fn token(hsm: &HsmInfo, canary: &str) -> Vec<String> {
     lines.extend(
         hsm.latencies
             .iter()
-            .map(|l| field("done", format!("{} {}: p50 {} us, p99 {} us", l.count, l.operation, l.p50_us, l.p99_us))),
+            .map(|l| field("latency", format!("{} {}: p50 {} us, p99 {} us", l.count, l.operation, l.p50_us, l.p99_us))),
     );
     lines
 }
@@ -88,6 +88,6 @@ mod tests {
         let canaries: Vec<_> = shown.lines().filter(|line| line.contains("canary")).collect();
         let [primary, standby] = canaries.as_slice() else { panic!("{shown}") };
         assert!(primary.contains("the identity key last signed never"), "{primary}");
-        assert!(standby.contains("a key of its own, which is not the node's identity, last signed never"), "{standby}");
+        assert!(standby.contains("the standby's test key (not the identity key) last signed never"), "{standby}");
     }
 }

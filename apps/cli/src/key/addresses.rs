@@ -114,7 +114,7 @@ impl Form {
             _ if !fits => return no(takes.into()),
             (None, Some((_, Some(own)))) => return no(format!("it belongs to {own}; give --chain {own}")),
             (Some(_), _) if key.purpose != Purpose::Transaction && scheme != Scheme::Taproot => {
-                return no(format!("its purpose is {}, and only a key for transactions spends", key.purpose));
+                return no(format!("its purpose is {}, and only a key with the purpose `transaction` can spend", key.purpose));
             }
             (Some(asked), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(asked) => {
                 return no(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
@@ -156,7 +156,7 @@ impl Form {
 /// Returns the key's public root, together with the account path.
 pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
     let no_chain =
-        || Usage(format!("key {} has no address: no chain here has its scheme, {}", key.name, key.backing.scheme()));
+        || Usage(format!("key {} has no address: no supported chain uses its scheme, {}", key.name, key.backing.scheme()));
     let (scheme, public_key, chain_code) = match &key.backing {
         KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
             let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
@@ -172,7 +172,7 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
     Ok(Wallet { scheme, public_key, chain_code, account: account.clone() })
 }
 
-const ONE_ADDRESS: &str = "a key in an HSM has no children, and so one address: `tally key address` without --path";
+const ONE_ADDRESS: &str = "an HSM key has no child keys and only one address: run `tally key address` without --path";
 
 /// Prints the warnings that a user should see before sharing an address in this format.
 fn warn(key: &KeyInfo, form: Form, out: Out) {
@@ -183,7 +183,7 @@ fn warn(key: &KeyInfo, form: Form, out: Out) {
         ));
     }
     if EndState::parse(&key.state).is_some() {
-        out.note(&format!("key {} is {}: what is sent to this address is lost", key.name, key.state));
+        out.note(&format!("key {} is {}: funds sent to this address will be lost", key.name, key.state));
     }
 }
 
@@ -199,7 +199,7 @@ pub async fn one(
     let (child, key) = (client.derive(name, path).await?, client.key(name).await?);
     if chain == Chain::Evm && child.evm_address.is_none() {
         let what =
-            "the key has no EVM address: keys of scheme ecdsa-secp256k1 do, in an HSM only those for transactions";
+            "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the purpose `transaction`";
         return Err(Usage(format!("{what}; for another chain give --chain bitcoin or --chain solana")).into());
     }
     let wallet = wallet(&key, path)?;
@@ -208,7 +208,7 @@ pub async fn one(
     warn(&key, form, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
     if form.kind().is_some() && key.purpose == Purpose::Transaction && !is_watched {
-        out.note("no wallet with the key's descriptor finds coins at this path; `tally key addresses` lists those that it does");
+        out.note("a wallet using the key's descriptor will not find coins at this path; `tally key addresses` lists the addresses that it watches");
     }
     let json = json!({
         "key": name.as_str(), "path": path.to_string(), "chain": form.chain(), "type": form.kind(), "address": address,
@@ -252,7 +252,7 @@ impl OfAccount {
             anyhow::bail!("the key has no Bitcoin addresses");
         };
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
-            return Err(Usage("an account has at most 3 steps: branch and index are the last two of 5".into()).into());
+            return Err(Usage("an account path has at most 3 levels: branch and index are the last two of 5".into()).into());
         }
         warn(&key, Form::Bitcoin(network, kind), out);
         Ok((Account::new(&wallet, network)?, network, kind))

@@ -88,7 +88,7 @@ impl Create {
             return Err(Usage("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into());
         }
         if self.purpose == Some(Purpose::Raw) && scheme != Scheme::Taproot {
-            let what = "the purpose raw is for keys in an HSM, and of threshold keys for those of scheme";
+            let what = "the purpose raw requires an HSM key, or a threshold key of scheme";
             return Err(Usage(format!("{what} {}: add --backing hsm", Scheme::Taproot)).into());
         }
         let n = match self.of {
@@ -104,7 +104,7 @@ impl Create {
         let scheme = HsmScheme::parse(&self.scheme).map_err(|e| Usage(e.to_string()))?;
         if self.purpose == Some(Purpose::Wrap) {
             return Err(
-                Usage("a key that wraps others has no scheme to choose: `tally wrap create NAME`".into()).into()
+                Usage("a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into()).into()
             );
         }
         if self.threshold.is_some() || self.of.is_some() {

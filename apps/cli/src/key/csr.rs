@@ -56,7 +56,7 @@ impl Csr {
             KeyBacking::Hsm { public_key, .. } if key.purpose == Purpose::Message => public_key.clone(),
             _ => {
                 let what =
-                    format!("{} cannot sign a certificate request: that takes a key in an HSM for messages", key.name);
+                    format!("{} cannot sign a certificate request: this requires an HSM key with the purpose `message`", key.name);
                 return Err(Usage(what).into());
             }
         };
@@ -70,7 +70,7 @@ impl Csr {
         let asked = kept.seal(client, order, self.request_id)?;
         let signed = kept.settle(&asked, client.sign(&asked.intent).await)?;
         foreign::verify(asked.intent.intent(), &signed)?;
-        anyhow::ensure!(signed.public_key == public.to_spki(), "another key than {} has signed", key.name);
+        anyhow::ensure!(signed.public_key == public.to_spki(), "the signature was not made by key {}", key.name);
         let pem = request(info, &public, &signed.signature)?.to_pem(LineEnding::LF)?;
         let json = json!({
             "key": key.name.as_str(), "csr": pem, "rule": signed.rule,

@@ -48,10 +48,10 @@ impl End {
         if dry_run {
             let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
             let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": judgement });
-            return Ok(Shown::with_exit(exit, format!("{}\nA dry run: nothing has changed.", lines.join("\n")), json));
+            return Ok(Shown::with_exit(exit, format!("{}\nDry run: nothing was changed.", lines.join("\n")), json));
         }
         if !yes {
-            return Err(Usage(format!("{name}: {}; see it with --dry-run, do it with --yes", end.consequence())).into());
+            return Err(Usage(format!("{name}: {}; preview with --dry-run, or confirm with --yes", end.consequence())).into());
         }
         let asked = kept.seal(client, order, request_id)?;
         let (outcome, goal) = match end {
@@ -72,7 +72,7 @@ fn shown(name: &KeyName, goal: EndState, ended: &EndedKey) -> Shown {
     lines.extend(ended.rule.iter().map(|rule| field("rule", rule)));
     lines.push(field("request", ended.certified_by));
     if !missing.is_empty() {
-        lines.push("It is certified and final. The other nodes follow when they can; the same command again finishes and shows it.".into());
+        lines.push("A quorum has approved the operation, and it is final. The remaining nodes apply it when they can. Run the same command again to finish and confirm it.".into());
     }
     let nodes = ended.nodes.iter().map(|at| {
         json!({ "node": at.node.as_str(), "state": at.state.map(EndState::as_str), "reason": at.reason.map(Reason::as_str) })
@@ -89,7 +89,7 @@ fn progress(at: &KeyEndAtNode) -> String {
     match at.reason {
         None => state.into(),
         Some(Reason::Signers) => format!("{state}: the node does not answer"),
-        Some(Reason::BundleEdition) => format!("{state}: the node's program cannot end keys; update it"),
-        Some(reason) => format!("{state}: held up by {}", reason.as_str()),
+        Some(Reason::BundleEdition) => format!("{state}: the node's version cannot retire or destroy keys; update it"),
+        Some(reason) => format!("{state}: blocked by {}", reason.as_str()),
     }
 }

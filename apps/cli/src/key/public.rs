@@ -22,10 +22,10 @@ pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<Shown> {
         return Err(Usage(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
     }
     if let KeyBacking::Threshold { scheme: Scheme::Taproot, .. } = &key.backing {
-        let what = "an x-only public key has no form as PEM or JWK; `tally key show` has it in hex, and the xpub";
+        let what = "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
         return Err(Usage(what.into()).into());
     }
-    let public = key.to_public_key().ok_or_else(|| Usage(format!("the public key of {} does not read", key.name)))?;
+    let public = key.to_public_key().ok_or_else(|| Usage(format!("cannot parse the public key of {}", key.name)))?;
     Ok(match format {
         Format::Pem => {
             let pem = public.to_pem();

@@ -71,7 +71,7 @@ impl Shares {
         let order = self.valid_for.into_iter().fold(order, Order::valid_for);
         if self.dry_run {
             let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
-            let text = format!("{}\n{}\nA dry run: nothing has changed.", plan.text(), lines.join("\n"));
+            let text = format!("{}\n{}\nDry run: nothing was changed.", plan.text(), lines.join("\n"));
             return Ok(Shown::with_exit(
                 exit,
                 text,
@@ -81,7 +81,7 @@ impl Shares {
         let asked = kept.seal(client, order, self.request_id)?;
         let intent = asked.intent.intent();
         out.say(&format!("{}\n{}", plan.text(), field("request", intent.request_id)));
-        let progress = Progress::start("1/2 making new shares; Ctrl-C keeps the old ones", None);
+        let progress = Progress::start("1/2 creating new shares; Ctrl-C keeps the old ones", None);
         let mut outcome = client.prepare_shares(&asked.intent).await;
         drop(progress);
         if let Ok(prepared @ NewShares { switched: false, .. }) = &outcome {
@@ -112,7 +112,7 @@ impl Shares {
         if let Some(stranger) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
             let holders = listed(&before.nodes);
             let what = format!(
-                "{stranger} is no holder of {key}: {holders} are. `tally key reshare` gives other nodes shares"
+                "{stranger} holds no share of {key}; the holders are {holders}. Use `tally key reshare` to give shares to other nodes"
             );
             return Err(Usage(what).into());
         }
@@ -127,7 +127,7 @@ impl Plan {
         let Self { key, order, before, after } = self;
         let mut lines = vec![
             format!(
-                "PLAN: {} {key} from epoch {}; its addresses stay, and it signs meanwhile",
+                "PLAN: {} {key} from epoch {}; its addresses do not change, and it can sign throughout",
                 order.change.as_str(),
                 order.from.0
             ),
@@ -142,7 +142,7 @@ impl Plan {
             |node| field("consent", format!("at {dealers}: tallyd --config FILE --accept-repair {key} {node}"));
         lines.extend(repaired.iter().map(consent));
         if after.threshold.t() == after.threshold.n() {
-            lines.push(field("warning", "no share is spare: one that is lost comes back only from its backup"));
+            lines.push(field("warning", "there is no spare share: a lost share can be recovered only from its backup"));
         }
         lines.join("\n")
     }
@@ -160,7 +160,7 @@ impl Plan {
         let mut lines = if shares.switched {
             vec![
                 format!("SWITCHED: {key} signs with the shares of epoch {epoch}, {}", self.after),
-                field("backups", "t backups of the old shares still give the key: see `tally recovery status`"),
+                field("backups", "t backups of the old shares can still reconstruct the key: see `tally recovery status`"),
             ]
         } else {
             vec![
@@ -174,7 +174,7 @@ impl Plan {
             field(
                 "behind",
                 format!(
-                    "{node} may still hold another share. If it is away it follows when it is back; else refresh again"
+                    "{node} may still hold another share. If it is unreachable, it switches when it returns; otherwise refresh again"
                 ),
             )
         };

@@ -41,7 +41,7 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
 pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> Shown {
     let stopping: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![record(k)];
-    lines.extend(signers.map(|signers| field(if signers.is_well() { "now" } else { "NOT WELL" }, signers.words())));
+    lines.extend(signers.map(|signers| field(if signers.is_well() { "now" } else { "UNHEALTHY" }, signers.words())));
     lines.extend(stopping.iter().map(|f| field("FROZEN", freeze::line(f))));
     let mut document = to_json(k);
     if let Value::Object(members) = &mut document {

@@ -8,21 +8,21 @@ use tally_client::{ClientError, NodeInfo};
 /// Formats the overall verdict, which is the first line.
 pub fn verdict(up: usize, all: usize, troubles: usize) -> String {
     match troubles {
-        0 => format!("WELL: {up} of {all} nodes answer"),
-        1 => format!("NOT WELL: {up} of {all} nodes answer, and 1 thing is wrong"),
-        _ => format!("NOT WELL: {up} of {all} nodes answer, and {troubles} things are wrong"),
+        0 => format!("HEALTHY: {up} of {all} nodes respond"),
+        1 => format!("UNHEALTHY: {up} of {all} nodes respond; 1 problem"),
+        _ => format!("UNHEALTHY: {up} of {all} nodes respond; {troubles} problems"),
     }
 }
 
 pub fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     let node = match answer {
         Ok(node) => node,
-        Err(error) => return format!("{endpoint} down\n{}", field("why", error)),
+        Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
     let (role, token) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
     let (reached, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
     let mut lines = vec![format!(
-        "{} up at {endpoint}: {role}, {}, bundle {}, token {token}, {reached} of {peers} peers",
+        "{} up at {endpoint}: {role}, {}, bundle {}, HSM {token}, {reached} of {peers} peers",
         node.node, node.version, node.bundle_version
     )];
     lines.extend(super::Validity::of(node).warning().map(|words| field("bundle", words)));

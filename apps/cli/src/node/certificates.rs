@@ -26,11 +26,11 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
     let line = |c: &CertificateInfo| {
         let (whose, end) = (of(node, c), utc(c.not_after));
         match c.not_after.0.saturating_sub(node.time.0) {
-            0 => format!("{whose}: EXPIRED at {end}, and refused since"),
-            left => format!("{whose}: ends at {end}: RENEW IT, only {} are left", span_words(left)),
+            0 => format!("{whose}: EXPIRED at {end}, and no longer accepted"),
+            left => format!("{whose}: expires at {end}: RENEW IT, only {} are left", span_words(left)),
         }
     };
-    near.map(|c| field("certificate", line(c))).collect()
+    near.map(|c| field("TLS certificate", line(c))).collect()
 }
 
 /// Lists expired node and CA certificates. An expired client certificate does not affect the nodes.
@@ -38,7 +38,7 @@ pub fn expired(answers: &[Answer<'_>]) -> BTreeSet<String> {
     let nodes = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     let over = nodes.flat_map(|node| {
         let over = node.certificates.iter().filter(|c| c.whose != "client" && c.not_after <= node.time);
-        over.map(|c| format!("the certificate of {} has expired", of(node, c).trim_start_matches("peer ")))
+        over.map(|c| format!("the TLS certificate of {} has expired", of(node, c).trim_start_matches("peer ")))
     });
     over.collect()
 }
@@ -72,10 +72,10 @@ mod tests {
         ];
         let node = NodeInfo { time: now, certificates, ..node("node-1") };
         let text = lines(&node).join("\n");
-        assert!(text.contains("node-1: ends at") && text.contains("only 3 days are left"), "{text}");
+        assert!(text.contains("node-1: expires at") && text.contains("only 3 days are left"), "{text}");
         assert!(text.contains("peer node-2: EXPIRED at") && text.contains("client payouts-1: EXPIRED"), "{text}");
         assert!(!text.contains("authority"), "{text}");
         let wrong: Vec<_> = expired(&[("a", Ok(node.clone())), ("b", Ok(node))]).into_iter().collect();
-        assert_eq!(wrong, ["the certificate of node-2 has expired"]);
+        assert_eq!(wrong, ["the TLS certificate of node-2 has expired"]);
     }
 }

@@ -66,7 +66,7 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         let node = match answer {
             Ok(node) => node,
             Err(_) => {
-                found.push(format!("{endpoint} does not answer"));
+                found.push(format!("{endpoint} does not respond"));
                 continue;
             }
         };
@@ -76,14 +76,14 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         found.extend(super::replicas::troubles(node));
         found.extend(super::suspicion::troubles(node));
         if node.recovering {
-            found.push(format!("{} was restored from an older copy, and takes part in nothing", node.node));
+            found.push(format!("{} was restored from an older copy, and is inactive until its peers accept it", node.node));
         }
         if let Some((_, Some(_))) = node.work.reload {
             found.push(format!("the last reload of {} was refused", node.node));
         }
         let standby = node.hsm.standby.as_ref();
         if node.hsm.error.is_some() || standby.is_some_and(|standby| standby.error.is_some()) {
-            found.push(format!("a token of {} does not work", node.node));
+            found.push(format!("an HSM of {} does not work", node.node));
         }
         if let over @ Validity::Over(_) = Validity::of(node) {
             found.push(format!("the bundle of {} {}", node.node, over.words()));
@@ -92,12 +92,12 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
     found.extend(expired(answers));
     found.extend(signer_health(answers).iter().filter(|keys| !keys.is_well()).map(SignerHealth::line));
     if bundles.len() > 1 {
-        found.push("the nodes decide by different policy bundles".into());
+        found.push("the nodes have different policy bundles".into());
     }
     found.extend(
         clocks_off(answers)
             .iter()
-            .map(|(node, off)| format!("the clock of {node} is {}, by most nodes' clocks: set it", offset_words(*off))),
+            .map(|(node, off)| format!("the clock of {node} is {}, compared with most nodes: correct it", offset_words(*off))),
     );
     found.extend(Votes::of(answers).filter(|votes| !votes.suffice()).map(|votes| votes.words()));
     found
@@ -173,9 +173,9 @@ impl Votes {
                 )
             }
             (true, 0) => format!(
-                "limits apply: all {voters} voters must agree, and none may be away; what no limit matches needs its key's signers only"
+                "limits apply: all {voters} voters must agree, and none may be unreachable; a request that matches no limit needs only its key's signers"
             ),
-            (true, spare) => format!("limits apply: {votes} of {voters} voters must agree; {spare} may be away"),
+            (true, spare) => format!("limits apply: {votes} of {voters} voters must agree; {spare} may be unreachable"),
         }
     }
 }
@@ -226,8 +226,8 @@ mod tests {
     #[test]
     fn status_explains_how_many_voters_a_limit_needs() {
         let words = |quorum| Votes { quorum, missing: Vec::new() }.words();
-        assert!(words(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be away"));
-        assert_eq!(words(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be away");
+        assert!(words(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be unreachable"));
+        assert_eq!(words(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be unreachable");
         let none = QuorumInfo { limits: false, ..WITNESSED };
         assert_eq!(words(none), "no limits apply; under a limit 4 of 5 voters would have to agree");
     }
@@ -265,7 +265,7 @@ mod tests {
         assert_eq!(found, expected);
         let found: Vec<_> = off(&[("c", Ok(wrong()))]);
         assert_eq!(found, [("node-3".to_owned(), DAY_MS - 40)]);
-        assert_eq!(of_one(right()), ["the clock of node-3 is 1 day ahead, by most nodes' clocks: set it"]);
+        assert_eq!(of_one(right()), ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]);
         assert!(of_one(among("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
     }
 
@@ -304,12 +304,12 @@ mod tests {
         for (second, trouble) in [
             (Ok(node("node-2")), ""),
             (Ok(other), "different policy bundles"),
-            (Ok(broken), "a token of node-2 does not work"),
-            (Ok(halved), "a token of node-2 does not work"),
+            (Ok(broken), "an HSM of node-2 does not work"),
+            (Ok(halved), "an HSM of node-2 does not work"),
             (Ok(restored), "node-2 was restored"),
             (Ok(reloaded(Some("node.pem is not valid now"))), "the last reload of node-2 was refused"),
             (Ok(reloaded(None)), ""),
-            (Err(away), "b does not answer"),
+            (Err(away), "b does not respond"),
         ] {
             let found = troubles(&[("a", Ok(node("node-1"))), ("b", second)]);
             assert_eq!(found.len(), usize::from(!trouble.is_empty()), "{found:?}");

@@ -8,20 +8,20 @@ use tally_domain::Reason;
 /// Formats the progress as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let Some(learning) = &node.learning else { return Vec::new() };
-    let head = format!("votes once {} nodes, all signers among them, have told what binds them", learning.needed);
+    let head = format!("can vote after state sync from {} nodes, including all signers", learning.needed);
     let told = learning.tellers.iter().map(|t| {
-        field("", format!("{} ({}): {} ids, {} claims, {} names", t.node, state(t), t.ids, t.claims, t.names))
+        field("", format!("{} ({}): {} request IDs, {} reservations, {} key names", t.node, state(t), t.ids, t.claims, t.names))
     });
-    std::iter::once(field("LEARNING", head)).chain(told).collect()
+    std::iter::once(field("SYNCING", head)).chain(told).collect()
 }
 
 fn state(teller: &TellerInfo) -> &str {
     match teller.trouble.as_deref() {
         _ if teller.done => "done",
-        None => "telling",
+        None => "sending",
         Some(word) => match Reason::parse(word) {
-            Some(Reason::Signers | Reason::UnknownNode) => "away, or its bundle does not list this machine yet",
-            Some(Reason::Learning) => "learns itself",
+            Some(Reason::Signers | Reason::UnknownNode) => "unreachable, or its bundle does not list this machine yet",
+            Some(Reason::Learning) => "still in state sync itself",
             _ => word,
         },
     }
@@ -32,11 +32,11 @@ pub fn trouble(node: &NodeInfo) -> Option<String> {
     let learning = node.learning.as_ref()?;
     let open: Vec<_> = learning.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
     let why = if learning.tellers.len() < learning.needed as usize {
-        "too few of the nodes that could tell it are left, so it can never learn and must be replaced; see docs/operate/state-sync.md".into()
+        "too few sync sources remain, so it can never finish state sync and must be replaced; see docs/operate/state-sync.md".into()
     } else if open.is_empty() {
-        "it is storing the keys that it was told of".into()
+        "it is storing the keys that it received".into()
     } else {
-        format!("it waits for {}", open.join(", "))
+        format!("it is waiting for state sync from {}", open.join(", "))
     };
     Some(format!("{} is a new machine and does not vote yet: {why}", node.node))
 }

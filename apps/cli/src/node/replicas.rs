@@ -22,7 +22,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         standbys.map_or("no synchronous standby".into(), |names| format!("standbys {names}"))
     );
     let owner = format!(
-        "{} at entry {}; {} steps came from followers",
+        "{} at entry {}; {} write batches came from followers",
         replicas.owner, replicas.head, replicas.steps_of_followers
     );
     let follower = |follower: &FollowerInfo| {

@@ -29,6 +29,8 @@ impl Holder {
     fn words(&self) -> Option<String> {
         match (self.share, self.out) {
             (Some(share), _) if share.is_lost() => Some(format!("{} {}", self.node, share.words())),
+            // JSON output keeps the released value.
+            (_, Some("is away")) => Some(format!("{} is unreachable", self.node)),
             (_, Some(out)) => Some(format!("{} {out}", self.node)),
             (None, None) => Some(format!("whether {} has its share is not known", self.node)),
             (Some(_), None) => None,
@@ -131,23 +133,23 @@ impl SignerHealth {
     pub fn words(&self) -> String {
         let (t, left) = (self.t, self.left());
         let enough = usize::try_from(t).unwrap_or(usize::MAX);
-        let frozen = if self.frozen { "FROZEN until a majority lifts that, and then: " } else { "" };
+        let frozen = if self.frozen { "FROZEN until a majority unfreezes it; after that: " } else { "" };
         let restored = self.holders.iter().filter(|holder| holder.share == Some(ShareState::Hollow)).count();
         let mut said = match self.sets.as_slice() {
             [] if left < enough && left + restored >= enough => {
                 "RESTORED: it signs after a refresh or repair".to_owned()
             }
             [] if left < enough => {
-                format!("GONE: {left} shares are left of the {t} that it takes, unless somebody brings a lost one back")
+                format!("LOST: {left} of the {t} required shares remain; a lost share must be restored")
             }
             [] => "CANNOT SIGN NOW".to_owned(),
             sets => self.who(sets),
         };
         if !self.sets.is_empty() && self.is_fragile() {
             said += if left == enough {
-                ": one more loss, and it is gone"
+                ": losing one more share loses the key"
             } else {
-                ": one more away, and it does not sign"
+                ": one more unreachable node can stop signing"
             };
         }
         let why = self.holders.iter().filter_map(Holder::words);
@@ -284,7 +286,7 @@ mod tests {
     #[test]
     fn frozen_key_is_not_reported_as_able_to_sign() {
         let frozen = NodeInfo { freezes: vec![freeze(Scope::All)], ..says("node-1", [GOOD; 3]) };
-        let line = "key hot: FROZEN until a majority lifts that, and then: signs with any 2 of node-1, node-2, node-3";
+        let line = "key hot: FROZEN until a majority unfreezes it; after that: signs with any 2 of node-1, node-2, node-3";
         assert_eq!(verdict(vec![frozen]), (true, line.into()));
     }
 
@@ -292,17 +294,17 @@ mod tests {
     fn first_lost_share_is_reported() {
         // A node's report on itself outweighs the reports of others.
         let views = vec![says("node-1", [GOOD; 3]), says("node-3", [GOOD, GOOD, ("unsealable", "")])];
-        let line = "key hot: signs only with node-1 and node-2: one more loss, and it is gone; node-3 has lost its share: its \
+        let line = "key hot: signs only with node-1 and node-2: losing one more share loses the key; node-3 has lost its share: its \
                     token does not have the key that sealed it";
         assert_eq!(verdict(views), (false, line.into()));
         let (well, line) = verdict(vec![says("node-1", [GOOD, ("missing", ""), ("damaged", "away")])]);
-        assert!(!well && line.starts_with("key hot: GONE: 1 shares are left of the 2"), "{line}");
+        assert!(!well && line.starts_with("key hot: LOST: 1 of the 2 required shares remain"), "{line}");
     }
 
     #[test]
     fn unreachable_fenced_or_banned_nodes_are_in_no_signer_set() {
         let (well, line) = verdict(vec![says("node-1", [GOOD, GOOD, ("opens", "away")])]);
-        let away = "signs only with node-1 and node-2: one more away, and it does not sign; node-3 is away";
+        let away = "signs only with node-1 and node-2: one more unreachable node can stop signing; node-3 is unreachable";
         assert!(!well && line.ends_with(away), "{line}");
         // Node 1 has banned node 3; node 2 has not, and signs with it.
         let banned = vec![says("node-1", [GOOD, GOOD, ("opens", "banned")]), says("node-2", [GOOD; 3])];
@@ -310,7 +312,7 @@ mod tests {
         assert!(!well && line.contains("signs only with node-1 and node-2, or node-2 and node-3"), "{line}");
         let fenced = says("node-3", [GOOD, ("opens", "away"), ("opens", "fenced")]);
         let (well, line) = verdict(vec![says("node-1", [GOOD, ("opens", "away"), GOOD]), fenced]);
-        assert!(!well && line.contains("CANNOT SIGN NOW; node-2 is away; node-3 was restored"), "{line}");
+        assert!(!well && line.contains("CANNOT SIGN NOW; node-2 is unreachable; node-3 was restored"), "{line}");
     }
 
     #[test]

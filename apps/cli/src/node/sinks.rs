@@ -7,8 +7,8 @@ use tally_client::{NodeInfo, SinkInfo};
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let line = |sink: &SinkInfo| {
         let behind = match sink.oldest {
-            Some(oldest) => format!("{} leaves behind, from {oldest} on", sink.behind_leaves),
-            None if sink.behind_leaves > 0 => format!("{} leaves behind", sink.behind_leaves),
+            Some(oldest) => format!("{} entries behind, since {oldest}", sink.behind_leaves),
+            None if sink.behind_leaves > 0 => format!("{} entries behind", sink.behind_leaves),
             None => "up to date".into(),
         };
         let state = match (&sink.failing, sink.next_try) {
@@ -26,7 +26,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
 /// Lists paused sinks, which need an operator. Other failing sinks are retried automatically.
 pub fn troubles(node: &NodeInfo) -> impl Iterator<Item = String> {
     let paused = node.sinks.iter().filter(|sink| sink.paused);
-    paused.map(|sink| format!("sink {} of {} is paused: mend it, and send the node SIGHUP", sink.name, node.node))
+    paused.map(|sink| format!("sink {} of {} is paused: fix it, and send the node SIGHUP", sink.name, node.node))
 }
 
 pub fn to_json(node: &NodeInfo) -> Value {

@@ -9,15 +9,15 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let bans = node.bans.iter().map(|b| field("BANNED", format!("{} for key {}: {}", b.node, b.key, b.what)));
     let heard = node.suspicions.heard_bans.iter();
-    let heard = heard.map(|b| field("heard", format!("{} says that it has banned {} for key {}", b.by, b.node, b.key)));
+    let heard = heard.map(|b| field("reported ban", format!("{} reports that it has banned {} for key {}", b.by, b.node, b.key)));
     let cut = node.suspicions.interrupted_checks.iter().map(|c| {
         let ago = node.time.0.saturating_sub(c.last_at.0) / 3_600_000;
         let again = match c.times {
             0 | 1 => String::new(),
-            _ => format!("; an attack looks like this too, and {INTERRUPTIONS_MAX} block the peer until a refresh"),
+            _ => format!("; an attack could cause this, and {INTERRUPTIONS_MAX} interruptions block the peer until the key is refreshed"),
         };
         let what = format!("{} x with {} for key {}, last noticed {ago} h ago{again}", c.times, c.node, c.key);
-        field("checks cut off", what)
+        field("interrupted checks", what)
     });
     bans.chain(heard).chain(cut).collect()
 }
@@ -75,7 +75,7 @@ mod tests {
         let node = NodeInfo { time: UnixMillis(3 * 3_600_000), suspicions, ..node("node-1") };
         let text = lines(&node).join("\n");
         assert!(
-            !text.contains("BANNED") && text.contains("node-2 says that it has banned node-3 for key hot"),
+            !text.contains("BANNED") && text.contains("node-2 reports that it has banned node-3 for key hot"),
             "{text}"
         );
         assert!(text.contains("1 x with node-2 for key hot, last noticed 2 h ago\n"), "{text}");

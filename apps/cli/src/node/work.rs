@@ -13,10 +13,10 @@ const KEYS_MAX: usize = 12;
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let (work, now) = (&node.work, node.time);
     let WorkInfo { calls, queued, requests, .. } = work;
-    let mut lines = vec![field("queue", format!("{calls} calls, {queued} of them wait; {requests} requests"))];
+    let mut lines = vec![field("queue", format!("{calls} calls, {queued} queued; {requests} requests"))];
     let signed = |key: &KeyUse| match key.last_signature {
         Some(at) => format!("last signature {} ago", age(now, at)),
-        None => "no signature of late".into(),
+        None => "no recent signature".into(),
     };
     let ahead = |key: &KeyUse| match stock(node, key) {
         PresignatureStock { ready: 0, wanted: 0 } => String::new(),
@@ -29,7 +29,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         more => lines.push(field("", format!("and {more} more; --json shows them"))),
     }
     lines.extend(work.reload.iter().map(|(at, fault)| match fault {
-        None => field("reload", format!("certificates read again {} ago", age(now, *at))),
+        None => field("reload", format!("TLS certificates reloaded {} ago", age(now, *at))),
         Some(fault) => field("RELOAD REFUSED", format!("at {}: {fault}", utc(*at))),
     }));
     lines
@@ -88,12 +88,12 @@ mod tests {
         let node = NodeInfo { work, presignatures, time: now, ..crate::node::tests::node("node-1") };
         let text = lines(&node).join("\n");
         for part in [
-            "40 calls, 8 of them wait; 32 requests",
+            "40 calls, 8 queued; 32 requests",
             "key-0 (active): last signature 3 s ago; 7 presignatures ready, 9 wanted",
             "key-1 (active): last signature 10 min ago",
             "key-2 (active): last signature 25 h ago",
             "key-3 (active): last signature 10 days ago",
-            "key-4 (active): no signature of late",
+            "key-4 (active): no recent signature",
             "and 3 more",
             "RELOAD REFUSED",
             "1970-01-01T00:00:00.000Z: node.pem is not valid now",

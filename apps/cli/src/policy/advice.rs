@@ -23,8 +23,7 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let (admins, needed) = (bundle.admins().names().len(), bundle.admins().needed().unwrap_or(usize::MAX));
     if needed <= admins / 2 {
         found.push(format!(
-            "{needed} of {admins} admins sign a bundle: so many can take the others out at once, who could do the same; ask \
-             more than half"
+            "{needed} of {admins} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half"
         ));
     }
     found.extend(bundle.sweeping().into_iter().map(|(rule, action)| sweeping(rule, action)));
@@ -34,7 +33,7 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let known =
         example_keys().filter(|key| text("groups.toml").contains(key) || text("roster.toml").contains(key)).count();
     if known > 0 {
-        found.push(format!("{known} keys of persons or admins are those of the example: everyone can sign with them"));
+        found.push(format!("{known} approver or admin keys come from the example bundle: anyone can sign with them"));
     }
     found
 }
@@ -42,14 +41,13 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
 /// The warning for a permit that lets clients affect other tenants.
 fn sweeping(rule: &str, action: &str) -> String {
     let how = match action {
-        "veto_policy" => "the bundle of all tenants: if that is meant, say so with `resource == Key::\"*\"`",
+        "veto_policy" => "the bundle of all tenants: if that is intended, add `resource == Key::\"*\"`",
         _ => {
-            "everything, other tenants' keys too: add `when { context.freeze.scope == \"key\" }`, or name \"all\" there if \
-             that is meant"
+            "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \"all\" there if that is intended"
         }
     };
     format!(
-        "permit `{rule}` is for {action} and does not say of what, where clients are of several tenants; it reaches {how}"
+        "permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {how}"
     )
 }
 
@@ -58,8 +56,7 @@ pub fn unmet(u: &Unmet) -> String {
     let (asked, group) = (u.asked.needed, &u.asked.group);
     let operators: Vec<_> = u.operators.iter().map(|person| person.as_str()).collect();
     format!(
-        "permit `{}` asks {asked} of {group}, which what client `{}` asks never gets: {} of {group} may approve it, because \
-         who operates a client never counts ({}); ask fewer, or give the group more persons",
+        "permit `{}` requires {asked} of {group}, which requests from client `{}` can never get: only {} of {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add approvers to the group",
         u.rule,
         u.client,
         asked - u.missing,

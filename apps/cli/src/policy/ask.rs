@@ -18,8 +18,7 @@ use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
 /// A note that the limit figures reflect only one node's view.
-const LIMITS_AS: &str = "Limits are shown as the node that was asked remembers them: votes decide, and others may know of \
-     more. Nothing is taken by asking.";
+const LIMITS_AS: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their votes decide. A simulation reserves no budget.";
 
 /// `tally policy simulate`
 #[derive(Debug, clap::Args)]
@@ -86,7 +85,7 @@ fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 /// `tally policy replay DRAFT --since 30d`
 pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::Result<Shown> {
-    let span = parse_span(since).ok_or_else(|| Usage("--since is a span such as 24h or 30d".into()))?;
+    let span = parse_span(since).ok_or_else(|| Usage("--since must be a duration such as 24h or 30d".into()))?;
     let since = read::now().minus(u64::from(span) * 1_000);
     let client = profile.client()?;
     let mut changes = Vec::new();
@@ -96,7 +95,7 @@ pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::
     let counts = counts?;
     let mut lines: Vec<_> = changes.iter().flat_map(change_lines).collect();
     lines.push(format!(
-        "{} requests since {}: {} unchanged, {} tightened, {} loosened, {} otherwise, {} skipped",
+        "{} requests since {}: {} unchanged, {} more restrictive, {} more permissive, {} otherwise changed, {} skipped",
         counts.requests,
         utc(since),
         counts.unchanged,
@@ -121,7 +120,7 @@ fn change_lines(c: &ReplayedChange) -> Vec<String> {
     let summary = c.summary.lines().map(str::trim).collect::<Vec<_>>().join("; ");
     let mut lines = vec![format!("{} {} {}{was} -> {}{now}: {summary}", utc(c.time), c.request, c.was, c.now)];
     lines.extend(c.limits.iter().map(|limit| field("limit", charge(limit, When::Then(c.time)))));
-    lines.extend(c.missing.iter().map(|way| field("would wait for", way)));
+    lines.extend(c.missing.iter().map(|way| field("would need", way)));
     lines
 }
 

@@ -31,8 +31,8 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
 fn edition(edition: Edition) -> String {
     let newest = Edition::NEWEST;
     match edition {
-        Edition::One => format!("1; once every node reads it, `edition = {newest}` in bundle.toml brings the newest"),
-        later => format!("{later}; nodes take it once every node reads it, which `tally node status` shows"),
+        Edition::One => format!("1; to upgrade, set `edition = {newest}` in bundle.toml once every node supports it"),
+        later => format!("{later}; accepted only if every node supports it; see `tally node status --verbose`"),
     }
 }
 
@@ -41,7 +41,7 @@ pub fn lines_of(bundle: &Bundle) -> Vec<String> {
     let summary = bundle.summary();
     let mut lines = vec![
         field("version", summary.version),
-        field("edition", edition(bundle.edition())),
+        field("bundle edition", edition(bundle.edition())),
         field("nodes", summary.nodes),
         field("clients", summary.clients),
         field("assets", summary.assets.join(", ")),
@@ -55,8 +55,8 @@ pub fn lines_of(bundle: &Bundle) -> Vec<String> {
     lines.extend(summary.permits.iter().map(|id| field("permit", id)));
     lines.extend(summary.forbids.iter().map(|id| field("forbid", id)));
     lines.extend(summary.limits.iter().map(|id| field("limit", id)));
-    lines.extend(summary.sources.iter().map(|name| field("source", name)));
-    lines.extend(summary.groups.iter().map(|(name, persons)| field("group", format!("{name}, {persons} persons"))));
+    lines.extend(summary.sources.iter().map(|name| field("risk provider", name)));
+    lines.extend(summary.groups.iter().map(|(name, persons)| field("group", format!("{name}, {persons} approvers"))));
     lines.extend(summary.lists.iter().map(|(name, entries)| field("list", format!("{name}, {entries} addresses"))));
     lines
 }

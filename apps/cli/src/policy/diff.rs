@@ -14,7 +14,7 @@ pub const ACTIVE: &str = "ACTIVE";
 
 pub async fn with_active(profile: &ProfileArg, new: &Path) -> anyhow::Result<Shown> {
     let bytes = profile.client()?.signed_policy().await?;
-    let bytes = bytes.ok_or_else(|| Usage("the node's policy is a directory that nobody signed; name it".into()))?;
+    let bytes = bytes.ok_or_else(|| Usage("the node's policy is an unsigned directory; pass its path instead of ACTIVE".into()))?;
     let old = read::of_bytes(&bytes, "the node's bundle")?;
     let (lines, json) = between(&old.bundle, &read::any(new)?.bundle);
     Ok(Shown::done(lines.join("\n"), json))
@@ -32,14 +32,14 @@ pub fn between(old: &Bundle, new: &Bundle) -> (Vec<String>, Value) {
     let at_once = tightens_only(&changes);
     let delay = span_words(old.header().loosening_delay_ms);
     let meaning = match (changes.is_empty(), at_once) {
-        (true, _) => "nothing that decides has changed: it may take effect at once".to_owned(),
-        (false, true) => "every change tightens: it may take effect at once".to_owned(),
-        (false, false) => format!("something loosens: it waits {delay}, for anyone to veto it"),
+        (true, _) => "no change affects policy decisions: the bundle can take effect immediately".to_owned(),
+        (false, true) => "all changes are restrictive: the bundle can take effect immediately".to_owned(),
+        (false, false) => format!("at least one change is permissive: the bundle is time-locked for {delay}, and can be vetoed during that time"),
     };
     let (meaning, (plan, of_nodes)) = match node_change(old, new) {
         Ok(change) if change.is_empty() => (meaning, (Vec::new(), Value::Null)),
         Ok(change) => {
-            let meaning = "the nodes change: it takes effect without a delay, once the voters' operators consent";
+            let meaning = "the cluster's nodes change: the bundle takes effect without a time lock, once the voters' operators consent";
             (meaning.to_owned(), nodes::plan(old.roster(), new.roster(), &change))
         }
         Err(why) => (meaning, (vec![field("nodes refuse it", &why)], json!({ "refused": why.to_string() }))),
@@ -116,18 +116,16 @@ impl<'a> Split<'a> {
         let mut lines = Vec::new();
         if !self.first.is_empty() {
             lines.push(
-                "what tightens need not wait: propose it in a bundle of its own, and the rest in the next one. It overtakes a\n\
-                 bundle that still waits, whose changes must then be proposed again and wait anew"
+                "To apply the restrictive changes immediately, propose them in a separate bundle first. That bundle supersedes\nany time-locked bundle, whose changes must then be proposed again with a new time lock."
                     .into(),
             );
             lines.extend(
-                self.first.iter().map(|change| field("at once", format!("{}: {}", place(change), change.words))),
+                self.first.iter().map(|change| field("immediate", format!("{}: {}", place(change), change.words))),
             );
         }
         for client in &self.armed {
             lines.push(format!(
-                "{client} may freeze or veto, and that is taken from nobody at once. If its keys are stolen, stop all else at \
-                 once\nwith a bundle that only adds this rule; what takes the rest waits {delay}, and {client} cannot veto it alone:"
+                "{client} can freeze or veto, and those rights cannot be revoked immediately. If its keys are stolen, block all\nits other actions now with a bundle that only adds the rule below. Revoking the remaining rights is time-locked\nfor {delay}, and {client} cannot veto that alone:"
             ));
             lines.extend(stop(client).lines().map(|line| format!("      + {line}")));
         }

@@ -93,13 +93,13 @@ impl Enrol {
         files.insert(ROSTER.into(), text.clone().into_bytes());
         let loaded = bundle::of(&self.dir, &files).map_err(|e| Usage(format!("nothing was written: {e}")))?;
         match (self.dry_run, begins) {
-            (true, _) => lines.push("a dry run: nothing was written".into()),
+            (true, _) => lines.push("dry run: nothing was written".into()),
             (false, true) => bundle::create(&self.dir, &files)?,
             (false, false) => disk::replace(&self.dir.join(ROSTER), text)?,
         }
         let (admins, needed) = (loaded.admins().names(), loaded.admins().needed());
-        lines.extend(needed.map(|needed| format!("{needed} of {} admins sign a bundle.", admins.len())));
-        lines.push(format!("Compare each key with its owner. Then: tally policy check {}", quoted(&self.dir)));
+        lines.extend(needed.map(|needed| format!("{needed} of {} admins must sign a bundle.", admins.len())));
+        lines.push(format!("Confirm each key with its owner. Then: tally policy check {}", quoted(&self.dir)));
         let json = json!({ "dir": self.dir, "written": !self.dry_run, "cards": enrolled, "admins": admins, "admins_needed": needed });
         Ok(Shown::done(lines.join("\n"), json))
     }
@@ -108,7 +108,7 @@ impl Enrol {
         let node = cards.iter().find(|card| matches!(card.entry, Entry::Node(_))).filter(|_| !self.admins.is_empty());
         let Some(Card { cluster, .. }) = node else {
             return Err(Usage(format!(
-                "{} holds no bundle, and a first one needs the nodes' cards and --admin",
+                "{} holds no bundle, and a first one needs the nodes' enrolment files and --admin",
                 self.dir.display()
             )));
         };
@@ -123,7 +123,7 @@ impl Enrol {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
             roster.cluster == card.cluster,
-            "it is for cluster `{}`, the roster for `{}`",
+            "it is for cluster `{}`, but the roster is for `{}`",
             card.cluster,
             roster.cluster
         );

@@ -62,8 +62,8 @@ fn outcome_words(o: &OutcomeInfo, now: UnixMillis) -> String {
     // Omit the reason if it only repeats the state.
     let reason = o.reason.as_deref().filter(|reason| !reason.eq_ignore_ascii_case(&o.state));
     let reason = reason.map(|reason| format!(" {reason}")).unwrap_or_default();
-    let limit = o.limit.as_deref().map(|limit| format!(", limit {limit} has no room")).unwrap_or_default();
-    let room = o.room_at.map(|at| format!("; room in {}", lasting(at.0.saturating_sub(now.0)))).unwrap_or_default();
+    let limit = o.limit.as_deref().map(|limit| format!(", limit {limit} has too little budget left")).unwrap_or_default();
+    let room = o.room_at.map(|at| format!("; available in {}", lasting(at.0.saturating_sub(now.0)))).unwrap_or_default();
     match o.state.as_str() {
         "approved" if reason.is_empty() => "APPROVED, not signed yet".into(),
         "approved" => format!("APPROVED, not signed yet:{reason}{limit}{room}"),
@@ -76,7 +76,7 @@ fn node_lines(node: &str, explained: &ExplainedInfo, now: UnixMillis) -> Vec<Str
     let mut lines = Vec::new();
     match &explained.outcome {
         Some(outcome) => lines.push(format!("{node}: {}", outcome_words(outcome, now))),
-        None => lines.push(format!("{node}: has voted on it; its home tells what became of it")),
+        None => lines.push(format!("{node}: voted on the request; only the home node knows the outcome")),
     }
     // In the order of the log. The decoded request does not change, so it is shown once.
     let mut told: Vec<(u64, Vec<String>)> = Vec::new();
@@ -95,7 +95,7 @@ fn decided_lines(d: &DecidedInfo, with_facts: bool) -> Vec<String> {
         Some(reason) => format!("{} {reason}", d.verdict),
         None => d.verdict.clone(),
     };
-    let mut lines = vec![field("decided", format!("{verdict} at {}, brought by {}", utc(d.time), d.from))];
+    let mut lines = vec![field("decided", format!("{verdict} at {}, received from {}", utc(d.time), d.from))];
     lines.push(field("bundle", d.bundle));
     lines.extend(d.rule.as_ref().map(|rule| field("rule", rule)));
     lines.extend(d.condition.as_ref().map(|condition| field("condition", condition)));
@@ -159,7 +159,7 @@ mod tests {
             room_at: Some(now.plus(90_000)),
             ..outcome("approved", Some("VELOCITY_LIMIT"))
         };
-        let approved = "APPROVED, not signed yet: VELOCITY_LIMIT, limit hour has no room; room in 1 min 30 s";
+        let approved = "APPROVED, not signed yet: VELOCITY_LIMIT, limit hour has too little budget left; available in 1 min 30 s";
         assert_eq!(outcome_words(&full, now), approved);
         assert_eq!(outcome_words(&outcome("approved", None), now), "APPROVED, not signed yet");
         assert_eq!(outcome_words(&outcome("refused", Some("VELOCITY_LIMIT")), now), "REFUSED VELOCITY_LIMIT");

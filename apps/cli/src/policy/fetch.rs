@@ -47,7 +47,7 @@ impl Fetch {
                 answers.into_iter().try_for_each(|(_, answer)| answer.map(drop))?;
             }
             let text =
-                format!("nothing was written: more than half of the profile's endpoints must have one bundle\n{lines}");
+                format!("nothing was written: more than half of the profile's endpoints must have the same active bundle\n{lines}");
             return Ok(Shown::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
         };
         disk::create(&out, signed.to_bytes(), Mode::Public)?;
@@ -55,7 +55,7 @@ impl Fetch {
         let (version, shown, file) = (bundle.version(), quoted(&dir), quoted(&out));
         let text = format!(
             "wrote version {version} to {file}, and its files to {shown}\n{lines}\n\
-             For the next one, raise `version` in bundle.toml; then: tally policy sign {shown} --previous {file} --dry-run"
+             For the next bundle, increase `version` in bundle.toml; then: tally policy sign {shown} --previous {file} --dry-run"
         );
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
         Ok(Shown::done(text, json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes })))
@@ -64,6 +64,6 @@ impl Fetch {
 
 async fn active(node: Client) -> anyhow::Result<read::Read> {
     let bytes = node.once().signed_policy().await?;
-    let bytes = bytes.ok_or_else(|| Usage("the node's policy is a directory that nobody signed; copy that".into()))?;
+    let bytes = bytes.ok_or_else(|| Usage("the node's policy is an unsigned directory; copy that directory instead".into()))?;
     read::of_bytes(&bytes, "the node's bundle")
 }

@@ -39,10 +39,10 @@ pub fn lines(j: &JudgementInfo, when: When) -> Vec<String> {
 }
 
 /// Limits are charged when the request is signed, not while it is pending approval.
-const WAITS_FOR_ROOM: &str = "persons can approve it now; it is signed once there is room, unless it expires before";
+const WAITS_FOR_ROOM: &str = "the request can be approved now; it is signed when enough budget is available, unless it expires first";
 
 /// If a limit is shared with other tenants, only a real signing request reveals whether budget remains.
-const NOT_SHOWN: &str = "applies too, and is not looked at: what it counts is not your tenant's alone";
+const NOT_SHOWN: &str = "also applies, but is not evaluated: it is shared with other tenants";
 
 /// Formats the facts that the node decoded from the request.
 pub fn fact_lines(j: &JudgementInfo) -> Vec<String> {
@@ -51,11 +51,11 @@ pub fn fact_lines(j: &JudgementInfo) -> Vec<String> {
 
 /// Formats the reasons for a decision, excluding limits.
 pub fn why_lines(j: &JudgementInfo) -> Vec<String> {
-    let near = j.near_misses.iter().map(|(rule, condition)| field("near", format!("{rule}: {condition}")));
+    let near = j.near_misses.iter().map(|(rule, condition)| field("near miss", format!("{rule}: {condition}")));
     let mut lines: Vec<_> = near.collect();
     lines.extend(j.missing.iter().map(|way| field("missing", way)));
     let asked: Vec<_> = j.approvers.iter().map(ToString::to_string).collect();
-    lines.extend((!asked.is_empty()).then(|| field("asks", asked.join(", "))));
+    lines.extend((!asked.is_empty()).then(|| field("approvers", asked.join(", "))));
     // Undecodable content has no facts. Its error is labeled `detail`, as it is for a real signing request.
     let name = if j.facts.is_empty() { "detail" } else { "error" };
     lines.extend(j.errors.iter().map(|e| field(name, e)));
@@ -67,15 +67,15 @@ pub fn charge(c: &LimitChargeInfo, when: When) -> String {
     let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let line = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
     let of = |n| units(c.decimals, n);
-    let takes = format!("{line}: takes {} of {} per {}", of(c.amount), of(c.max), span_words(c.window_ms));
+    let takes = format!("{line}: uses {} of {} per {}", of(c.amount), of(c.max), span_words(c.window_ms));
     match (&c.stands, when) {
         (None, _) => takes,
         (Some(stands), When::Now(now)) => {
-            format!("{takes}; others have taken {}, {} left{}", of(stands.taken), of(stands.left), room(stands, now))
+            format!("{takes}; other requests have used {}, {} left{}", of(stands.taken), of(stands.left), room(stands, now))
         }
         (Some(stands), When::Then(then)) => {
             format!(
-                "{takes}; others had taken {}, {} was left{}",
+                "{takes}; other requests had used {}, {} was left{}",
                 of(stands.taken),
                 of(stands.left),
                 room(stands, then)
@@ -87,8 +87,8 @@ pub fn charge(c: &LimitChargeInfo, when: When) -> String {
 fn room(stands: &Stands, at: UnixMillis) -> String {
     match stands.room_at.filter(|room_at| *room_at > at) {
         _ if !stands.full => String::new(),
-        Some(room_at) => format!("; NO ROOM, room in {}", lasting(room_at.0 - at.0)),
-        None => "; NO ROOM, as other nodes know of more".into(),
+        Some(room_at) => format!("; OVER LIMIT, available in {}", lasting(room_at.0 - at.0)),
+        None => "; OVER LIMIT, because other nodes have recorded more usage".into(),
     }
 }
 
@@ -144,10 +144,10 @@ mod tests {
         let unread = JudgementInfo { reason: Some("KEY_NOT_FOUND".into()), facts: String::new(), ..judgement.clone() };
         let said = format!("WOULD DENY KEY_NOT_FOUND: {}", Reason::KeyNotFound.sentence());
         assert_eq!(lines(&unread, When::Now(UnixMillis(0)))[0], said);
-        let near: Vec<_> = text.lines().filter_map(|line| line.trim().strip_prefix("near")).map(str::trim).collect();
+        let near: Vec<_> = text.lines().filter_map(|line| line.trim().strip_prefix("near miss")).map(str::trim).collect();
         let first = "payouts-small: context.tx.amount.lessThanOrEqual(decimal(\"1000\"))";
         assert_eq!(near, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
-        assert!(text.contains("vendors-day: applies too, and is not looked at"), "{text}");
+        assert!(text.contains("vendors-day: also applies, but is not evaluated"), "{text}");
         let json = to_json(&judgement);
         assert_eq!(
             json["near_misses"][1],
@@ -169,12 +169,12 @@ mod tests {
             window_ms: 86_400_000,
             stands,
         };
-        let takes = "hot-day for key hot: takes 1.5 of 1000 per 24h";
+        let takes = "hot-day for key hot: uses 1.5 of 1000 per 24h";
         assert_eq!(charge(&charge_of(None), When::Now(now)), takes);
-        let left = format!("{takes}; others have taken 999.5, 0.5 left");
+        let left = format!("{takes}; other requests have used 999.5, 0.5 left");
         assert_eq!(charge(&charge_of(Some(stands)), When::Now(now)), left);
         let full = Stands { full: true, room_at: Some(now.plus(3_600_000)), ..stands };
-        let had = format!("{takes}; others had taken 999.5, 0.5 was left; NO ROOM, room in 1 h");
+        let had = format!("{takes}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
         assert_eq!(charge(&charge_of(Some(full)), When::Then(now)), had);
         let json = charge_json(&charge_of(Some(full)));
         assert_eq!((&json["takes"], &json["left"], &json["full"]), (&json!("1.5"), &json!("0.5"), &json!(true)));

@@ -22,9 +22,9 @@ pub async fn run(client: &Client) -> anyhow::Result<Shown> {
         lines.push(none(quorum.limits).into());
     } else {
         lines.push(format!(
-            "As {heard} of {} voters remember it: what is taken is at most this{}. Failed attempts count until the window has passed.",
+            "Based on the records of {heard} of {} voters. The usage shown is an upper bound{}. Failed attempts count until the window has passed.",
             quorum.voters,
-            if is_quorum { "" } else { ", but fewer than a quorum were heard, and others may know of more" }
+            if is_quorum { "" } else { ", but fewer than a quorum responded, and other nodes may have recorded more" }
         ));
     }
     let exit = if is_quorum { Exit::Done } else { Exit::Unavailable };
@@ -38,7 +38,7 @@ pub async fn run(client: &Client) -> anyhow::Result<Shown> {
 /// Explains an empty list. Only auditors see limits that belong to other tenants or span several tenants.
 fn none(bundle_has_limits: bool) -> &'static str {
     if bundle_has_limits {
-        "this client is shown none of the bundle's limits: none is for its tenant alone"
+        "this client cannot see any of the bundle's limits: none applies only to its tenant"
     } else {
         "the bundle has no limits"
     }
@@ -65,7 +65,7 @@ fn record(limit: &LimitInfo, now: UnixMillis) -> String {
         tally_policy::span_words(limit.window_ms)
     )];
     if limit.lines.is_empty() {
-        lines.push(field("", "nothing is taken"));
+        lines.push(field("", "no budget is used"));
     }
     lines.extend(limit.lines.iter().map(|line| field(&name(line), of_line(limit, line, now))));
     lines.join("\n")
@@ -79,9 +79,9 @@ fn of_line(limit: &LimitInfo, line: &LineInfo, now: UnixMillis) -> String {
     let (used, left) = (line.used(), limit.max.saturating_sub(line.used()));
     let next = line
         .next_free()
-        .map_or(String::new(), |at| format!("; the next piece comes free in {}", lasting(at.0.saturating_sub(now.0))));
+        .map_or(String::new(), |at| format!("; more becomes available in {}", lasting(at.0.saturating_sub(now.0))));
     let more = if line.more { " and more" } else { "" };
-    format!("{}{more} taken, {} left{next}", units(limit, used), units(limit, left))
+    format!("{}{more} used, {} left{next}", units(limit, used), units(limit, left))
 }
 
 fn units(limit: &LimitInfo, units: u128) -> String {

@@ -44,12 +44,12 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
         let activate = format!("tally policy activate {}", p.name.version);
         let unaccepted = waits_for().any(|line| line.contains(Reason::NodeNotAccepted.as_str()));
         let first = if unaccepted { "have those operators accept the change" } else { "bring nodes back" };
-        let next = format!("{first}, and the nodes go on with it by themselves; `{activate}` has them vote now");
-        lines.push(field("what to do", next));
-        lines.push(field("who has what", "tally policy show --active"));
+        let next = format!("{first}, and the nodes continue automatically; `{activate}` makes them vote now");
+        lines.push(field("next step", next));
+        lines.push(field("check the nodes", "tally policy show --active"));
     }
     if p.state == "overtaken" {
-        lines.push(field("what to do", "another bundle became active first; sign these changes again after that one"));
+        lines.push(field("next step", "another bundle became active first; sign these changes again after that one"));
     }
     // A vetoed or overtaken bundle never becomes active, even if proposed again. A time lock is expected for a
     // permissive change, and counts as success.
@@ -88,13 +88,12 @@ fn rivals<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalIn
 fn overtaking(p: &ProposalInfo, rival: u64) -> Option<String> {
     match p.state.as_str() {
         "active" => Some(field(
-            "overtakes",
-            format!(
-                "version {rival}, which waited: sign its changes again under the next number; their wait begins anew"
+            "supersedes", format!(
+                "version {rival}, which was pending: sign its changes again under the next version number; their time lock restarts"
             ),
         )),
         "waiting" | READY => {
-            Some(field("waits too", format!("version {rival}: the first to become active overtakes the other")))
+            Some(field("also pending", format!("version {rival}: the first to become active supersedes the other")))
         }
         _ => None,
     }
@@ -105,7 +104,7 @@ fn missing(not: &NotActive) -> String {
     match not.votes_needed {
         0 => not.reason.clone(),
         needed => {
-            format!("{}: {} of the {needed} votes that it needs; the rules before it decide", not.reason, not.votes)
+            format!("{}: {} of the {needed} votes that it needs; the previous bundle remains active", not.reason, not.votes)
         }
     }
 }
@@ -127,7 +126,7 @@ pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Res
     let vetoed = kept.settle(&asked, client.veto(&asked.intent).await)?;
     let mut lines = vec![match &vetoed.rule {
         Some(rule) => format!("VETOED version {version}, permitted by rule {rule}"),
-        None => format!("VETOED version {version} before, by this very request"),
+        None => format!("VETOED version {version} (already done by this request)"),
     }];
     lines.push(field("request", asked.intent.request_id()));
     lines.extend(facts(&vetoed.proposal));
@@ -147,7 +146,7 @@ fn unknown(client: &Client, version: u64) -> ClientError {
 pub async fn history(profile: &ProfileArg) -> anyhow::Result<Shown> {
     let all = profile.client()?.policy_history().await?;
     if all.is_empty() {
-        let text = "no signed bundle: the policy is a directory, as only development has it";
+        let text = "no signed bundle: the policy is an unsigned directory, which is allowed only in development mode";
         return Ok(Shown::done(text, json!({ "bundles": [] })));
     }
     let line = |p: &ProposalInfo| {
@@ -172,7 +171,7 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<Shown> {
     lines.extend(active.rules.iter().map(|rule| field(&rule.effect, &rule.id)));
     let mut nodes = Vec::new();
     for node in each(&client).await {
-        let same = if node.bundle_digest == active.digest { "the same" } else { "ANOTHER" };
+        let same = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
         lines.push(field(node.node.as_str(), format!("version {}, {same}", node.bundle_version)));
         nodes.push(json!({ "node": node.node.as_str(), "version": node.bundle_version, "digest": node.bundle_digest.to_string() }));
     }
@@ -195,8 +194,8 @@ fn meaning(p: &ProposalInfo) -> String {
     let version = p.name.version;
     match (p.state.as_str(), p.due) {
         ("active", _) => format!("ACTIVE version {version}"),
-        ("waiting", Some(due)) => format!("WAITS version {version} until {}: it loosens, and can be vetoed", utc(due)),
-        (READY, _) => format!("READY version {version}, and NOT ACTIVE at any node: too few have voted yet"),
+        ("waiting", Some(due)) => format!("TIME-LOCKED version {version} until {}: the change is permissive, and can be vetoed", utc(due)),
+        (READY, _) => format!("READY version {version}, and NOT ACTIVE at any node: too few nodes have voted"),
         (state, _) => format!("{} version {version}", state.to_uppercase()),
     }
 }
@@ -262,7 +261,7 @@ mod tests {
             "NOT ACTIVE at any node",
             "PARTICIPANTS: 2 of the 3 votes that it needs",
             "acknowledged by  node-2",
-            "not yet by       node-3",
+            "not received by  node-3",
             "tally policy activate 3",
             "exit: Unavailable",
         ] {
@@ -286,9 +285,9 @@ mod tests {
             format!("{:?}", outcome(&new, before, None))
         };
         let waiting = [of(2, 1, "waiting")];
-        assert!(shown("active", &waiting).contains("overtakes        version 2, which waited"));
-        assert!(shown("waiting", &waiting).contains("waits too        version 2: the first"));
+        assert!(shown("active", &waiting).contains("supersedes       version 2, which was pending"));
+        assert!(shown("waiting", &waiting).contains("also pending     version 2: the first"));
         // An active bundle that is proposed again overtakes neither its successors nor vetoed bundles.
-        assert!(!shown("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which waited"));
+        assert!(!shown("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which was pending"));
     }
 }

@@ -70,14 +70,14 @@ impl Nodes {
                 (vec![text.to_owned()], Value::Null)
             }
             Err(why) => return Err(unwritten(&why).into()),
-            Ok(change) if change.is_empty() => return Err(unwritten(&"the roster says all that already").into()),
+            Ok(change) if change.is_empty() => return Err(unwritten(&"the roster already contains these changes").into()),
             Ok(_) if self.rebuild => {
                 return Err(unwritten(&"enough nodes stay to replace the others; leave out --rebuild").into());
             }
             Ok(_) => diff::between(&old, &new),
         };
         if self.dry_run {
-            lines.push("a dry run: nothing was written".into());
+            lines.push("dry run: nothing was written".into());
         } else {
             save(&self.dir, &files)?;
             let previous = if self.rebuild { "" } else { " --previous ACTIVE.bundle" };
@@ -106,7 +106,7 @@ impl Nodes {
         let mut named = BTreeSet::new();
         if let Some(twice) = changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
         {
-            return Err(Usage(format!("{twice} is named twice; a card alone replaces the node of its name")).into());
+            return Err(Usage(format!("{twice} is named twice; an enrolment file is enough to replace the node with that name")).into());
         }
         Ok(roster.nodes.iter().filter(|node| !named.contains(&node.name)).chain(&changed).cloned().collect())
     }
@@ -121,8 +121,7 @@ fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{} would never vote: a machine that is no founder waits for the nodes that it joined, and too few of them are \
-         left. Set up such a node anew with `tally node init` and a new token, and give its card too",
+        "{} would never vote: a machine that joined later needs state sync from the nodes that it joined, and too few of them remain. Set up each such node again with `tally node init` and a new PKCS#11 token in its HSM, and pass its enrolment file too",
         stuck.join(", ")
     ))
 }
@@ -131,10 +130,10 @@ fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
 fn of_card(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
     let wrong = |why: String| Err(Usage(format!("{}: {why}", path.display())).into());
     let Card { cluster, entry: Entry::Node(new) } = Card::read(path)? else {
-        return wrong("this is a client's card; `tally policy enrol` takes those".into());
+        return wrong("this is a client's enrolment file; use `tally policy enrol`".into());
     };
     if cluster != roster.cluster {
-        return wrong(format!("it is for cluster `{cluster}`, the roster for `{}`", roster.cluster));
+        return wrong(format!("it is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
     }
     let Some(old) = roster.node(&new.name).filter(|old| old.identity == new.identity) else { return Ok(new) };
     let mut node = RosterNode { role: new.role, address: new.address, ..old.clone() };
@@ -181,8 +180,8 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &Change) -> (Vec<Str
     if !change.come.is_empty() {
         let new = listed(&change.come);
         lines
-            .push(field("take care", format!("operators get the keys from the operator of {new}, not from this text")));
-        lines.push(field("then", format!("start {new} with this bundle pinned; restore no node until it has learnt")));
+            .push(field("caution", format!("operators must get the keys from the operator of {new}, not from this text")));
+        lines.push(field("then", format!("start {new} with this bundle pinned; do not restore any node until state sync has finished")));
     }
     if !survives_a_loss(after) {
         lines.push(field("WARNING", "with so few nodes, one that is lost cannot be replaced; add a node"));

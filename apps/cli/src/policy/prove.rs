@@ -142,7 +142,7 @@ fn shown(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Shown {
     let count = |what| findings.iter().filter(|f| f.what == what).count();
     lines.push(match count("can fail") {
         0 => format!("proven: none of the {rules} rules can fail"),
-        n => format!("{n} of the {rules} rules can fail, and then deny whatever other rules say"),
+        n => format!("{n} of the {rules} rules can fail, and then deny the request regardless of other rules"),
     });
     match count("never decides") {
         0 => lines.push("proven: every rule decides some request".into()),
@@ -150,11 +150,11 @@ fn shown(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Shown {
     }
     match (old, count("permits more")) {
         (None, _) => {}
-        (Some(_), 0) => lines.push("proven: nothing is permitted that the old rules do not permit as easily".into()),
-        (Some(_), n) => lines.push(format!("{n} rules permit what the old ones do not, or ask more approvals for")),
+        (Some(_), 0) => lines.push("proven: the new rules are no more permissive than the old rules".into()),
+        (Some(_), n) => lines.push(format!("{n} rules permit requests that the old rules deny, or permit only with more approvals")),
     }
     if old.is_some() {
-        lines.push("Entries of lists, limits, persons and clients are compared by `tally policy diff`.".into());
+        lines.push("List entries, limits, approvers and clients are compared by `tally policy diff`.".into());
     }
     let listed: Vec<Value> = findings
         .iter()

@@ -65,7 +65,7 @@ pub fn header_lines(header: &Header) -> Vec<String> {
         }
         None => lines.push(field("validity", "none: not packed")),
     }
-    lines.push(field("loosening", format!("waits {}", span_words(header.loosening_delay_ms))));
+    lines.push(field("time lock", format!("{} for permissive changes", span_words(header.loosening_delay_ms))));
     lines
 }
 

@@ -52,7 +52,7 @@ impl Sign {
         let previous = self.previous.as_deref().map(read::any).transpose()?.map(|read| read.bundle);
         let mut signed = self.packed(&files, previous.as_ref())?;
         if let Some(previous) = &previous {
-            tally_policy::node_change(previous, &bundle).context("no node would take this bundle")?;
+            tally_policy::node_change(previous, &bundle).context("no node would accept this bundle")?;
         }
         let is_raised = previous.as_ref().is_some_and(|previous| previous.edition() < bundle.edition());
         let warning = if is_raised && bundle.console().is_some() { check_nodes(profile, &bundle).await? } else { None };
@@ -84,7 +84,7 @@ impl Sign {
         if signed.files()? != *files || signed.header().previous != previous.map(Bundle::digest) {
             let (out, dir) = (out.display(), self.dir.display());
             bail!(
-                "{out} is not the bundle of {dir} after that previous one; name another file, or pack from what it holds"
+                "{out} does not match the files in {dir} and the given previous bundle; choose another --out file, or sign the files that it contains"
             );
         }
         Ok(signed)
@@ -118,12 +118,12 @@ async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Op
     let (old, unknown) = (named(&|reads| reads.is_some_and(|reads| reads < needed)), named(&|reads| reads.is_none()));
     anyhow::ensure!(
         old.is_empty(),
-        "nothing is signed: {old} cannot read console.toml and edition {needed}; update them first"
+        "nothing was signed: {old} cannot read console.toml and bundle edition {needed}; update them first"
     );
     Ok((!unknown.is_empty()).then(|| {
         field(
             "warning",
-            format!("it is not known whether {unknown} can read console.toml; with a profile they are asked"),
+            format!("it is not known whether {unknown} can read console.toml; pass --profile to query them"),
         )
     }))
 }
@@ -135,7 +135,7 @@ fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path
     if signed.signers(admins).is_err() {
         let names: Vec<_> = admins.names().into_iter().collect();
         let (path, key, names) = (path.display(), key.verifying_key(), names.join(", "));
-        return Err(Usage(format!("{path} holds the key of {key}, which is of none of the admins: {names}")).into());
+        return Err(Usage(format!("{path} holds the private key for {key}, which belongs to none of the admins: {names}")).into());
     }
     Ok(())
 }
@@ -168,7 +168,7 @@ fn shown(signed: &SignedBundle, admins: &Admins, changes: Option<(Vec<String>, V
     });
     let (change_lines, change_json) = changes.unzip();
     lines.extend(
-        change_lines.unwrap_or_else(|| vec!["the first bundle: its digest is to be pinned at each node".into()]),
+        change_lines.unwrap_or_else(|| vec!["the first bundle: pin its digest at each node".into()]),
     );
     let json = json!({
         "bundle": show::header_json(header, &digest), "signed_by": names, "missing": short, "diff": change_json,

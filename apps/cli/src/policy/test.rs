@@ -9,7 +9,7 @@ use tally_policy::{Case, CaseReport, Threshold, unnoticed};
 
 /// The advice shown when a bundle has no test cases.
 const NO_CASES: &str = "\
-there are no cases, so that nothing was tried. Write some into tests/NAME.case.toml, such as
+there are no test cases, so nothing was tested. Add some to tests/NAME.case.toml, such as
 
   [[case]]
   name = \"a vendor is paid a little\"
@@ -29,12 +29,12 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
     // Varying thresholds needs passing cases. A failing case would flag every change, and an empty suite none.
     let missed = if failed == 0 && !cases.is_empty() { unnoticed(&files, &cases).map_err(named)? } else { Vec::new() };
     let mut lines: Vec<_> = reports.iter().map(line).collect();
-    lines.extend(missed.iter().map(|t| field("not noticed", words(t))));
+    lines.extend(missed.iter().map(|t| field("not covered", words(t))));
     lines.push(match (failed, reports.len(), missed.len()) {
         (0, 0, _) => NO_CASES.into(),
-        (0, all, 0) => format!("{all} cases as expected; a step of any threshold would be noticed"),
-        (0, all, missed) => format!("{all} cases as expected; {missed} steps of thresholds would not be noticed"),
-        (failed, all, _) => format!("{failed} of {all} cases are not as expected"),
+        (0, all, 0) => format!("{all} cases passed; they detect a one-step change to any threshold"),
+        (0, all, missed) => format!("{all} cases passed; they do not detect {missed} one-step changes to thresholds"),
+        (failed, all, _) => format!("{failed} of {all} cases failed"),
     });
     let json = json!({
         "cases": reports.iter().map(|r| json!({

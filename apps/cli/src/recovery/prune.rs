@@ -44,7 +44,7 @@ impl Prune {
             let listed = medium.list()?;
             let has_own =
                 listed.keys().filter_map(|file| medium.read(file).ok()).any(|backup| backup.label.node == *node);
-            ensure!(has_own, "{} has no backup of {node}: name that node's medium", medium.dir().display());
+            ensure!(has_own, "{} has no backup of {node}: pass that node's backup directory", medium.dir().display());
             let (homes, has_key) = (
                 Homes::read(&medium, &backups)?,
                 backups.recovery_key.is_some_and(|id| medium.recovery_key(id).is_ok()),
@@ -52,7 +52,7 @@ impl Prune {
             for old in backups.old.iter().filter(|old| listed.contains_key(&old.file)) {
                 let path = medium.dir().join(&old.file).display().to_string();
                 if let Some(why) = &old.keep {
-                    lines.push(field("stays", format!("{path}: {why}")));
+                    lines.push(field("kept", format!("{path}: {why}")));
                     kept.push(json!({ "file": path, "why": why }));
                     continue;
                 }
@@ -70,9 +70,9 @@ impl Prune {
                 };
                 ensure!(
                     replaced && has_key,
-                    "the folder of {path} lacks what replaces it: bring this copy up to date; nothing was destroyed"
+                    "the directory of {path} lacks the backup that replaces it: bring this copy up to date; nothing was destroyed"
                 );
-                lines.push(field(if self.yes { "destroyed" } else { "would go" }, format!("{path}: {}", old.why)));
+                lines.push(field(if self.yes { "destroyed" } else { "would destroy" }, format!("{path}: {}", old.why)));
                 doomed.push((medium.clone(), &old.file, path));
             }
         }
@@ -81,7 +81,7 @@ impl Prune {
         }
         lines.push(match (doomed.len(), self.yes) {
             (0, _) => format!("nothing to destroy there; {node} knows of {} old backups", backups.old_count),
-            (_, false) => "nothing has been done; add --yes to destroy them for good".into(),
+            (_, false) => "nothing was destroyed; add --yes to destroy these backups permanently".into(),
             (_, true) => "Snapshots, flash memory and other copies may still hold them.".into(),
         });
         let more = backups.old_count.saturating_sub(backups.old.len() as u64);

@@ -28,17 +28,17 @@ pub async fn run(client: &Client) -> Shown {
         .map(|(endpoint, answer)| match answer {
             Ok(backups) => (block(backups), document(endpoint, backups)),
             Err(error) => (
-                format!("{endpoint} does not tell of its backups\n{}", field("why", error)),
+                format!("{endpoint} did not report its backup status\n{}", field("reason", error)),
                 json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
             ),
         })
         .unzip();
     text.extend(
-        unheard.iter().map(|node| format!("{node} is in the roster, and answers at none of the profile's endpoints")),
+        unheard.iter().map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
     );
     if told().any(|backups| backups.old_count > 0) {
         text.push(
-            "Any t old backups of one epoch still give the key. At each node: tally recovery prune MEDIUM --node NODE"
+            "Any t old backups of one epoch can still reconstruct the key. At each node: tally recovery prune BACKUP_DIR --node NODE"
                 .into(),
         );
     }
@@ -52,7 +52,7 @@ fn is_well(b: &BackupsInfo) -> bool {
 
 fn block(b: &BackupsInfo) -> String {
     let ago = |at: UnixMillis| format!("{} ago", span_words(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
-    let verdict = if is_well(b) { "" } else { " NOT WELL" };
+    let verdict = if is_well(b) { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
         "{}{verdict}: {} to back up, {} missing, {} old",
         b.node, b.item_count, b.missing_count, b.old_count
@@ -64,7 +64,7 @@ fn block(b: &BackupsInfo) -> String {
     lines.extend(b.same_key_peers.iter().map(|peer| {
         field(
             "SAME KEY",
-            format!("as {peer}: one group of custodians opens both shares; give each node its own, then refresh"),
+            format!("as {peer}: one group of custodians can decrypt both shares; give each node its own recovery key, then refresh the shares"),
         )
     }));
     lines.extend(b.faults.iter().map(|fault| field("FAULT", fault)));
@@ -73,7 +73,7 @@ fn block(b: &BackupsInfo) -> String {
         b.drill_passed.map_or("none has passed with this key".into(), |at| format!("passed {}", ago(at))),
     ));
     lines.extend(b.drill.iter().filter(|(outcome, _)| outcome != "passed").map(|(outcome, at)| {
-        let how = if outcome == "failed" { "has failed" } else { "was stopped half-way, or still runs" };
+        let how = if outcome == "failed" { "has failed" } else { "was interrupted or is still running" };
         field("LAST DRILL", format!("began {} and {how}", ago(*at)))
     }));
     for item in &b.items {
@@ -83,8 +83,8 @@ fn block(b: &BackupsInfo) -> String {
         lines.push(field(&item.kind, format!("{}, {unit} {}: {state}", item.name, item.version)));
     }
     for old in &b.old {
-        let fate = old.keep.as_ref().map_or("may be destroyed".into(), |why| format!("stays: {why}"));
-        lines.push(field("old", format!("{}, made {}, {}; {fate}", old.file, ago(old.made), old.why)));
+        let fate = old.keep.as_ref().map_or("may be destroyed".into(), |why| format!("must be kept: {why}"));
+        lines.push(field("old", format!("{}, created {}, {}; {fate}", old.file, ago(old.made), old.why)));
     }
     let more = b.item_count.saturating_add(b.old_count).saturating_sub((b.items.len() + b.old.len()) as u64);
     lines.extend((more > 0).then(|| field("", format!("and {more} more"))));

@@ -54,7 +54,7 @@ pub struct List {
 pub fn since(text: &str) -> Result<UnixMillis, Usage> {
     let ago = parse_span(text).map(|seconds| now().minus(u64::from(seconds) * 1_000));
     let wrong = || {
-        Usage("give a span such as 30d, or a day or moment in UTC such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
+        Usage("expected a duration such as 30d, or a UTC date or time such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
     };
     ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(wrong)
 }
@@ -76,7 +76,7 @@ pub async fn indexed<T>(
     loop {
         match ask().await? {
             answer if answer.behind == 0 => return Ok(answer),
-            answer => out.note(&format!("the node reads its log into an index: {} leaves are left", answer.behind)),
+            answer => out.note(&format!("the node is indexing its audit log: {} entries remain", answer.behind)),
         }
     }
 }
@@ -137,7 +137,7 @@ impl List {
         match search().await {
             Ok(answer) => {
                 if answer.behind > 0 {
-                    out.note("amounts and payees are missing until the node has read its log into an index");
+                    out.note("amounts and payees are missing until the node has indexed its audit log");
                 }
                 Ok((answer.found, answer.next))
             }
@@ -161,7 +161,7 @@ fn detailed(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
         parts.extend((details.payment_count > 1).then(|| format!("and {} more", details.payment_count - 1)));
         parts.extend(match details.state.as_str() {
             "signed" if details.payment_count > 0 => Some("not known to be sent".into()),
-            state @ ("sent" | "final" | "unpaid") => Some(format!("{state}, says a client")),
+            state @ ("sent" | "final" | "unpaid") => Some(format!("{state}, as reported by a client")),
             "rejected" if !details.reason.is_empty() => Some(format!("because {:?}", details.reason)),
             _ => None,
         });

@@ -60,7 +60,7 @@ impl Away {
 
     pub fn note(&mut self, why: &str) {
         if !std::mem::replace(&mut self.told, true) {
-            self.out.note(&format!("{why}; it is asked again every second, until you stop this"));
+            self.out.note(&format!("{why}; retrying every second until interrupted"));
         }
     }
 }
@@ -111,10 +111,10 @@ fn which(cursor: &str, answers: &[Answer]) -> Which {
     match named {
         _ if !away.is_empty() && names.is_empty() => Which::Wait(away.join("; ")),
         Some(name) if !away.is_empty() => {
-            Which::Wait(format!("no endpoint that answers is {name} ({})", away.join("; ")))
+            Which::Wait(format!("{name} is not among the endpoints that respond ({})", away.join("; ")))
         }
         named => Which::None(format!(
-            "{} is not in the profile, whose endpoints are {}; take a profile with that node, or ask another one: \
+            "{} is not in the profile, whose endpoints are {}; use a profile with that node, or watch another one: \
              its cursors begin at {}/0",
             named.unwrap_or_default(),
             names.join(", "),

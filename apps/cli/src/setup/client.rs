@@ -89,7 +89,7 @@ pub fn profile([tenant, id, cluster]: [&str; 3], addresses: &[impl std::fmt::Dis
 
 fn card(dir: &Path) -> anyhow::Result<Shown> {
     let profile: ProfileToml = settings(&dir.join(PROFILE))?;
-    let missing = || Usage("a card needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
+    let missing = || Usage("an enrolment file needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
     let client = RosterClient {
         id: profile.client,
         tenant: profile.tenant,

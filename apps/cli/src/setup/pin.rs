@@ -32,19 +32,19 @@ impl Pin {
         let config: NodeToml = settings(&file)?;
         let signed = policy::any(&self.bundle)?.signed;
         let signed =
-            signed.ok_or_else(|| Usage(format!("{shown} is a directory; name the file of `tally policy sign`")))?;
+            signed.ok_or_else(|| Usage(format!("{shown} is a directory; pass the signed bundle written by `tally policy sign`")))?;
         let bundle =
             signed.open(Trust::Pinned(self.digest), policy::now()).with_context(|| format!("cannot pin {shown}"))?;
         if !names(bundle.roster(), &Card::read(&self.dir.join(CARD))?) {
             let what =
-                format!("{shown} does not have {} as its card says: cluster, role, address and both keys", config.name);
+                format!("{shown} does not list {} as in its enrolment file: the cluster, role, address and both keys must match", config.name);
             return Err(Usage(what).into());
         }
         let pinned = format!("sha256:{}", self.digest);
         match config.policy {
             Some(policy) if policy.get("pinned").and_then(toml::Value::as_str) == Some(&pinned) => {}
             Some(_) => {
-                let todo = "a node that has run keeps its first one; for one that has not, remove [policy] there";
+                let todo = "a node that has run must keep its first bundle; if this node has never run, remove the [policy] section";
                 return Err(Usage(format!("{} pins another bundle: {todo}", file.display())).into());
             }
             None => {
@@ -62,7 +62,7 @@ impl Pin {
             }
             false => format!("{run} --check-config && {run}"),
         };
-        let text = format!("{name} begins with version {version}, {pinned}\nCheck and start it: {start}");
+        let text = format!("{name} will start with bundle version {version}, {pinned}\nCheck and start it: {start}");
         Ok(Shown::done(text, json!({ "config": file, "pinned": pinned, "version": version })))
     }
 }

@@ -8,7 +8,7 @@ use tally_domain::{DerivationPath, Digest, text};
 
 /// Parses a hex digest, optionally followed by the Merkle root of its output's scripts.
 pub(super) fn one(text: &str) -> Result<RawDigest, String> {
-    let wrong = || "a digest is 64 hex digits; with a Merkle root after it 128".to_owned();
+    let wrong = || "a digest is 64 hex digits, or 128 with a Merkle root appended".to_owned();
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
     let bytes = hex::decode(digits).map_err(|_| wrong())?;
     let (digest, root) = bytes.split_at_checked(32).ok_or_else(wrong)?;
@@ -35,14 +35,14 @@ fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
             [digest] => one(digest),
             [path, digest] if *path == "m" || path.starts_with("m/") => at_path(digest, path),
             [digest, path] => at_path(digest, path),
-            _ => Err("a line has a digest in hex, at most a path such as m/0/7, and no third column".into()),
+            _ => Err("a line must have a digest in hex, an optional path such as m/0/7, and no third column".into()),
         };
-        digests.push(read.map_err(|why| format!("line {number}: {why} (begin a title or a remark with #)"))?);
+        digests.push(read.map_err(|why| format!("line {number}: {why} (begin a title or comment with #)"))?);
     }
     match digests.len() {
         0 => Err("the file has no digests".into()),
         1..=SIGNATURES_MAX => Ok(digests),
-        count => Err(format!("the file has {count} digests, and {SIGNATURES_MAX} fit into one request; send several")),
+        count => Err(format!("the file has {count} digests, but only {SIGNATURES_MAX} fit into one request; split the file")),
     }
 }
 
@@ -77,9 +77,9 @@ mod tests {
         for (file, why) in [
             (format!("abab\n{a}"), "line 1: a digest is 64 hex digits"),
             (format!("{a}\r\n\r\n{a} m/0'"), "line 3: hardened"),
-            (format!("{a} m/0 m/1"), "line 1: a line has a digest"),
+            (format!("{a} m/0 m/1"), "line 1: a line must have a digest"),
             ("digest,path\n".into(), "no digests"),
-            (format!("{a}\n").repeat(101), "101 digests, and 100 fit"),
+            (format!("{a}\n").repeat(101), "101 digests, but only 100 fit"),
         ] {
             assert!(list(file.as_bytes()).unwrap_err().contains(why), "{why}");
         }

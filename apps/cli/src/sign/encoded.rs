@@ -76,7 +76,7 @@ fn psbt_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     let (bytes, encoding) = if file.starts_with(MAGIC) {
         (file, Encoding::Binary)
     } else if text::without_mark(&file).starts_with(b"psbt") && !file.is_ascii() {
-        return Err("this binary PSBT was changed by a program that took it for text; export it again".into());
+        return Err("this binary PSBT was corrupted by a program that treated it as text; export it again".into());
     } else {
         psbt_in_text(&words(&file)?)?
     };
@@ -97,19 +97,19 @@ fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
     let other = |start: &str| words.iter().any(|word| word.to_ascii_lowercase().starts_with(start));
     let (at, encoding) = match starts.as_slice() {
         [one] => *one,
-        [] if other("chnidp") => return Err("the capitals of this Base64 were changed; export the PSBT again".into()),
+        [] if other("chnidp") => return Err("the letter case of this Base64 text was changed; export the PSBT again".into()),
         [] if other("01000000") || other("02000000") => {
-            return Err("this is a raw transaction, which does not say what its coins are worth; export a PSBT".into());
+            return Err("this is a raw transaction, which does not include its input amounts; export a PSBT".into());
         }
         [] => {
             return Err(
-                "there is no PSBT in it: that begins with `psbt`, as Base64 with cHNidP, as hex with 70736274ff".into(),
+                "the file contains no PSBT: a PSBT begins with `psbt`, as Base64 with cHNidP, as hex with 70736274ff".into(),
             );
         }
-        _ => return Err("there are several PSBTs in it; sign one at a time".into()),
+        _ => return Err("the file contains several PSBTs; sign one at a time".into()),
     };
     let bytes = encoding.read(&words.get(at..).unwrap_or_default().concat());
-    Ok((bytes.ok_or(format!("the PSBT's {encoding:?} is cut off, or other text is within or behind it"))?, encoding))
+    Ok((bytes.ok_or(format!("the PSBT's {encoding:?} is truncated, or has other text inside or after it"))?, encoding))
 }
 
 /// A Solana transaction has no magic bytes, so this uses whichever decoding yields a well-formed transaction.
@@ -118,10 +118,10 @@ fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
         return Ok((file, Encoding::Binary));
     }
     if file.starts_with(MAGIC) || file.starts_with(b"cHNidP") {
-        return Err("this is a PSBT of Bitcoin; give it with --psbt".into());
+        return Err("this is a Bitcoin PSBT; pass it with --psbt".into());
     }
-    let none = "there is no transaction of Solana in it, legacy or of version 0: binary, Base64, Base58 or hex, of at most \
-                1,232 bytes, with nothing behind it";
+    let none = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 or hex, of at most \
+                1,232 bytes, with nothing after it";
     let words = words(&file).map_err(|why| format!("{none} ({why})"))?;
     // A title has few words.
     let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());
@@ -133,7 +133,7 @@ fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
         [Encoding::Hex, Encoding::Base64].iter().any(|e| e.read(word).is_some_and(|b| solana::is_framed(&b)))
     };
     if words.iter().filter(|word| is_one(word)).count() > 1 {
-        return Err("there are several transactions in it; sign one at a time".into());
+        return Err("the file contains several transactions; sign one at a time".into());
     }
     read.ok_or_else(|| none.into())
 }
@@ -144,7 +144,7 @@ fn words(file: &[u8]) -> Result<Vec<String>, String> {
     let looks_like_json = text.lines().any(|line| line.trim_start().starts_with('{'));
     let json = serde_json::from_str::<Value>(&text);
     if let Some(error) = json.as_ref().err().filter(|_| looks_like_json) {
-        return Err(format!("it is no valid JSON ({error}); correct that, or save the transaction alone"));
+        return Err(format!("the file is not valid JSON ({error}); correct that, or save the transaction alone"));
     }
     if let Ok(mut json) = json {
         while let Some(inner) = MEMBERS.iter().find_map(|member| json.get(member)) {
@@ -188,10 +188,10 @@ mod tests {
         for (file, why) in [
             (format!("{text}\n{text}"), "several PSBTs"),
             (format!("{text}\nThank you!"), "other text"),
-            (format!("{{\"psbt\": \"{text}\",}}"), "no valid JSON"),
-            (text.to_uppercase(), "capitals"),
+            (format!("{{\"psbt\": \"{text}\",}}"), "not valid JSON"),
+            (text.to_uppercase(), "letter case"),
             ("0200000001ab".into(), "raw transaction"),
-            (String::from_utf8_lossy(&psbt).into(), "took it for text"),
+            (String::from_utf8_lossy(&psbt).into(), "treated it as text"),
             (String::new(), "no PSBT"),
         ] {
             assert!(psbt_in(file.into()).unwrap_err().contains(why), "{why}");
@@ -209,7 +209,7 @@ mod tests {
                 }
             }
             assert!(solana_in(Encoding::Base64.write(&bytes).repeat(2)).unwrap_err().contains("several"));
-            assert!(solana_in(Encoding::Base64.write(&bytes[1..])).unwrap_err().contains("no transaction"));
+            assert!(solana_in(Encoding::Base64.write(&bytes[1..])).unwrap_err().contains("no Solana transaction"));
         }
     }
 }

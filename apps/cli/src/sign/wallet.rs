@@ -77,7 +77,7 @@ impl Hints {
 
     /// Rejects `--network` for content that is neither Bitcoin nor Solana.
     pub(super) fn check_unused(&self) -> Result<(), Usage> {
-        self.network.map_or(Ok(()), |_| Err(Usage("--network is for Bitcoin and Solana alone; leave it out".into())))
+        self.network.map_or(Ok(()), |_| Err(Usage("--network applies only to Bitcoin and Solana; omit it".into())))
     }
 
     pub(super) async fn order(
@@ -131,9 +131,9 @@ impl Hints {
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
         Some(age) if age > BLOCKHASH_LIFE => {
-            format!("ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; build it anew", age.as_secs() / 60)
+            format!("ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; rebuild the transaction", age.as_secs() / 60)
         }
-        _ => "send it at once: its blockhash expires 60 to 90 seconds after it was fetched".into(),
+        _ => "submit the transaction immediately: its blockhash expires 60 to 90 seconds after it was fetched".into(),
     }
 }
 

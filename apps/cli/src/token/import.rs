@@ -92,7 +92,7 @@ impl Import {
         let file = File::open(&self.file).map_err(|e| Usage(format!("cannot read {shown}: {e}")))?;
         let about = file.metadata()?;
         if !about.is_file() {
-            return Err(Usage(format!("{shown} is no file: give one, as it is read twice")).into());
+            return Err(Usage(format!("{shown} is not a regular file; the import must read it twice")).into());
         }
         let (progress, read) = Progress::counted("reading", about.len());
         let surveyed = survey(&file, &self.said, &read);
@@ -147,14 +147,14 @@ impl Import {
         out.sync_all()
             .and_then(|()| rejects.sync_all())
             .context("cannot write the node's answers to the --out and --rejects files")?;
-        outcome.context("the import stopped; the same command goes on where it was")?;
+        outcome.context("the import stopped; run the same command again to resume")?;
         let rejected = tally.rejected + rejected_before;
         let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
         let mut text = vec![
             format!("PERMITTED by rule {}", stream.rule),
             field("tokens", format!("{}, {} of them new, in {}", tally.tokens, tally.created, out_path.display())),
             field("rejected", format!("{rejected}, in {}", rejects_path.display())),
-            field("lines before", from),
+            field("earlier lines", from),
         ];
         text.extend(survey.column_lines());
         let document = json!({
@@ -192,9 +192,9 @@ impl Survey {
         let left_out = &self.found.left_out;
         let lines = (!left_out.is_empty()).then(|| {
             let lines: Vec<_> = left_out.iter().map(u64::to_string).collect();
-            field("no cards", format!("{}: headings, titles or sums, by line", lines.join(", ")))
+            field("skipped lines", format!("{} (headings, titles or totals)", lines.join(", ")))
         });
-        [of("card number", Role::Number), of("subject", Role::Subject), of("left out", Role::Ignored), lines]
+        [of("card number", Role::Number), of("subject", Role::Subject), of("ignored", Role::Ignored), lines]
             .into_iter()
             .flatten()
             .collect()
@@ -210,7 +210,7 @@ impl Survey {
         let masked =
             first.as_ref().map_or_else(String::new, |(line, card)| format!(", the first {card} in line {line}"));
         text.push(field("cards", format!("{}{masked}", self.found.good())));
-        text.push(field("wrong", wrong));
+        text.push(field("invalid lines", wrong));
         text.extend(named.iter().map(|(line, why)| field(&format!("  line {line}"), why)));
         let document = json!({
             "dry_run": true, "domain_checked": asked.is_some_and(|asked| asked.is_checked),
@@ -229,7 +229,7 @@ fn check_files(paths: [&Path; 3]) -> Result<(), Usage> {
     let same = |a: usize, b: usize| matches!((ids.get(a), ids.get(b)), (Some(Ok(a)), Some(Ok(b))) if a == b);
     let [_, out, rejects] = paths;
     if same(0, 1) || same(0, 2) || same(1, 2) || out == rejects {
-        return Err(Usage("the cards, --out and --rejects must be three files".into()));
+        return Err(Usage("the input file, --out and --rejects must be three different files".into()));
     }
     Ok(())
 }

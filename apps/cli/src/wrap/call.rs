@@ -113,7 +113,7 @@ impl Generate {
         }
         text::check_new(out.as_deref())?;
         if out.is_some() && out == plaintext_out {
-            return Err(Usage("the key and the wrapped key need a file each".into()).into());
+            return Err(Usage("the key and the wrapped key must be written to different files".into()).into());
         }
         let shown = plaintext_out.is_some();
         let order = Order::generate_data_key(common.name.clone(), common.context()?, bytes, shown).note(&common.note);
@@ -122,7 +122,7 @@ impl Generate {
         // Write the wrapped key first, because the plaintext key is useless without it.
         written(out.as_deref(), &key.wrapped.blob)?;
         if let Some(path) = &plaintext_out {
-            text::write_plaintext(path, key.plaintext.as_ref().context("the node did not show the data key")?)?;
+            text::write_plaintext(path, key.plaintext.as_ref().context("the node did not return the data key")?)?;
         }
         Ok(show::sealed(&common.name, &asked.intent, &key.wrapped, out.as_deref(), plaintext_out.as_deref()))
     }
@@ -180,6 +180,6 @@ fn written(out: Option<&Path>, blob: &[u8]) -> anyhow::Result<()> {
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("a pair of a context is KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("an encryption context entry must be KEY=VALUE")?;
     Ok((key.into(), value.into()))
 }

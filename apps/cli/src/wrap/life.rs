@@ -125,8 +125,8 @@ impl Destroy {
         }
         if !yes {
             let what = format!(
-                "what version {version} of {name} has wrapped cannot be opened by anyone after {}; \
-                 see it with --dry-run, do it with --yes",
+                "data wrapped by version {version} of {name} cannot be unwrapped after {}; \
+                 preview with --dry-run, or confirm with --yes",
                 utc(now().plus(u64::from(after) * 1_000))
             );
             return Err(Usage(what).into());
@@ -157,7 +157,7 @@ pub fn number(text: &str) -> Result<KekNumber, String> {
 }
 
 fn span(text: &str) -> Result<u32, String> {
-    parse_span(text).ok_or_else(|| "a span is a number with s, m, h or d, such as 7d".into())
+    parse_span(text).ok_or_else(|| "expected a duration such as 7d".into())
 }
 
 fn now() -> UnixMillis {

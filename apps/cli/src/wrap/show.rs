@@ -81,8 +81,8 @@ pub fn planned(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Shown {
     let lines = [
         format!("would destroy version {} of {kek}", v.number),
         field("now", line(v)),
-        field("destroyed", format!("{}, if the node is configured to wait no longer (24 hours by default)", utc(at))),
-        field("wrapped", format!("{} things, which could not be opened by anyone afterwards", v.wraps)),
+        field("destroyed", format!("{}, unless the node requires a longer delay (24 hours by default)", utc(at))),
+        field("wrapped", format!("{} items, which could not be unwrapped afterwards", v.wraps)),
     ];
     let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": version(v), "destroy_at": utc(at) });
     Shown::done(lines.join("\n"), document)
@@ -118,7 +118,7 @@ fn line(v: &KekVersionInfo) -> String {
 
 fn state(v: &KekVersionInfo) -> String {
     let at = v.destroy_at.map(|at| format!(" at {}", utc(at))).unwrap_or_default();
-    format!("{} {}{at}, check value {}, made {}", v.number, v.state, v.check_value, utc(v.made_at))
+    format!("{} {}{at}, check value {}, created {}", v.number, v.state, v.check_value, utc(v.made_at))
 }
 
 fn to_json(k: &KekInfo) -> Value {

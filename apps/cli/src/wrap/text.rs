@@ -23,7 +23,7 @@ pub fn blob(path: &Path) -> anyhow::Result<Vec<u8>> {
     let text = std::str::from_utf8(&bytes).map(str::trim).unwrap_or_default();
     let blob = text.strip_prefix(PREFIX).and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
     blob.ok_or_else(|| {
-        Usage(format!("{} holds no wrapped data: that is one line, which begins with `{PREFIX}`", path.display()))
+        Usage(format!("{} holds no wrapped data: expected one line that begins with `{PREFIX}`", path.display()))
             .into()
     })
 }
@@ -45,21 +45,21 @@ pub fn write_blob(path: &Path, blob: &[u8]) -> anyhow::Result<()> {
 pub fn check_new(path: Option<&Path>) -> Result<(), Usage> {
     let Some(path) = path.filter(|path| !is_stdout(path)) else { return Ok(()) };
     if path.exists() {
-        return Err(Usage(format!("{} is there already; what is wrapped goes into a new file", path.display())));
+        return Err(Usage(format!("{} already exists; wrapped data must be written to a new file", path.display())));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if dir.is_dir() { Ok(()) } else { Err(Usage(format!("there is no directory {}", dir.display()))) }
+    if dir.is_dir() { Ok(()) } else { Err(Usage(format!("there is not a directory {}", dir.display()))) }
 }
 
 /// Checks the output path for plaintext before any request is sent. Refuses an existing file, and standard output in
 /// JSON mode.
 pub fn check_place(path: &Path, printed: Out) -> Result<(), Usage> {
     if is_stdout(path) {
-        let what = "a plaintext on standard output does not go with --json: give it a file";
+        let what = "plaintext cannot be written to standard output with --json: specify a file";
         return if printed.is_json() { Err(Usage(what.into())) } else { Ok(()) };
     }
     if path.exists() {
-        return Err(Usage(format!("{} is there already; a plaintext goes into a new file", path.display())));
+        return Err(Usage(format!("{} already exists; plaintext must be written to a new file", path.display())));
     }
     check_new(Some(path))
 }

@@ -49,7 +49,7 @@ fn errors_never_echo_a_possible_card_number() {
         }
     }
     let told = world.tally(&["token", "create", CARD]).stderr;
-    assert!(told.contains("it comes on standard input"), "{told}");
+    assert!(told.contains("Pass card numbers on standard input"), "{told}");
     // A number that is too short to be a PAN is not redacted.
     assert!(world.tally(&["token", "show", "12345678901", "extra"]).stderr.contains("extra"));
 }

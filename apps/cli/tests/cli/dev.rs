@@ -103,7 +103,7 @@ fn up_reports_who_uses_the_port_and_how_to_choose_other_ports() {
 fn init_says_what_is_missing() {
     let world = World::new(Stub::Ends);
     let no_tallyd = world.tally(&["dev", "init", "--dir", "d", "--tallyd", "nowhere"]);
-    assert_eq!((no_tallyd.code, no_tallyd.stderr.as_str()), (2, "error: nowhere is no file\n"));
+    assert_eq!((no_tallyd.code, no_tallyd.stderr.as_str()), (2, "error: nowhere is not a file\n"));
     let no_softhsm =
         world.command(&["dev", "init", "--dir", "e", "--tallyd", "tallyd"]).env("PATH", "/nowhere").output();
     let no_softhsm = ran(no_softhsm.unwrap());
@@ -120,7 +120,7 @@ fn nodes_that_exit_immediately_are_reported_with_their_log() {
     let world = World::with_cluster(Stub::Ends);
     let up = world.tally(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(up.code, 1);
-    assert!(up.stderr.contains("node-1 stopped by itself") && up.stderr.contains("this is no node"), "{}", up.stderr);
+    assert!(up.stderr.contains("node-1 exited unexpectedly") && up.stderr.contains("this is no node"), "{}", up.stderr);
 }
 
 /// Starts `dev up`, waits until all its nodes run, and returns their process ids.
@@ -151,7 +151,7 @@ fn nodes_stop_when_up_exits() {
     assert!(pids.iter().all(runs));
     let again = world.tally(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(again.code, 2);
-    assert!(again.stderr.contains("runs already"), "{}", again.stderr);
+    assert!(again.stderr.contains("is already running"), "{}", again.stderr);
     rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::TERM).unwrap();
     assert!(child.wait().unwrap().success());
     assert!(!pids.iter().any(runs));
@@ -161,9 +161,9 @@ fn nodes_stop_when_up_exits() {
 #[test]
 fn down_stops_only_the_nodes_of_its_directory() {
     let world = World::with_cluster(Stub::Runs);
-    assert_eq!(world.tally(&["dev", "down", "--dir", "d"]).stdout, "nothing runs\n");
+    assert_eq!(world.tally(&["dev", "down", "--dir", "d"]).stdout, "no nodes are running\n");
     let nowhere = world.tally(&["dev", "down", "--dir", "e"]);
-    assert_eq!((nowhere.code, nowhere.stderr.as_str()), (2, "error: e is no directory\n"));
+    assert_eq!((nowhere.code, nowhere.stderr.as_str()), (2, "error: e is not a directory\n"));
     let (mut child, pids) = up(&world);
     let me = std::process::id();
     let noted = std::fs::read_to_string(world.path("d/pids")).unwrap();

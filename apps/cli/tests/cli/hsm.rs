@@ -31,11 +31,11 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
     let ran = doctor(&well, &["--out", "vault.toml"]);
     assert_eq!(ran.code, 0, "{}", ran.stderr);
     for words in
-        ["ok: ACME vault", "NEEDED, crashed: C_Encrypt", "-> tell ACME", "not offered: none", "can use this token"]
+        ["ok: ACME vault", "NEEDED, crashed: C_Encrypt", "-> tell ACME", "not offered: none", "can use this HSM"]
     {
         assert!(ran.stdout.contains(words), "{words}: {}", ran.stdout);
     }
-    assert!(ran.stdout.starts_with("a node can use this token, without: "), "{}", ran.stdout);
+    assert!(ran.stdout.starts_with("a node can use this HSM, without: "), "{}", ran.stdout);
     assert!(!ran.stdout.contains("NEEDED, not offered"));
     assert_eq!(std::fs::read_to_string(well.path("vault.toml")).unwrap(), "name = \"ACME vault\"\n");
     let again = doctor(&well, &["--out", "vault.toml"]);
@@ -44,7 +44,7 @@ fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
     let ill = world("false");
     let ran = doctor(&ill, &[]);
     assert!(
-        ran.code == 1 && ran.stdout.contains("cannot use this token") && ran.stdout.contains("name = \"ACME vault\"")
+        ran.code == 1 && ran.stdout.contains("cannot use this HSM") && ran.stdout.contains("name = \"ACME vault\"")
     );
     let ran = doctor(&ill, &["--json"]);
     assert_eq!((ran.code, &ran.json()["findings"][1]["verdict"]), (1, &"crashed".into()));

@@ -10,7 +10,7 @@ fn shells_complete_every_command() {
         let done = world.tally(&["completion", shell]);
         assert_eq!(done.code, 0, "{}", done.stderr);
         for word in ["sign", "policy", "request-id", "completion"] {
-            assert!(done.stdout.contains(word), "{shell} is not told of {word}");
+            assert!(done.stdout.contains(word), "{shell} does not complete {word}");
         }
         if shell == "bash" {
             let script = world.path("tally.bash");
@@ -43,7 +43,7 @@ fn each_command_has_a_man_page() {
     assert_eq!(found, named, "a page for each command, and none for what there is no more");
     std::fs::write(world.path("file"), "").unwrap();
     let refused = world.tally(&["man", "file"]);
-    assert!(refused.code == 1 && refused.stderr.contains("cannot make"), "{}", refused.stderr);
+    assert!(refused.code == 1 && refused.stderr.contains("cannot create"), "{}", refused.stderr);
 }
 
 /// Each command that `--help` names has a page, which has each option that `--help` has.

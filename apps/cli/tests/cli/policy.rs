@@ -67,7 +67,7 @@ fn the_example_is_checked_and_its_cases_pass() {
     let checked = world.tally(&["policy", "check", "p", "--json"]).json();
     assert_eq!((checked["limits"][0].as_str(), checked["groups"]["risk"].as_u64()), (Some("hot-usdc-day"), Some(2)));
     let [known] = warnings(&world, "p").try_into().unwrap();
-    assert!(known.contains("9 keys of persons or admins are those of the example"), "{known}");
+    assert!(known.contains("9 approver or admin keys come from the example"), "{known}");
     replace(&world, "p/policy.cedar", "2 of treasury, 1 of risk", "3 of treasury");
     let unmet = warnings(&world, "p").into_iter().find(|w| w.contains("3 of treasury")).unwrap();
     for part in ["`payouts-large`", "`payout-service`", "2 of treasury may approve", "(alice)"] {
@@ -80,7 +80,7 @@ fn the_example_is_checked_and_its_cases_pass() {
     let tested = world.tally(&["policy", "test", "p"]);
     assert_eq!(tested.code, 0, "{}", tested.stdout);
     assert!(
-        tested.stdout.ends_with("34 cases as expected; a step of any threshold would be noticed\n"),
+        tested.stdout.ends_with("34 cases passed; they detect a one-step change to any threshold\n"),
         "{}",
         tested.stdout
     );
@@ -102,7 +102,7 @@ fn bundle_without_test_cases_does_not_pass_and_output_shows_how_to_write_one() {
     std::fs::remove_dir_all(world.path("p/tests")).unwrap();
     let untried = world.tally(&["policy", "test", "p"]);
     assert_eq!(untried.code, 1, "{}", untried.stdout);
-    assert!(untried.stdout.starts_with("there are no cases"), "{}", untried.stdout);
+    assert!(untried.stdout.starts_with("there are no test cases"), "{}", untried.stdout);
     // The suggested test case passes against the example policy.
     let (_, shown) = untried.stdout.split_once("such as\n").unwrap();
     std::fs::create_dir(world.path("p/tests")).unwrap();
@@ -138,7 +138,7 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     replace(&world, "p/bundle.toml", "version = 1", "version = 2");
     replace(&world, "p/limits.toml", "count = 20", "count = 30");
     let other = sign(&["--key", "frank", "--out", "1.bundle"]);
-    assert!(other.code == 1 && other.stderr.contains("is not the bundle of p"), "{}", other.stderr);
+    assert!(other.code == 1 && other.stderr.contains("does not match the files in p"), "{}", other.stderr);
     let next = ["--previous", "1.bundle", "--out", "2.bundle", "--key", "erin", "--key", "frank", "--json"];
     let signed = sign(&next).json();
     assert_eq!((signed["missing"].as_u64(), &signed["bundle"]["previous"]), (Some(0), &digest));
@@ -189,7 +189,7 @@ fn next_signer_is_shown_who_gains_and_loses_which_rights() {
         "operator: the client leaves group operators; may take freeze from operator, veto_policy from operator",
         "- count 20 per 1h, list vendors, by to\n      + count 30 per 1h, list vendors, by to",
         "&& context.tx.item == \"8\"",
-        "propose it in a bundle of its own",
+        "propose them in a separate bundle",
         "+ forbid (principal == Client::\"operator\", action, resource)",
     ] {
         assert!(diff.stdout.contains(part), "{part}\n{}", diff.stdout);
@@ -273,7 +273,7 @@ fn permissions_added_by_a_draft_are_shown_with_an_example() {
     example(&world);
     let copied = std::process::Command::new("cp").args(["-r", "p", "old"]).current_dir(world.dir.path()).status();
     assert!(copied.unwrap().success());
-    let nothing = "proven: nothing is permitted that the old rules do not permit as easily";
+    let nothing = "proven: the new rules are no more permissive than the old rules";
     assert!(proof(&world, &["--against", "old"], 0).iter().any(|l| l == nothing));
     // A higher amount without approval. payouts-large permits it too, but requires approval.
     replace(&world, "p/policy.cedar", "decimal(\"1000\")", "decimal(\"1000.0001\")");
@@ -301,5 +301,5 @@ fn missing_solver_is_reported_with_install_instructions() {
     let missing = ran(world.command(&args).env("CVC5", "/nowhere/cvc5").output().unwrap());
     assert!(missing.code == 2 && missing.stderr.contains("apt-get install cvc5"), "{}", missing.stderr);
     let silent = ran(world.command(&args).env("CVC5", "/bin/true").output().unwrap());
-    assert!(silent.code == 1 && silent.stderr.contains("cvc5 has no answer"), "{}", silent.stderr);
+    assert!(silent.code == 1 && silent.stderr.contains("cvc5 returned no result"), "{}", silent.stderr);
 }

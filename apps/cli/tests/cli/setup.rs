@@ -56,7 +56,7 @@ fn key_files_are_owner_only_and_never_overwritten() {
     std::os::unix::fs::symlink("nowhere", world.path("link")).unwrap();
     world.misused("keyfile new link", "never overwritten");
     assert_eq!(world.line("keyfile show alice.key").stdout, world.text("alice.key.pub"));
-    world.misused("keyfile show alice.key.pub", "a public half");
+    world.misused("keyfile show alice.key.pub", "is a public key");
     world.misused("policy enrol p node-1/card.toml --admin alice=alice.key", "must end in .pub");
 
     world.done(ENROL);
@@ -65,7 +65,7 @@ fn key_files_are_owner_only_and_never_overwritten() {
     assert_eq!(world.done("cert show ops/client.csr")["request"]["tls_spki_sha256"], new);
     world.done("cert sign ops/client.csr --authority ca --client ops --out new.pem");
     world.misused("cert install ops new.pem --ca ca/ca.pem", "--bundle");
-    world.misused("cert install ops new.pem --ca ca/ca.pem --bundle p", "does not name the new key");
+    world.misused("cert install ops new.pem --ca ca/ca.pem --bundle p", "does not list the new key");
     assert_eq!(keys.map(|key| world.text(key)), before);
     assert_eq!(world.done("policy enrol p ops/card.toml")["cards"][0]["outcome"], "TLS key added");
     world.done("cert install ops new.pem --ca ca/ca.pem --bundle p");
@@ -86,7 +86,7 @@ fn a_certificate_that_nodes_would_refuse_is_not_installed() {
     for (out, sign, words) in [
         ("a", "node-1/node.csr --authority ca --node node-2 --host node-1.example", "spiffe://prod/node/node-1"),
         ("b", "node-1/node.csr --authority ca --node node-1 --host elsewhere.example", "node-1.example"),
-        ("c", "ops/client.csr --authority ca --node node-1 --host node-1.example", "another key"),
+        ("c", "ops/client.csr --authority ca --node node-1 --host node-1.example", "does not match the private key"),
         ("d", "node-1/node.csr --authority other --node node-1 --host node-1.example", "no trusted authority"),
     ] {
         world.done(&format!("cert sign {sign} --out {out}"));
@@ -142,7 +142,7 @@ fn enrolment_file_can_add_only_its_own_keys() {
     let admin = format!("[[admin]]\nname = \"eve\"\nkeys = [\"{}\"]\n", world.text("alice.key.pub").trim());
     for (card, words) in [
         (format!("{client}groups = [\"operators\"]\n"), "only the admins"),
-        (format!("admins_needed = 1\n{client}{admin}"), "and no more"),
+        (format!("admins_needed = 1\n{client}{admin}"), "and nothing else"),
         (client.replace("prod", "test"), "for cluster `test`"),
         (client.replace("acme", "other"), "another tenant"),
         (client.replace("\"ops\"", "\"twin\""), "public key"),
@@ -161,6 +161,6 @@ fn enrolment_file_can_add_only_its_own_keys() {
     let signed = world.done("policy sign p --key alice.key --out 1.bundle");
     world.misused(
         &format!("node pin node-1 1.bundle --digest {}", signed["bundle"]["digest"].as_str().unwrap()),
-        "as its card says",
+        "as in its enrolment file",
     );
 }

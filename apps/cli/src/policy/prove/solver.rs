@@ -36,7 +36,7 @@ impl Prover {
         for env in self.requests() {
             let compiled = CompiledPolicy::compile(policy, &env, &self.schema)?;
             let found = self.compiler.check_never_errors_with_counterexample_opt(&compiled).await;
-            if let Some(env) = found.context("cvc5 has no answer")? {
+            if let Some(env) = found.context("cvc5 returned no result")? {
                 return Ok(Some(example(&env)));
             }
         }
@@ -49,11 +49,11 @@ impl Prover {
             let new_compiled = CompiledPolicySet::compile(new, &env, &self.schema)?;
             let old_compiled = CompiledPolicySet::compile(old, &env, &self.schema)?;
             let found = self.compiler.check_implies_with_counterexample_opt(&new_compiled, &old_compiled).await;
-            if let Some(env) = found.context("cvc5 has no answer")? {
+            if let Some(env) = found.context("cvc5 returned no result")? {
                 let decide = |set| Authorizer::new().is_authorized(&env.request, set, &env.entities).decision();
                 // Confirm the solver's example with a real decision.
                 if (decide(new), decide(old)) != (Decision::Allow, Decision::Deny) {
-                    bail!("the solver gave an example that is none; please report it:\n{env}");
+                    bail!("the solver returned an invalid counterexample; please report it:\n{env}");
                 }
                 return Ok(Some(example(&env)));
             }
@@ -72,7 +72,7 @@ fn example(env: &Env) -> Example {
     let shown = |uid: Option<&cedar_policy::EntityUid>| uid.map(ToString::to_string).unwrap_or_default();
     let (principal, action, resource) =
         (shown(request.principal()), shown(request.action()), shown(request.resource()));
-    let mut lines = vec![format!("{principal} asks {action} with {resource}")];
+    let mut lines = vec![format!("{principal} requests {action} with {resource}")];
     lines.extend(request.context().map(|context| format!("context {context}")));
     for entity in env.entities.iter() {
         let ancestors: Vec<_> =

@@ -30,7 +30,7 @@ pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<
         .with_context(|| format!("cannot write {shown}"))?;
     let mut text = Zeroizing::new(String::new());
     // An unrelated file may contain card numbers, so neither change it nor show its content.
-    let others = || Usage(format!("{shown} is not of an import of this very file into this domain; give a new file"));
+    let others = || Usage(format!("{shown} does not belong to an import of this file into this domain; choose a new file"));
     file.read_to_string(&mut text).map_err(|_| others())?;
     let Some(lines) = text.strip_prefix(heading) else {
         // An import that failed immediately leaves only a heading. The next import may reuse the file with other

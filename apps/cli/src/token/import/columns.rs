@@ -100,14 +100,13 @@ pub fn no_number(holder: Option<(&str, Option<usize>)>) -> Usage {
         }
         None => "name their column with --number-column".into(),
     };
-    Usage(format!("no heading is one known for card numbers, {way}"))
+    Usage(format!("no heading is recognized for card numbers, {way}"))
 }
 
 /// Builds the error for a file with verification codes, PINs or track data.
 pub fn secret(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
-        "{} is named as a verification code, a PIN or a track, which nobody may keep once a payment is authorised: take it out \
-         of the file. If it is something else, give it another name",
+        "{} is named like a verification code, PIN or track data, which must not be stored after authorization: remove it from the file. If it contains something else, rename it",
         label(name, place)
     ))
 }
@@ -115,7 +114,7 @@ pub fn secret(name: &str, place: Option<usize>) -> Usage {
 /// Builds the error for a subject column that contains personal names.
 pub fn persons(name: &str, place: Option<usize>) -> Usage {
     Usage(format!(
-        "{} has names, and no customers' numbers, which would be kept as they are: leave it out with {}. If they are no names, say {}",
+        "{} contains personal names instead of customer IDs, and they would be stored unchanged: skip it with {}. If they are not names, pass {}",
         label(name, place),
         option("ignore", name, place),
         option("subject", name, place)
@@ -130,8 +129,7 @@ pub fn unknown(names: &[(&str, Option<usize>)]) -> Usage {
     let (are, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
     let one = if names.len() == 1 { "it" } else { "one of them" };
     Usage(format!(
-        "{} {are} neither known as the card number nor as a customer's number. Leave {them} out with {}. If {one} is a customer's \
-         number, name that column with --subject-column",
+        "{} {are} not recognized as the card number or a customer ID. Skip {them} with {}. If {one} is a customer ID, select that column with --subject-column",
         all(&label, ", "),
         all(&|name, place| option("ignore", name, place), " ")
     ))

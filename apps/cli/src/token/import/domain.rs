@@ -36,7 +36,7 @@ pub async fn ask(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> any
     match client.domain(domain).await {
         // Only the home node knows the domain's settings.
         Ok(told) if told.reuse.is_empty() => {
-            Ok(Asked::not_checked(domain, &format!("its home, {}, does not answer", told.home)))
+            Ok(Asked::not_checked(domain, &format!("its home node, {}, does not respond", told.home)))
         }
         Ok(told) if told.reuse == Reuse::PerDomain.as_str() && survey.found.has_subjects() => {
             Err(keeps_no_subject(&survey.reading).into())
@@ -51,7 +51,7 @@ pub async fn ask(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> any
 pub fn keeps_no_subject(reading: &Reading) -> Usage {
     let (name, place) = reading.subject();
     Usage(format!(
-        "the token domain does not keep whose a card is, because it gives a card the same token whoever's it is: give the same \
+        "the token domain does not store subjects, because a card gets the same card token regardless of the cardholder: run the same \
          command with {}, or use a domain that reuses tokens per subject",
         option("ignore", name, place)
     ))

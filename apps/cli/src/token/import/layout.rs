@@ -58,11 +58,11 @@ impl Layout {
             return Err(secret(name, *place));
         }
         for (role, word, what) in
-            [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer's number")]
+            [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer ID")]
         {
             if let [(name, place), (other, at), ..] = of(role).as_slice() {
                 return Err(Usage(format!(
-                    "{} and {} are both named as {what}: say which it is, such as {}, and leave the other out with {}",
+                    "{} and {} are both named as {what}: select one, for example with {}, and skip the other with {}",
                     label(name, *place),
                     label(other, *at),
                     option(word, name, *place),
@@ -73,7 +73,7 @@ impl Layout {
         let unnamed: Vec<_> = of(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
         let is_known = !of(Role::Number).is_empty() && unnamed.is_empty();
         if !is_known && unnamed.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
-            return Err(Usage("the headings are not all known, and not UTF-8: save the file as UTF-8".into()));
+            return Err(Usage("some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into()));
         }
         if of(Role::Number).is_empty() {
             let holder = unnamed.iter().find(|(_, place)| place.is_some_and(has_card));
@@ -98,7 +98,7 @@ impl Layout {
         if let Some((_, name)) = said.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
             let name = shown(name).unwrap_or("a column");
             return Err(Usage(format!(
-                "the file has no headings, so that `{name}` is not found: name columns by their place, 1 for the first"
+                "the file has no headings, so `{name}` cannot be found: specify columns by position, starting at 1"
             )));
         }
         let filled = cells.iter().rposition(|cell| !cells::is_empty(cell)).map_or(1, |last| last + 1);
@@ -110,8 +110,8 @@ impl Layout {
                 let subject = others.map(|place| option("subject", "", Some(place))).next().unwrap_or_default();
                 let number = number + 1;
                 return Err(Usage(format!(
-                    "the file has no headings, and the card number is in column {number}, not in the first: say \
-                     --number-column {number}, and {subject} if it says whose card it is; --ignore-column leaves a column out"
+                    "the file has no headings, and the card number is in column {number}, not in the first: pass \
+                     --number-column {number}, and {subject} if that column identifies the cardholder; --ignore-column skips a column"
                 )));
             }
             if let Some(role) = roles.first_mut() {
@@ -130,8 +130,7 @@ impl Layout {
         if let Some(place) = unknown.first() {
             let ignored = unknown.iter().map(|place| option("ignore", "", Some(*place))).collect::<Vec<_>>().join(" ");
             return Err(Usage(format!(
-                "the file has {filled} columns and no headings that say what they are: say {} for customers' numbers, and leave the \
-                 others out: {ignored}",
+                "the file has {filled} columns and no headings: pass {} for customer IDs, and skip the other columns: {ignored}",
                 option("subject", "", Some(*place))
             )));
         }
@@ -191,7 +190,7 @@ impl Layout {
         if same || was_by_place {
             return Ok(true);
         }
-        Err(Usage("there are other headings here than above: give each table as a file of its own".into()))
+        Err(Usage("these headings differ from the earlier ones: put each table in a separate file".into()))
     }
 }
 

@@ -40,7 +40,7 @@ pub enum Bad {
     #[error("the line is not a JSON object with `pan` and an optional plain `subject`, both as text")]
     Json,
     /// A member is not a string. Many programs store numbers as doubles, which lose digits.
-    #[error("{name} is no text: write it in quotes, as text")]
+    #[error("{name} is not a string: put the value in quotes")]
     Member {
         /// The member's name, formatted for messages.
         name: String,
@@ -55,13 +55,13 @@ pub enum Bad {
     #[error("there is no card number in the line")]
     NoCard,
     /// A quote is unmatched.
-    #[error("a quote without its other one; neither column needs quotes")]
+    #[error("a quote is unmatched; neither column needs quotes")]
     Quote,
     /// An imported column has a character in another encoding.
     #[error("the line is not valid UTF-8: save the file as UTF-8")]
     Encoding,
     /// The subject is not valid.
-    #[error("the {} column is no subject: it has up to 64 letters, digits, `.`, `_` and `-`", ordinal(*place))]
+    #[error("the {} column is not a valid subject: use up to 64 letters, digits, `.`, `_` and `-`", ordinal(*place))]
     Subject {
         /// The column index, from 0.
         place: usize,

@@ -128,14 +128,14 @@ impl Looks {
         let all = [
             (
                 codes,
-                "has numbers of up to four digits only, as verification codes are, which nobody may keep: take it out of the file",
+                "contains only numbers of up to four digits, like verification codes, which must not be stored: remove it from the file",
             ),
-            (expiries, "has dates, as when cards end: leave it out with --ignore-column 2"),
-            (brands, "has the names of brands: leave it out with --ignore-column 2"),
+            (expiries, "appears to contain expiry dates: skip it with --ignore-column 2"),
+            (brands, "contains card brands: skip it with --ignore-column 2"),
         ];
         match all.into_iter().max_by_key(|(count, _)| *count) {
             Some((1.., what)) => Err(Usage(format!(
-                "the second column has no heading and {what}. If they are customers' numbers, say --subject-column 2"
+                "the second column has no heading and {what}. If they are customer IDs, pass --subject-column 2"
             ))),
             _ => Ok(()),
         }
@@ -235,17 +235,14 @@ impl Found {
         let (name, place) = reading.subject();
         if let Some(lines) = self.nobody.to_text() {
             return Err(Usage(format!(
-                "{lines}: the customer's number only says that there is none, as `NULL` and `-` do. All these cards would be one \
-                 customer's, and be deleted together: leave such cells empty, or leave the column out with {}",
+                "{lines}: the customer ID is a placeholder such as `NULL` or `-`. All these cards would belong to one customer, and be deleted together: leave such cells empty, or skip the column with {}",
                 option("ignore", name, place)
             )));
         }
         let are_cut = self.customers.count * 2 > self.long_subjects && (self.is_certain || self.customers.count > 1);
         match self.customers.to_text().filter(|_| are_cut && reading.said.subject_column.is_none()) {
             Some(lines) => Err(Usage(format!(
-                "{lines}: the customer's number has lost its last digits. A spreadsheet keeps 15 of a number and writes 0 for the rest, so \
-                 that many customers become one. Format the column as text where the numbers are whole, and export it again. If they are \
-                 so, say {}",
+                "{lines}: the customer ID has lost its last digits. A spreadsheet keeps 15 digits and replaces the rest with 0, so different customers get the same ID. Format the column as text in the original data, and export it again. If the IDs are correct, pass {}",
                 option("subject", name, place)
             ))),
             None => Ok(()),
@@ -276,8 +273,7 @@ impl Found {
             if cut > good {
                 let more = if cut == 1 { String::new() } else { format!(" and {} more", cut - 1) };
                 return Err(Usage(format!(
-                    "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 of a number and writes 0 for \
-                     the rest, which is not in the file any more. Format the column as text where the numbers are whole, and export it \
+                    "line {first}{more}: the card number has lost its last digits. A spreadsheet keeps 15 digits and replaces the rest with 0, so they cannot be recovered from this file. Format the column as text in the original data, and export it \
                      again"
                 )));
             }
@@ -288,7 +284,7 @@ impl Found {
             (0, Some((line, why))) => Err(Usage(format!("no line of the file can be read. Line {line}: {why}"))),
             (0, None) => Err(Usage("there is no card number in the file".into())),
             _ if reading.said.subject_column.is_some() && self.subjects == 0 => {
-                Err(Usage("--subject-column names nothing that is in the file".into()))
+                Err(Usage("--subject-column matches no data in the file".into()))
             }
             _ => Ok(self),
         }

@@ -29,7 +29,7 @@ fn read_as(file: &[u8], said: &ColumnOptions) -> Result<(Vec<Sent>, Vec<Kept>), 
     assert!(cards.len() as u64 <= survey.rows(), "more than was counted");
     if !survey.settled_late {
         let wrong = bad.len() as u64 + survey.found.cards - survey.found.good();
-        assert_eq!((cards.len() as u64, wrong), (survey.found.cards, survey.found.wrong), "counted otherwise");
+        assert_eq!((cards.len() as u64, wrong), (survey.found.cards, survey.found.wrong), "the two passes disagree");
     }
     Ok((cards, bad))
 }
@@ -197,7 +197,7 @@ fn data_that_must_not_be_stored_is_rejected_regardless_of_options() {
             {
                 let why = read_as(text.as_bytes(), &said).unwrap_err();
                 assert!(
-                    why.contains("nobody may keep") && !why.contains("408") && !why.contains(VISA),
+                    why.contains("must not be stored") && !why.contains("408") && !why.contains(VISA),
                     "{text}: {why}"
                 );
             }
@@ -216,7 +216,7 @@ fn unknown_columns_are_ignored_only_on_request() {
         (format!("{VISA},408\n"), vec!["2"]),
     ] {
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
-        assert!(["--ignore-column", "take it out", "no heading"].iter().any(|way| why.contains(way)), "{why}");
+        assert!(["--ignore-column", "remove it from", "no heading"].iter().any(|way| why.contains(way)), "{why}");
         assert!(!why.contains("12/27") && !why.contains("408"), "{why}");
         let (cards, bad) = read_as(text.as_bytes(), &of_names(None, None, &ignored)).unwrap();
         assert_eq!((cards.as_slice(), bad.len()), (&[(cards[0].0, VISA.into(), None)][..], 0), "{text}");
@@ -260,7 +260,7 @@ fn column_named_card_is_the_pan_column_if_it_contains_pans() {
 fn unknown_headings_are_reported_with_their_line_and_the_pan_column() {
     let why =
         read_as(format!("Export\nKunde;Konto 1\nc-1;{VISA}\n").as_bytes(), &ColumnOptions::default()).unwrap_err();
-    let wanted = "line 2: no heading is one known for card numbers, but column 2 (`Konto 1`) holds them: name it with \
+    let wanted = "line 2: no heading is recognized for card numbers, but column 2 (`Konto 1`) holds them: name it with \
                   --number-column 'Konto 1'";
     assert_eq!(why, wanted);
 }
@@ -342,7 +342,7 @@ fn headings_that_may_mean_names_are_resolved_by_column_content() {
     }
     let text = format!("Customer,Card\nSmith,{VISA}\n");
     let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
-    assert!(why.contains("has names") && why.contains("--ignore-column Customer") && !why.contains("Smith"), "{why}");
+    assert!(why.contains("contains personal names") && why.contains("--ignore-column Customer") && !why.contains("Smith"), "{why}");
     assert_eq!(read_as(text.as_bytes(), &of_names(None, Some("Customer"), &[])).unwrap().0.len(), 1);
 }
 
@@ -373,15 +373,15 @@ fn file_with_no_readable_cards_is_rejected_with_the_cause() {
         (b"PK\x03\x04\x14\0\0\0", "save the sheet as CSV"),
         (b"4\x001\x001\x001\x00", "without a byte-order mark"),
         (b"[{\"pan\":\"4111111111111111\"},{\"pan\":\"4111111111111111\"}]", "several JSON objects"),
-        (b"{\"card_number\": 4111111111111111}\n", "`card_number` is no text"),
-        (b"{\"pan\": \"4111111111111111\", \"subject\": 12}\n", "`subject` is no text"),
+        (b"{\"card_number\": 4111111111111111}\n", "`card_number` is not a string"),
+        (b"{\"pan\": \"4111111111111111\", \"subject\": 12}\n", "`subject` is not a string"),
         (b"pan\n411111******1111\n************4444\n", "is masked"),
         (b"XXXX-XXXX-XXXX-1111\n", "is masked"),
         (b"pan\n4111111111111112\n", "no line of the file can be read"),
         (b"{\"pan\":\"4111111111111111\",\"card_number\":\"4111111111111111\"}\n", "two members"),
         (b"pan,card number\n4111111111111111,4111111111111111\n", "both named"),
         (b"pan,subject\n4111111111111111,c-1\nKarte,CVV\n4111111111111111,408\n", "line 3: column 2 (`CVV`)"),
-        (b"pan\n4111111111111111\nsubject,pan\nc-1,4111111111111111\n", "line 3: there are other headings"),
+        (b"pan\n4111111111111111\nsubject,pan\nc-1,4111111111111111\n", "line 3: these headings differ"),
         (b"pan,subject\n4111111111111111,M\xfcller\n", "save the file as UTF-8"),
         (b"4111\xa01111\xa01111\xa01111\n", "save the file as UTF-8"),
         (b"Num\xe9ro de carte;Client\n4111111111111111;c-1\n", "save the file as UTF-8"),
@@ -413,7 +413,7 @@ fn invalid_line_does_not_stop_other_lines() {
         "pan,subject\n\"{VISA},c-1\n{VISA}\",c-1\n\"4111\" \"1111\",\n{VISA},c-1,c-2\n{VISA},\"c 1\"\nnothing\n{OTHER},c-1\npan,subject\n{VISA}\n"
     );
     let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
-    let words = ["a quote", "a quote", "a quote", "column 3", "the second column is no subject"];
+    let words = ["a quote", "a quote", "a quote", "column 3", "the second column is not a valid subject"];
     assert_eq!(bad.len(), words.len(), "{bad:?}");
     assert!(bad.iter().zip(words).all(|((_, why), word)| why.contains(word)), "{bad:?}");
     // The invalid number is sent, so that the node reports the error.
