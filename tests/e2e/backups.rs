@@ -76,7 +76,7 @@ async fn no_key_is_active_without_all_backups(cluster: &mut Cluster) {
     std::fs::rename(cluster.file("medium-3"), cluster.file("unplugged")).unwrap();
     lacks(cluster, "hot", &["node-3"]).await;
     assert_eq!(reason(client.create_key(&intent).await), Reason::BackupFailed);
-    assert!(cluster.printed(1, "tally recovery status").contains("mount the medium"));
+    assert!(cluster.printed(1, "tally recovery status").contains("mount the backup volume"));
     assert_eq!((number(cluster, 2, "tally_backups_missing"), number(cluster, 2, "tally_backup_faults")), (2.0, 1.0));
     sign(&cluster.at(2), say("signing goes on")).await.unwrap();
     std::fs::rename(cluster.file("unplugged"), cluster.file("medium-3")).unwrap();

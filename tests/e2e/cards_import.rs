@@ -21,8 +21,8 @@ fn lines() -> u64 {
 const BAD: [(u64, &str, &str); 5] = [
     (17, "4111111111111112", "CARD_INVALID,\"the card number's check digit"),
     (700, "nothing", "CARD_INVALID,\"a card number has digits only"),
-    (1_500, "4111111111111111,sub ject", "MALFORMED,\"the second column is no subject"),
-    (1_501, "{\"pan\": 4111111111111111}", "MALFORMED,\"`pan` is no text"),
+    (1_500, "4111111111111111,sub ject", "MALFORMED,\"the second column is not a valid subject"),
+    (1_501, "{\"pan\": 4111111111111111}", "MALFORMED,\"`pan` is not a string"),
     (5_999, "41111111111", "CARD_INVALID,\"a card number has 12 to 19"),
 ];
 
@@ -117,7 +117,7 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
     drop(paused);
     let stopped = ended(running).await;
     let said = String::from_utf8_lossy(&stopped.stderr).into_owned() + &String::from_utf8_lossy(&stopped.stdout);
-    assert!(!stopped.status.success() && said.contains("the same command goes on where it was"), "{said}");
+    assert!(!stopped.status.success() && said.contains("run the same command again to resume"), "{said}");
     cluster.launch(0, &[]);
     cluster.serving(0).await;
     // Rows acknowledged before the kill are durable. Rows missing from the output are resent.
@@ -162,7 +162,7 @@ async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once
             let refused = ended(import_into(&cluster, files)).await;
             let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
             assert!(!refused.status.success() && !said.contains(&nth_card(1)), "{said}");
-            assert!(said.contains("give a new file") || said.contains("must be three files"), "{said}");
+            assert!(said.contains("choose a new file") || said.contains("must be three different files"), "{said}");
         }
         assert_eq!(std::fs::read_to_string(&cards).unwrap(), text);
     }
@@ -197,7 +197,7 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
     std::fs::write(&cards, format!("pan,cvv\n{card},408\n")).unwrap();
     let refused = ended(import_into(&cluster, ["out.csv", "rejects.csv"])).await;
     let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
-    assert!(refused.status.code() == Some(2) && said.contains("nobody may keep"), "{said}");
+    assert!(refused.status.code() == Some(2) && said.contains("must not be stored"), "{said}");
     assert!(!said.contains("408") && !cluster.dir.path().join("out.csv").exists());
     verified(&cluster).await;
 }
@@ -214,7 +214,7 @@ async fn dry_run_and_import_both_refuse_subjects_that_the_domain_does_not_store(
         let refused = ended(import_with(&cluster, ["out.csv", "rejects.csv"], more)).await;
         let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
         assert_eq!(refused.status.code(), Some(2), "{more:?}: {said}");
-        assert!(said.contains("does not keep whose a card is") && said.contains("'Customer no'"), "{more:?}: {said}");
+        assert!(said.contains("does not store subjects") && said.contains("'Customer no'"), "{more:?}: {said}");
     }
     let without = [dry, &["--ignore-column", "Customer no"]].concat();
     let done = ended(import_with(&cluster, ["out.csv", "rejects.csv"], &without)).await;

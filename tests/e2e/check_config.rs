@@ -19,7 +19,7 @@ fn all_configuration_errors_are_reported_together_and_nothing_is_started() {
     let node = &cluster.nodes[0];
     let file = node.dir.join("node.toml");
     let (good, said) = checked(&file);
-    assert!(good && said.contains("is good"), "{said}");
+    assert!(good && said.contains("is valid"), "{said}");
     assert!(!node.dir.join("data").exists());
 
     let text = std::fs::read_to_string(&file).unwrap();
@@ -42,7 +42,7 @@ fn all_configuration_errors_are_reported_together_and_nothing_is_started() {
         "`another`",
         "`loud`",
         "missing.pem",
-        "module.so is no file",
+        "module.so is not a file",
         "open-pin",
         "data_dir",
         "metrics.listen",
@@ -96,7 +96,7 @@ fn each_configuration_file_error_suggests_a_fix() {
     let port = desk.cluster.nodes[0].port;
     let listen = format!("listen = \"127.0.0.1:{port}\"");
     for address in ["localhost:7101", "10.0.0.1", "10.0.0.1:99999"] {
-        let words = [address, "no address to listen on", "an IP address of this machine and a port"];
+        let words = [address, "not a valid listen address", "an IP address of this machine and a port"];
         desk.fault(&listen, &format!("listen = \"{address}\""), &words);
     }
     // 203.0.113.0/24 is for documentation (RFC 5737).
@@ -130,7 +130,7 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
     cert("expired.pem", &expired);
     desk.fault("\"node.pem\"", "\"expired.pem\"", &["not valid now", "expired", "renewed for the same key"]);
     cert("early.pem", &authority.renew_as(&uri, &node.tls, |p| p.not_before = rcgen::date_time_ymd(2099, 1, 1)));
-    desk.fault("\"node.pem\"", "\"early.pem\"", &["not valid now", "its time has not come", "clock"]);
+    desk.fault("\"node.pem\"", "\"early.pem\"", &["not valid now", "it is not valid yet", "clock"]);
     cert("foreign.pem", &Authority::new().renew(&uri, &node.tls));
     desk.fault("\"node.pem\"", "\"foreign.pem\"", &["not valid now", "another authority", "add the other"]);
     let server_only = |p: &mut rcgen::CertificateParams| p.extended_key_usages.truncate(1);
@@ -138,7 +138,7 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
     desk.fault("\"node.pem\"", "\"server.pem\"", &["not valid now", "clientAuth"]);
     let another = authority.issue(&uri);
     cert("another.pem", &another);
-    desk.fault("\"node.pem\"", "\"another.pem\"", &["do not fit", "must belong together"]);
+    desk.fault("\"node.pem\"", "\"another.pem\"", &["do not match", "must belong together"]);
     write_secret(&desk.dir().join("another.key"), another.key.as_bytes());
     let both = "cert = \"node.pem\"\nkey = \"node.key\"";
     let words = ["is not the one that the roster names", "renewed for the old key"];
@@ -153,12 +153,12 @@ fn each_certificate_key_and_pin_error_suggests_a_fix() {
     let two = format!("pin_file = \"{pin}\"\npin_fd = 7");
     desk.fault(&format!("pin_file = \"{pin}\""), &two, &["exactly one of `pin_file`, `pin_fd` and `pin_credential`"]);
     let module = node.token.module.display().to_string();
-    desk.fault(&module, "/nonexistent/module.so", &["module.so is no file", "install the PKCS#11 module"]);
+    desk.fault(&module, "/nonexistent/module.so", &["module.so is not a file", "install the PKCS#11 module"]);
     desk.write("other.so", "\u{7f}ELF and no such function");
-    desk.fault(&module, "other.so", &["other.so is no PKCS#11 module", "C_GetFunctionList", "correct the path"]);
+    desk.fault(&module, "other.so", &["other.so is not a PKCS#11 module", "C_GetFunctionList", "correct the path"]);
     let pin_line = format!("pin_file = \"{pin}\"");
     let conf = node.token.env.1.display().to_string();
-    desk.fault(&conf, "nope.conf", &["[hsm] `env`", "nope.conf is no file", "correct `SOFTHSM2_CONF`"]);
+    desk.fault(&conf, "nope.conf", &["[hsm] `env`", "nope.conf is not a file", "correct `SOFTHSM2_CONF`"]);
     desk.fault(&pin_line, &format!("{pin_line}\nworkers = 0"), &["1 to 64 workers"]);
     desk.fault(&pin_line, "pin = \"998877\"", &["unknown field `pin`", "`pin_file`"]);
 }
@@ -184,7 +184,7 @@ fn tls_certificate_must_name_the_node_and_its_address() {
     let hostless =
         |p: &mut rcgen::CertificateParams| p.subject_alt_names.retain(|n| matches!(n, rcgen::SanType::URI(_)));
     cert("hostless.pem", &authority.renew_as(&uri, &node.tls, hostless));
-    desk.fault("\"node.pem\"", "\"hostless.pem\"", &["is not for 127.0.0.1:", "the roster says", "that host among"]);
+    desk.fault("\"node.pem\"", "\"hostless.pem\"", &["is not for 127.0.0.1:", "address in the roster", "that host among"]);
 }
 
 #[test]
@@ -205,10 +205,10 @@ fn each_policy_and_roster_error_suggests_a_fix() {
     let pinned = format!("sha256:{digest}");
     let words = ["not the one that [policy] pins", &digest, "tally policy show", "correct `pinned`"];
     desk.fault(&pinned, &wrong, &words);
-    desk.fault(&pinned, "sha256:12", &["`pinned` is `sha256:` and the 64 hex digits"]);
+    desk.fault(&pinned, "sha256:12", &["`pinned` must be `sha256:` followed by the 64 hex digits"]);
     desk.fault("first.bundle", "gone.bundle", &["gone.bundle", "correct `bundle` under [policy]"]);
     desk.write("nonsense.bundle", "nonsense");
-    desk.fault("\"../first.bundle\"", "\"nonsense.bundle\"", &["nonsense.bundle", "no signed policy bundle"]);
+    desk.fault("\"../first.bundle\"", "\"nonsense.bundle\"", &["nonsense.bundle", "not a signed policy bundle"]);
     let development = desk.text.replace("mode = \"development\"", "mode = \"production\"");
     assert!(checked(&desk.write("production.toml", &development)).1.contains("`delay_max`"));
 
@@ -230,7 +230,7 @@ fn each_policy_and_roster_error_suggests_a_fix() {
 }
 
 fn good(file: &Path) -> String {
-    format!("{} is good; the token has not been tried (`tally hsm doctor` does)\n", file.display())
+    format!("{} is valid; the HSM was not tested (run `tally hsm doctor` to test it)\n", file.display())
 }
 
 #[test]

@@ -204,7 +204,7 @@ async fn chats_call_persons_and_link_nowhere(cluster: &Cluster, receiver: &Recei
         "of two nodes one tells"
     );
     let section = &slack["blocks"][0]["text"];
-    assert_eq!([&slack["text"], &section["type"]], ["A payment waits for you", "plain_text"]);
+    assert_eq!([&slack["text"], &section["type"]], ["A payment needs your approval", "plain_text"]);
     let text = section["text"].as_str().unwrap();
     assert!(text.contains("2500 USDC") && text.contains("1 of treasury and 1 of risk"), "{text}");
     assert!(text.contains("(&lt;https://example.com|Paper &amp; Ink&gt;)"), "{text}");

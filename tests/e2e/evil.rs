@@ -176,19 +176,19 @@ async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_matc
 
     let violation = (Code::InvalidArgument, Reason::ProtocolViolation);
     let lies = [
-        (VoteBody { claims: None, ..good.clone() }, "limit three applies and is not claimed"),
+        (VoteBody { claims: None, ..good.clone() }, "limit three applies but has no reservation"),
         (
             VoteBody { claims: Some(claims(&Charge { max: 30, ..charge() }, 0, now())), ..good.clone() },
-            "the claim on limit three is not for what this node charges",
+            "the reservation on limit three does not match this node's charge",
         ),
         (
             VoteBody { claims: Some(claims(&Charge { window_ms: 1_000, ..charge() }, 0, now())), ..good.clone() },
-            "the claim on limit three is not for what this node charges",
+            "the reservation on limit three does not match this node's charge",
         ),
-        (witness.body(&second, claims(&charge(), 0, now())), "the vote is for something else than this node admits"),
+        (witness.body(&second, claims(&charge(), 0, now())), "the requested vote does not match this node's own decision"),
         (
             VoteBody { bundle: Digest::of(b"an older one"), ..good.clone() },
-            "the vote is for something else than this node admits",
+            "the requested vote does not match this node's own decision",
         ),
     ];
     for (lie, says) in lies {
@@ -198,7 +198,7 @@ async fn s_2_1_voter_rejects_every_forged_proposal_and_accepts_charges_that_matc
     let old = VoteBody { claims: Some(claims(&charge(), 0, now().minus(86_400_000))), ..good.clone() };
     let (code, reason, facts) = refused(witness.ask(&cluster, &first, old.to_bytes()).await);
     assert_eq!((code, reason), (Code::Unavailable, Reason::ClockSkew));
-    assert!(facts["detail"].starts_with("the claims were issued 1 day"), "{facts:?}");
+    assert!(facts["detail"].starts_with("the timestamp of the limit reservations is 1 day"), "{facts:?}");
 
     // A valid request still gets a vote, and a retry gets the same one. A conflicting request gets the reserved ranges
     // instead.
@@ -230,8 +230,8 @@ async fn s_2_1_signer_rejects_every_forged_proposal_and_still_signs_the_valid_re
 
     let longer = claims(&Charge { max: 30, ..charge() }, 29, now());
     for (bytes, says) in [
-        (Vec::new(), "limit three applies and is not claimed"),
-        (longer.to_bytes(), "the claim on limit three is not for what this node charges"),
+        (Vec::new(), "limit three applies but has no reservation"),
+        (longer.to_bytes(), "the reservation on limit three does not match this node's charge"),
     ] {
         let lie = signer.proposal(&cluster, &intent, bytes);
         let (code, reason, facts) = refused(signer.peer.propose_sign(lie).await);
@@ -250,7 +250,7 @@ async fn s_2_1_signer_rejects_every_forged_proposal_and_still_signs_the_valid_re
     let body = signer.body(&intent, good);
     let (code, reason, facts) = refused(signer.ask(&cluster, &intent, body.to_bytes()).await);
     assert_eq!((code, reason), (Code::InvalidArgument, Reason::ProtocolViolation));
-    assert_eq!(facts["detail"], "a signer votes in the session");
+    assert_eq!(facts["detail"], "a signer may vote only inside the signing session");
 
     assert!(!cluster.client("payouts-1").sign(&intent).await.unwrap().signature.is_empty());
 }

@@ -61,13 +61,13 @@ impl Disks {
 
     /// Finds a node whose disk rejected a write batch. The others may not have attempted it.
     fn that_refused(&self, place: &str) -> usize {
-        (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("says so of {place}"))).unwrap()
+        (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("simulated at failpoint {place}"))).unwrap()
     }
 
     fn says_why(&self, i: usize, place: &str) {
         let log = self.cluster.log_of(i);
         assert!(
-            log.contains("the store does not write") && log.contains(&format!("full: a test says so of {place}")),
+            log.contains("cannot write to the store") && log.contains(&format!("full: simulated at failpoint {place}")),
             "{log}"
         );
     }

@@ -74,7 +74,7 @@ async fn waits_for_the_second_teller(cluster: &Cluster) {
     let (exit, status) = tally(cluster, "node status");
     let tellers = &status["nodes"][NEW]["learning"]["tellers"];
     assert_eq!((exit, &tellers[0]["claims"], &tellers[1]["done"]), (5, &2.into(), &false.into()), "{status}");
-    assert!(status["not_well"].to_string().contains("does not vote yet: it waits for node-2"), "{status}");
+    assert!(status["not_well"].to_string().contains("does not vote yet: it is waiting for state sync from node-2"), "{status}");
     assert_eq!(reason(sign(&cluster.at(NEW), say("too early")).await), Reason::Learning);
     let refused = sign(&cluster.at(0), say("no quorum")).await.unwrap_err();
     assert_eq!(refused.refused().unwrap().metadata["node"], "node-2,node-3");

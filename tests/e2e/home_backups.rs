@@ -140,7 +140,7 @@ async fn nothing_is_answered_or_wrapped_without_its_backup(cluster: &mut Cluster
     })
     .await;
     let client = cluster.at(0);
-    says(cluster, "cards", "missing", "the medium does not work").await;
+    says(cluster, "cards", "missing", "the backup directory is unusable").await;
     let (wrapped, deleted, counted, made) = tokio::join!(
         wrap(&client, "vault", b"three"),
         delete(&client, "cards", &kept.tokens[0]),

@@ -172,7 +172,7 @@ fn new_certificates_and_keys(site: &mut Site) {
     site.tally("cert renew ops --new-key");
     site.tally("cert sign ops/client.csr --authority ca --client ops --out ops-new.pem");
     site.fetch("next");
-    site.refused("cert install n2 n2-new.pem --bundle next.bundle", "does not name the new key");
+    site.refused("cert install n2 n2-new.pem --bundle next.bundle", "does not list the new key");
     site.tally("policy nodes next n2/card.toml");
     site.activate("next", 2);
     site.tally("cert install n2 n2-new.pem --bundle 2.bundle");

@@ -15,7 +15,7 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_replica::testing::{Postgres, Relay, url};
 
 const METRIC: &str = "tally_interrupted_checks{peer=\"node-2\"}";
-const WAITS: &str = "the shutdown waits for open checks";
+const WAITS: &str = "the shutdown is waiting for open checks";
 
 /// How many interruptions a node has counted. All must be for the key `hot` and the second node.
 fn counted(status: &NodeInfo) -> u32 {
@@ -72,7 +72,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
     pair.cluster.stop(0);
     pair.start_node(0).await;
     let shown = pair.cluster.printed(5, "tally node status");
-    assert!(shown.contains("NOT WELL: node-1 no longer signs with node-2 for key hot"), "{shown}");
+    assert!(shown.contains("UNHEALTHY: node-1 no longer signs with node-2 for key hot"), "{shown}");
 
     // The refresh includes the second node, and the two sign together again.
     pair.cluster.printed(0, "tally key refresh hot");
@@ -130,7 +130,7 @@ async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
     let calls = ask(&pair.cluster, 1, 100..116);
-    logs(&pair.cluster, 0, "the ban holds, but it is not on the disk yet", 1).await;
+    logs(&pair.cluster, 0, "the ban is in force, but it is not on the disk yet", 1).await;
     terminate(&pair.cluster, 0);
     logs(&pair.cluster, 0, WAITS, 2).await;
     drop(calls);

@@ -96,7 +96,7 @@ async fn keys_are_retired_and_destroyed() {
 
     sign(&cluster.client("payouts-1"), Order::sign_message(key("kept"), b"still".to_vec())).await.unwrap();
     for i in 0..3 {
-        assert!(!cluster.log_of(i).contains("for who can still sign"), "node {i} misses a share");
+        assert!(!cluster.log_of(i).contains("for the nodes that can still sign"), "node {i} misses a share");
         assert_eq!(watch::number(&cluster, i, "tally_shares_lost{node=\"node-3\"}"), 0.0);
         let watched = cluster.at(i).node().await.unwrap().key_signers.into_iter().flat_map(|group| group.keys);
         assert_eq!(watched.collect::<Vec<_>>(), [key("kept")]);

@@ -66,7 +66,7 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
 
     let zero = [digests(1), vec![RawDigest { digest: Digest([0; 32]), ..digests(1).remove(0) }]].concat();
     for (wrong, why) in [
-        (order(&digests(101)), "101 signatures, and 100 fit"),
+        (order(&digests(101)), "101 signatures, but the maximum is 100"),
         (order(&[]), "empty"),
         (order(&zero), "digest 2:"),
         (order(&asked).path(DerivationPath::parse("m/1").unwrap()), "m/0/1 does not begin with the request's path m/1"),

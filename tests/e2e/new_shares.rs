@@ -203,8 +203,8 @@ async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
     let client = cluster.at(0);
     for (bad, says) in [
         (reshare(4, &[0, 1, 2]), "threshold 4 of 3"),
-        (reshare(2, &[0, 1, 8]), "node-9 is no signer"),
-        (ShareChange::Repair([node(4)].into()), "node-5 is no holder"),
+        (reshare(2, &[0, 1, 8]), "node-9 is not a signer"),
+        (ShareChange::Repair([node(4)].into()), "node-5 is not a holder"),
         (ShareChange::Repair([node(0), node(1)].into()), "from their backups"),
     ] {
         let (reason, detail) = refusal(change(cluster, "fast", bad).await, "detail");
@@ -306,7 +306,7 @@ async fn a_repair_takes_every_operator(cluster: &mut Cluster, fast: &[u8]) {
     faults::an_impostor_cannot_lead_itself_to_a_share(cluster).await;
     accept_repair(cluster, 1, "fast", 2);
     let (exit, said) = tally(cluster, "key repair fast --node node-9 --dry-run");
-    assert!(exit == 2 && said.to_string().contains("node-9 is no holder of fast"), "{exit}: {said}");
+    assert!(exit == 2 && said.to_string().contains("node-9 holds no share of fast"), "{exit}: {said}");
     assert_eq!(tally(cluster, "key repair fast --node node-3").1["verdict"], "switched");
     all_follow(cluster, "fast").await;
     fast_signs(cluster, 2, fast).await;

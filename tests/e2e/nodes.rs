@@ -283,7 +283,7 @@ async fn roster_changes_renew_a_tls_key_move_a_node_remove_a_signer_and_add_node
     decides_by(&cluster, 0, &two).await;
     decides_by(&cluster, 1, &two).await;
     assert!(sign(&cluster.at(2), say("out")).await.is_err());
-    until(&cluster, 2, "is told", async |_| cluster.log_of(2).find("its seat was given to another machine")).await;
+    until(&cluster, 2, "is told", async |_| cluster.log_of(2).find("another machine has replaced it")).await;
     signs(&cluster, 0).await;
     let joined = cluster.add_node("witness", &two).await;
     let replaced = cluster.replace_node(3, &joined).await;

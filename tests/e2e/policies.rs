@@ -77,7 +77,7 @@ async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() 
     // Without the second bundle's signatures the logs prove nothing.
     let logs = crate::main_job::logs_of(&cluster).await;
     let findings = verify_together(Basis::from(first.bundle.roster()).under(&bundles(&[&first])), &logs).unwrap_err();
-    assert!(findings.iter().any(|f| f.to_string().contains("is in no log with the signatures")), "{findings:?}");
+    assert!(findings.iter().any(|f| f.to_string().contains("does not appear in any log with valid signatures")), "{findings:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

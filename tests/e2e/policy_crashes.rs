@@ -186,7 +186,7 @@ async fn s_2_4_no_file_can_roll_a_node_back_to_an_older_bundle() {
             good.split("[policy]").next().unwrap().replace("[tls]", "bundle_dir = \"../policy\"\n[tls]"),
             "does not go back to a directory",
         ),
-        (good.split("[policy]").next().unwrap().to_owned(), "the configuration needs one of [policy]"),
+        (good.split("[policy]").next().unwrap().to_owned(), "the configuration needs either [policy]"),
     ] {
         std::fs::write(&config, text).unwrap();
         let said = refuses(tallyd(&config));
@@ -215,7 +215,7 @@ async fn first_bundle_must_be_pinned_sufficiently_signed_and_within_its_validity
     assert!(said.contains("is not the one that [policy] pins") && said.contains(&first.digest().to_string()), "{said}");
     std::fs::write(&file, b"[policy]").unwrap();
     let said = refuses(tallyd(&config));
-    assert!(said.contains("is no signed policy bundle"), "{said}");
+    assert!(said.contains("is not a signed policy bundle"), "{said}");
     let mut unsigned = first.envelope.to_bytes();
     let signature = unsigned.len() - 1;
     unsigned[signature] ^= 1;
@@ -226,5 +226,5 @@ async fn first_bundle_must_be_pinned_sufficiently_signed_and_within_its_validity
     let directory = text.split("[policy]").next().unwrap().replace("[tls]", "bundle_dir = \"../policy\"\n[tls]");
     std::fs::write(&config, directory.replace("\"development\"", "\"production\"")).unwrap();
     let said = refuses(tallyd(&config));
-    assert!(said.contains("`bundle_dir` is a policy that nobody has signed"), "{said}");
+    assert!(said.contains("`bundle_dir` names an unsigned policy"), "{said}");
 }

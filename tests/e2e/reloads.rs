@@ -91,7 +91,7 @@ async fn whose_certificate_has_expired_is_nobody(cluster: &Cluster, authority: &
     let ended = watched.message().await.unwrap_err();
     for refused in [ended, status(&open).await.unwrap_err()] {
         let detail = refused.get_details_error_info().unwrap().metadata["detail"].clone();
-        assert!(detail.contains("the certificate of this connection expired at"), "{detail}");
+        assert!(detail.contains("the TLS certificate of this connection expired at"), "{detail}");
         assert_eq!(raw::typed::<()>(Err(refused)).1, Reason::UnknownClient);
     }
     // The node soon closes the connection. Otherwise a client with a renewed certificate would never present it.
@@ -100,7 +100,7 @@ async fn whose_certificate_has_expired_is_nobody(cluster: &Cluster, authority: &
     // New connections fail, and the SDK reports why.
     std::fs::write(cluster.dir.path().join("payouts-1/client.pem"), &short.cert).unwrap();
     let told = cluster.at(0).node().await.unwrap_err().to_string();
-    assert!(told.contains("the profile's certificate has expired"), "{told}");
+    assert!(told.contains("the profile's TLS certificate expired"), "{told}");
 }
 
 /// Connects twice with a client that stores session tickets, and returns the kind of each handshake.

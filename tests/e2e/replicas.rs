@@ -185,7 +185,7 @@ async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_b
     second.run();
     second.promote();
     owner(&cluster, &all, Some(old), 0).await;
-    assert!(all[1 - old].log().contains("the database has lost entries; this replica gives them back"));
+    assert!(all[1 - old].log().contains("the database has lost entries; this replica is restoring them"));
     let client = cluster.at(0);
     assert!(
         matches!(client.request(intent.request_id()).await.unwrap().state, RequestState::Completed(Some(s)) if *s == signed)

@@ -66,7 +66,7 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
     copy(&backup, &data);
     cluster.launch(2, &[]);
     cluster.serving(2).await;
-    assert!(cluster.log_of(2).contains("a peer shows what this node has signed and does not have"));
+    assert!(cluster.log_of(2).contains("a peer holds this node's signature over state that this node has lost"));
 
     let said = sign(&cluster.at(2), say("from the restored node")).await;
     assert_eq!(reason(said), Reason::Recovering);
@@ -168,7 +168,7 @@ async fn node_refuses_to_start_with_a_tampered_audit_log() {
     at.iter().for_each(|i| bytes[*i] ^= 1);
     std::fs::write(&path, bytes).unwrap();
     let said = cluster.refuses_to_start(0);
-    assert!(said.contains("are not those that were signed"), "{said}");
+    assert!(said.contains("do not match its signed checkpoint"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -173,7 +173,7 @@ async fn refusals(endpoint: &Endpoint, caller: &Caller) {
     let tx = endpoint.transfer(&evm_address(&unlisted).unwrap(), 1);
     let mut elsewhere = endpoint.transfer(hot, 1);
     elsewhere["chainId"] = json!("0x89");
-    for (tx, part) in [(tx, "no key of address"), (elsewhere, "eip155:137")] {
+    for (tx, part) in [(tx, "no key for address"), (elsewhere, "eip155:137")] {
         let error = caller.call("eth_signTransaction", json!([tx])).await.unwrap_err();
         assert_eq!((error["code"].as_i64(), &error["data"]["reason"]), (Some(-32602), &json!("MALFORMED")));
         assert!(error["message"].as_str().unwrap().contains(part), "{error}");

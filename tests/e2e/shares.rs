@@ -48,7 +48,7 @@ pub async fn a_lost_share_is_seen_by_all(cluster: &mut Cluster) {
         known(cluster, at, "hot", [Opens; 3]).await;
     }
     assert_eq!((lost(cluster), number(cluster, 0, "tally_keys_by_signers{signers=\"last\"}")), (1.0, 1.0));
-    assert!(cluster.log_of(2).contains("this node has lost its share: its token does not have the key that sealed it"));
+    assert!(cluster.log_of(2).contains("this node has lost its share: its HSM does not have the key that encrypted it"));
     // Signing still works, so the loss would otherwise go unnoticed.
     sign(&cluster.at(0), say("without the third")).await.unwrap();
 }

@@ -103,7 +103,7 @@ async fn stolen_client_or_auditor_credentials_are_revoked_immediately() {
     let roster = std::fs::read_to_string(cluster.dir.path().join("policy/roster.toml")).unwrap();
     let entry = entry_of(&roster, "reader");
     let (diff, proposed) = desk.change(4, "roster.toml", &entry, "");
-    assert_eq!(words(&diff), ["reader: the client is gone (tenant acme, groups none)"]);
+    assert_eq!(words(&diff), ["reader: the client is removed (tenant acme, groups none)"]);
     assert_eq!((&diff["at_once"], &proposed["state"]), (&true.into(), &"active".into()), "{proposed}");
     assert_eq!(reason(watcher.ended().await), Reason::UnknownClient);
     active(&cluster, 4).await;

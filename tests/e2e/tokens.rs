@@ -68,7 +68,7 @@ async fn node_with_a_hung_hsm_still_signs_with_already_decrypted_shares() {
         verified_ed25519(&fast, text.as_bytes(), &said.signature);
     }
     let hsm = node.node().await.unwrap().hsm;
-    assert!(hsm.error.as_ref().is_some_and(|e| e.contains("did not answer") || e.contains("is down")), "{hsm:?}");
+    assert!(hsm.error.as_ref().is_some_and(|e| e.contains("did not respond") || e.contains("is down")), "{hsm:?}");
     // A new share cannot be encrypted.
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
     let create = node.seal(Order::create_key(key("new"), spec)).unwrap();

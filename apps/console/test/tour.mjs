@@ -150,7 +150,7 @@ async function twoPersonsApproveAtTwoNodes() {
   await dana.open(at(1));
   await dana.protocol.send("WebAuthn.setResponseOverrideBits", { ...dana.device, isBadUV: true });
   await dana.press("Approve");
-  await dana.sees("the device has not checked who uses it");
+  await dana.sees("the device did not verify its user");
   await dana.protocol.send("WebAuthn.setResponseOverrideBits", dana.device);
 
   // By the keyboard alone; and no key but Enter on the button approves.

@@ -132,7 +132,7 @@ pub async fn note_outcome(Call { node, client, envelope }: Call) -> Result<(), R
     let row = node.store.request(&said.tenant, &said.request_id)?;
     let row = row.filter(|row| row.claim.intent_digest == said.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
-        Err(range("outcomes are logged under a bundle of edition 2"))
+        Err(range("reporting an outcome requires bundle edition 2"))
     } else if row.claim.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
         Err(range("this node has no signature of the request"))
     } else if said.at > now().plus(CLOCK_TOLERANCE_MS) {

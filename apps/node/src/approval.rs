@@ -218,7 +218,7 @@ async fn store_waiting(
         let tenants = tenants::of(node.bundle().roster());
         if !tenants::may_take(WAITING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
-                "{WAITING_MAX} requests can wait for approvals at this node, and this tenant has no more of these places"
+                "this node allows {WAITING_MAX} requests pending approval, and this tenant has used up its quota"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }

@@ -36,7 +36,7 @@ pub async fn freeze(call: Call) -> Result<v1::FreezeResponse, Refusal> {
 
 fn check_not_lifted(node: &Node, frozen: &Frozen) -> Result<(), Refusal> {
     if node.freezes.known().is_lifted(&frozen.name()) {
-        let detail = "this request's freeze has been lifted; draw a new request id to freeze again";
+        let detail = "this request's freeze has been lifted; use a new request ID to freeze again";
         return Err(Refusal::new(Reason::FreezeNotFound).with("detail", detail));
     }
     Ok(())
@@ -92,7 +92,7 @@ fn check_room(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Refusal
     if *scope == Scope::All || may_take(IN_FORCE_MAX, &owners, tenant, &tenants::of(node.bundle().roster())) {
         return Ok(());
     }
-    let detail = "the rest of this node's freezes of keys is for other tenants; lift some, or ask another node";
+    let detail = "this node's remaining capacity for key freezes is reserved for other tenants; lift some freezes, or ask another node";
     Err(Refusal::new(Reason::Overloaded).with("detail", detail))
 }
 

@@ -223,7 +223,7 @@ impl Conditions {
     }
 
     fn amounts(&mut self, filter: &Filter) -> Result<(), ActivityError> {
-        let want = "a number such as 2500 or 0.05, with a point and without marks between thousands";
+        let want = "a number such as 2500 or 0.05, with a decimal point and no thousands separators";
         let read = |field, text: &str, none: &str| match text.trim() {
             "" => Ok(none.to_owned()),
             text => sortable(text).ok_or(ActivityError::Filter { field, want }),
@@ -311,7 +311,7 @@ impl Index {
             let name =
                 after.split_once('/').and_then(|(tenant, id)| Tenant::parse(tenant).ok().zip(RequestId::from_hex(id)));
             let last = name.map(|(tenant, id)| self.find(scope, &tenant, id, 0)).transpose()?.flatten();
-            let want = "from this node's answer; begin with the first page again";
+            let want = "from this node's previous response; start again from the first page";
             conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", want })?.place);
         }
         let found =

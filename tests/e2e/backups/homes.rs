@@ -55,7 +55,7 @@ pub async fn fill_through_crashes(cluster: &mut Cluster) -> Kept {
     let dies_with = async |cluster: &mut Cluster, rows: u32, place: &str| {
         cluster.died(0).await;
         let said = cluster.printed(0, &verify);
-        assert!(said.contains(&format!("has its fingerprints: {rows};")), "{place}: {said}");
+        assert!(said.contains(&format!("matches its fingerprints: {rows};")), "{place}: {said}");
     };
     dies_with(cluster, 1, "backup-page.after").await;
     for (place, rows) in [

@@ -18,9 +18,9 @@ pub fn verify(cluster: &Cluster) {
     std::fs::write(cluster.file("typed"), paper).unwrap();
     for (second, reason, words) in [
         ("", "TOO_FEW_PARTS", "1 given, 2 needed"),
-        (" --part node-1.part-1", "PART_TWICE", "part 1"),
+        (" --part node-1.part-1", "PART_TWICE", "recovery share 1"),
         (" --part node-2.part-2", "PARTS_MIXED", "node-2.part-2"),
-        (" --part typed", "PART_MISTYPED", "typed: the part is mistyped in group 10"),
+        (" --part typed", "PART_MISTYPED", "typed: the recovery share is mistyped in group 10"),
     ] {
         let no = cluster.answer(1, &format!("tally backup verify {file} --part node-1.part-1{second}"));
         assert!(no["reason"] == reason && no["message"].as_str().unwrap().contains(words), "{no}");

@@ -204,7 +204,7 @@ fn the_first_node_restores(cluster: &Cluster) {
     let end =
         Backup::seal(end, &tally_medium::read_key(&cluster.file("node-1.pem")).unwrap(), hot.made, &mut rand::rng());
     tally_medium::Medium::at(&cluster.file("stale")).write(&end.unwrap()).unwrap();
-    assert!(cluster.printed(1, &stale).contains("does not vouch for end.hot"));
+    assert!(cluster.printed(1, &stale).contains("cannot verify end.hot"));
     assert!(cluster.printed(0, restore).contains("key fast: epoch 2"));
     assert!(cluster.printed(1, restore).contains("no open request"));
 }

@@ -23,7 +23,7 @@ pub async fn all_schemes(cluster: &Cluster) {
         );
         cluster.printed(0, &format!("{line} --dry-run"));
         let (printed, file) = (cluster.printed(0, &line), cluster.file(&format!("{name}.txt")));
-        assert!(cluster.printed(1, &line).contains("not overwritten"));
+        assert!(cluster.printed(1, &line).contains("will not be overwritten"));
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let text = std::fs::read_to_string(file).unwrap();
         let values = |name: &str| text.lines().filter_map(|line| line.strip_prefix(name)).collect::<Vec<_>>();

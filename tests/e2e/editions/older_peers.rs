@@ -66,7 +66,7 @@ fn passkeys_are_not_signed_into_a_bundle(cluster: &Cluster, first: &Signed) {
         std::fs::write(file, content).unwrap();
     }
     let said = cluster.printed(1, "tally policy sign next --previous first.bundle --dry-run");
-    assert!(said.contains("nothing is signed: node-2, node-3 cannot read console.toml"), "{said}");
+    assert!(said.contains("nothing was signed: node-2, node-3 cannot read console.toml"), "{said}");
 }
 
 /// Version 0.1.0 time-locks the removal of a right. A node that voted earlier than those peers would block every other

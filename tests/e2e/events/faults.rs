@@ -68,10 +68,10 @@ async fn faulty_sink_is_reported_blocks_nothing_and_loses_no_events() {
     start(&mut cluster, 0).await;
     let told = refusals(&cluster, 3).await;
 
-    assert!(fault(&cluster, "moved").await.contains("no redirect is followed") && receiver.got("elsewhere").is_empty());
+    assert!(fault(&cluster, "moved").await.contains("redirects are not followed") && receiver.got("elsewhere").is_empty());
     let private = fault(&cluster, "private").await;
     assert!(private.contains("is a private address") && private.contains("to `allow`"), "{private}");
-    assert!(fault(&cluster, "stranger").await.contains("no TLS with"));
+    assert!(fault(&cluster, "stranger").await.contains("the TLS handshake with"));
     assert!(stranger.got("stranger").is_empty() && stranger.got("private").is_empty());
     let busy = once(&cluster, "busy", |sink| sink.failing.is_some()).await;
     assert!(busy.next_try.unwrap() >= busy.failing.unwrap().0.plus(2 * HOUR_MS));
@@ -128,7 +128,7 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
         (usual.replace("\"webhook\"", "\"slack\""), "`url_file`"),
         (usual.replace("[\"*\"]", "[\"acmee\"]"), "of the tenant `acmee`"),
         (usual.clone() + "since = \"node-1/999999\"", "has only"),
-        (usual.clone() + "since = \"node-2/0\"", "the cursor is of node-2"),
+        (usual.clone() + "since = \"node-2/0\"", "the cursor belongs to node-2"),
     ] {
         sinks::configure(cluster, 0, &wrong);
         cluster.hang_up(0);
@@ -162,7 +162,7 @@ async fn no_event_is_lost_when_node_or_server_is_killed_during_delivery() {
     sinks::configure(&cluster, 0, &(receiver.webhook("ledger", REQUESTS) + &nats.sink(REQUESTS)));
     start(&mut cluster, 0).await;
     refusals(&cluster, 1).await;
-    assert!(fault(&cluster, "nats").await.contains("no stream takes tally.events.acme.request.asked.v1"));
+    assert!(fault(&cluster, "nats").await.contains("no stream matches tally.events.acme.request.asked.v1"));
     nats.make_stream().await;
     for round in 0..4 {
         refusals(&cluster, 20).await;

@@ -37,12 +37,12 @@ pub fn the_medium_proves_itself_offline(cluster: &Cluster) {
         assert!(said.contains(wanted) && !said.contains(CANARY), "{said}");
     };
     for domain in ["domain.twice.", "cards.by-subject."] {
-        verify(0, domain, "rows: 1, with a card number that opens and has its fingerprints: 1");
+        verify(0, domain, "rows: 1, with a card number that decrypts and matches its fingerprints: 1");
     }
     verify(0, "resident.rsa", "signs for the recorded public key");
     verify(1, "kek.vault.", "check values: 1; NOT backed up: KEK version 1");
     with_bad_file(cluster, "cards.twice.", false, || verify(1, "domain.twice.", "page 0 of `twice` is missing"));
-    with_bad_file(cluster, "domain.twice.", true, || verify(1, "domain.twice.", "not the one that the manifest"));
+    with_bad_file(cluster, "domain.twice.", true, || verify(1, "domain.twice.", "does not match the signed manifest"));
     with_bad_file(cluster, "home.", true, || verify(1, "domain.twice.", "forged"));
     with_bad_file(cluster, "home.", false, || verify(1, "domain.twice.", "no signed manifest"));
 }

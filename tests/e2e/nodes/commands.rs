@@ -41,12 +41,12 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
     run("key create fast --scheme ed25519 --threshold 2", 0, "");
     run("audit export --out before", 0, "");
     run("dev replace node-9 --dir d", 2, "only node-1 to node-3");
-    run("dev replace node-3 --dir d", 0, "the new node-3 has learnt");
+    run("dev replace node-3 --dir d", 0, "the new node-3 has finished state sync");
     run("audit export --out logs", 0, "");
     std::fs::rename(dir.path().join("before/node-3"), dir.path().join("logs/node-3@old")).unwrap();
     run("audit verify logs --bundle d/policy.bundle", 0, "node-3 (former machine): verified");
 
-    run("policy nodes d/policy --remove node-1 --remove node-2", 2, "1 of the nodes stay");
+    run("policy nodes d/policy --remove node-1 --remove node-2", 2, "1 of the nodes would remain");
     run("policy nodes d/policy --remove node-1 --dry-run", 0, "cannot be replaced");
     let (identity, tls) = (admins::admin(9).verifying_key(), "9".repeat(64));
     let card = format!(
@@ -62,12 +62,12 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
     run("policy nodes d/policy card.toml", 2, "already");
     let sign =
         "policy sign d/policy --key d/client/admins/alice.key --key d/client/admins/bob.key --out 3.bundle --previous";
-    run(&format!("{sign} d/policy.bundle"), 1, "no node would take");
+    run(&format!("{sign} d/policy.bundle"), 1, "no node would accept");
     run(&format!("{sign} d/node-3/first.bundle"), 0, "2 of node-1, node-3");
     until("policy propose 3.bundle", 5, "node-1: NODE_NOT_ACCEPTED");
     let end = admins::Signed::read(&dir.path().join("3.bundle")).bundle.header().validity.unwrap().not_after;
     run("policy propose 3.bundle", 5, ", when this bundle expires");
     run("--json policy propose 3.bundle", 5, &end.0.to_string());
     drop(up);
-    run("dev down --dir d", 0, "nothing runs");
+    run("dev down --dir d", 0, "no nodes are running");
 }

@@ -47,7 +47,7 @@ pub async fn a_signer_joins_and_gets_a_share(cluster: &mut Cluster, active: &Sig
     // Wait for the request IDs to be copied, as the manual requires before a former holder is stopped. One of the other
     // two former holders has already left the roster.
     for i in [0, 1, JOINER] {
-        let has_copied = async |_| cluster.log_of(i).find("has the request ids of the key's former holders");
+        let has_copied = async |_| cluster.log_of(i).find("copied the request IDs from the key's former holders");
         until(cluster, i, "copies the ids", has_copied).await;
     }
     signs(cluster, JOINER).await;
@@ -92,9 +92,9 @@ pub async fn disks_that_cannot_come_back_say_so(cluster: &mut Cluster) {
     lose_disk(cluster, WITNESS);
     cluster.launch(WITNESS, &[]);
     cluster.serving(WITNESS).await;
-    until(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("can never learn")).await;
+    until(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("this machine cannot finish state sync")).await;
     let (exit, status) = crate::key_ends::tally(cluster, "node status");
-    assert!(exit == 5 && status["not_well"].to_string().contains("never learn and must be replaced"), "{status}");
+    assert!(exit == 5 && status["not_well"].to_string().contains("never finish state sync and must be replaced"), "{status}");
 
     lose_disk(cluster, 0);
     let said = cluster.refuses_to_start(0);

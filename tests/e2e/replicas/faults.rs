@@ -113,15 +113,15 @@ async fn crashes_hangs_and_partitions_cause_no_double_signing_overspending_or_lo
         let third = taken_over(&cluster, &all, second).await;
         under_way(&progress).await;
         all[second].signal(Signal::CONT);
-        all[second].says("starts again, as a follower").await;
+        all[second].says("restarting as a follower").await;
 
         relays[third].cut_off(true);
         taken_over(&cluster, &all, third).await;
-        all[third].says("starts again, as a follower").await;
+        all[third].says("restarting as a follower").await;
         relays[third].cut_off(false);
 
         under_way(&progress).await;
-        let timeouts = || all.iter().map(|r| r.log().matches("an append is tried again").count()).sum::<usize>();
+        let timeouts = || all.iter().map(|r| r.log().matches("retrying a journal append").count()).sum::<usize>();
         let before = timeouts();
         server.signal(Signal::STOP);
         wait_until("an append times out", async || timeouts() > before).await;

@@ -295,7 +295,7 @@ mod tests {
         // A node's report on itself outweighs the reports of others.
         let views = vec![says("node-1", [GOOD; 3]), says("node-3", [GOOD, GOOD, ("unsealable", "")])];
         let line = "key hot: signs only with node-1 and node-2: losing one more share loses the key; node-3 has lost its share: its \
-                    token does not have the key that sealed it";
+                    HSM does not have the key that encrypted it";
         assert_eq!(verdict(views), (false, line.into()));
         let (well, line) = verdict(vec![says("node-1", [GOOD, ("missing", ""), ("damaged", "away")])]);
         assert!(!well && line.starts_with("key hot: LOST: 1 of the 2 required shares remain"), "{line}");

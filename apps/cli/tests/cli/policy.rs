@@ -161,10 +161,10 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     assert!(world.tally(&["policy", "show", "2.bundle"]).stdout.contains("not checked"));
     replace(&world, "p/bundle.toml", "version = 2", "version = 40");
     let gap = sign(&["--previous", "2.bundle", "--dry-run"]);
-    assert!(gap.code == 1 && gap.stderr.contains("version 40 does not follow: the next is 2 + 1"), "{}", gap.stderr);
+    assert!(gap.code == 1 && gap.stderr.contains("version 40 does not follow the active bundle: the next version must be 2 + 1"), "{}", gap.stderr);
     let long = sign(&["--days", "31", "--dry-run"]);
     assert!(
-        long.code == 1 && long.stderr.contains("valid for 31 days; it must be more than none and at most 30 days"),
+        long.code == 1 && long.stderr.contains("valid for 31 days; the validity period must be greater than zero and at most 30 days"),
         "{}",
         long.stderr
     );
@@ -185,8 +185,8 @@ fn next_signer_is_shown_who_gains_and_loses_which_rights() {
     replace(&world, "q/roster.toml", "groups = [\"operators\"]\n\n[[admin]]", "groups = []\n\n[[admin]]");
     let diff = world.tally(&["policy", "diff", "p", "q"]);
     for part in [
-        "groups.toml risk: out of the group of persons: dave",
-        "operator: the client leaves group operators; may take freeze from operator, veto_policy from operator",
+        "groups.toml risk: removed from the approver group: dave",
+        "operator: the client leaves group operators; may revoke freeze from operator, veto_policy from operator",
         "- count 20 per 1h, list vendors, by to\n      + count 30 per 1h, list vendors, by to",
         "&& context.tx.item == \"8\"",
         "propose them in a separate bundle",

@@ -44,7 +44,7 @@ impl Uploading {
 fn put(node: &Node, client: &RosterClient, request: &v1::PutContentRequest) -> Result<usize, Refusal> {
     let sha256 = Digest::from_slice(&request.sha256).ok_or_else(|| Refusal::malformed("sha256"))?;
     let of = ContentRef::new(sha256, request.size).ok_or_else(|| {
-        let detail = format!("the content has {} bytes, and 1 to {CONTENT_MAX_BYTES} fit", request.size);
+        let detail = format!("the content has {} bytes, but must have 1 to {CONTENT_MAX_BYTES}", request.size);
         Refusal::new(Reason::Oversized).with("field", "size").with("detail", detail)
     })?;
     let id = of.id(&client.tenant, &client.id);

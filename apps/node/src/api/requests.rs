@@ -123,7 +123,7 @@ fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal>
     let last = RequestId::from_hex(token).map(|id| node.store.request(tenant, &id)).transpose();
     let last = last?.flatten();
     last.map(|row| row.place).ok_or_else(|| {
-        let detail = "the page before was not this node's; begin with the first page again";
+        let detail = "the page token was not issued by this node; start again from the first page";
         Refusal::new(Reason::Malformed).with("field", "page_token").with("detail", detail)
     })
 }

@@ -74,7 +74,7 @@ fn begin(node: &Node, cursor: &str) -> Result<u64, Refusal> {
     let size = node.store.log_size()?;
     parse_cursor(node.name().as_str(), cursor, size).ok_or_else(|| {
         let detail = format!(
-            "the cursor is none that {0} has given; ask the node that it names, or begin anew without one or with {0}/0",
+            "the cursor was not issued by {0}; use the node that it names, or start again without a cursor or with {0}/0",
             node.name()
         );
         Refusal::new(Reason::ParameterRange).with("detail", detail)

@@ -84,7 +84,7 @@ fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
         refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
     };
     if done {
-        return Err(Refusal::new(Reason::AlreadySigned).with("detail", "the signature is there"));
+        return Err(Refusal::new(Reason::AlreadySigned).with("detail", "the signature already exists"));
     }
     if deciders.saturating_sub(released) < needed {
         return Err(with_counts(Reason::AlreadySigned));
@@ -147,7 +147,7 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
         return Err(Reason::Acl.into());
     }
     if !Action::CANCELLABLE.contains(&asked.action) {
-        let detail = "only what is to be signed or revealed, a key's end and a change of its shares can be cancelled";
+        let detail = "only requests to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled";
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
     Ok(asked)

@@ -78,7 +78,7 @@ pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet
         let detail = match accepted(&node.config, &subject) {
             Some(text) if text == wanted => continue,
             Some(_) if is_lost && accepted(&node.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
-            Some(_) => format!("its operator has accepted something else for {subject} than the bundle says"),
+            Some(_) => format!("its operator has accepted a change for {subject} that differs from the bundle"),
             None => format!("its operator has accepted nothing for {subject}"),
         };
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
@@ -99,7 +99,7 @@ pub fn check_gone(node: &Node, roster: &Roster, peer: &NodeName) -> Result<(), R
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
     if node.peers.status(peer).reachable && !text.ends_with(EVEN_IF_ALIVE) {
-        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} still answers")));
+        return Err(Refusal::new(Reason::NodeAlive).with("detail", format!("{peer} is still reachable")));
     }
     Ok(())
 }

@@ -46,7 +46,7 @@ fn of_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
         return Ok(());
     }
     let detail =
-        format!("the draft is for cluster `{named}`, and this node is of `{own}`; name that in its roster.toml");
+        format!("the draft is for cluster `{named}`, but this node belongs to `{own}`; correct the draft's roster.toml");
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
 }
 
@@ -65,7 +65,7 @@ pub fn simulated(
     let at = now();
     let judged = judged(node, intent, ApprovalInput::Silent, bundle, at);
     let judged = judged.and_then(|judged| check_freezes(node, intent, judged.as_ref()).map(|()| judged));
-    let detail = "what is wrapped, and the versions of KEKs, do not travel in an intent: this cannot be simulated";
+    let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
     let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
     match judged {
         Ok(judged) => {

@@ -46,11 +46,11 @@ pub fn check(
         return Ok(());
     }
     editions::check_staying(node, active, without)?;
-    Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(format!("an address: {error}")))?;
+    Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(format!("a node address is invalid: {error}")))?;
     let own = next.roster().node(node.name()).filter(|own| change.altered.contains(&own.name));
     if let Some(Err(fault)) = own.map(|own| node.tls.check(next.roster(), own)) {
         tracing::warn!(fault = format!("{fault:#}"), "the TLS certificate in use does not match the proposed bundle");
-        return Err(refused(format!("{} still uses a certificate for another key or address", node.name())));
+        return Err(refused(format!("{} still uses a TLS certificate for another key or address", node.name())));
     }
     let lost = lost_keys(node, active.roster(), next.roster());
     if lost.is_empty() {
@@ -91,7 +91,7 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
 pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step: Step) -> Result<(), Refusal> {
     if change.gone.contains(node.name()) {
         tracing::error!("this machine has been removed from the cluster; stop it");
-        return Err(refused("this machine has lost its seat"));
+        return Err(refused("this machine has been removed from the cluster"));
     }
     let active = node.bundle();
     let channels = Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(error.to_string()))?;

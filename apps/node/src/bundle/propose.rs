@@ -82,7 +82,7 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     }
     let active = node.bundle();
     if active.header().validity.is_none() {
-        let detail = "the active bundle is a directory, which nothing follows; begin with a signed one";
+        let detail = "the active bundle was loaded from a directory and cannot have a successor; start the cluster with a signed bundle";
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
     let opened = match opened(node, signed, &active).await {

@@ -70,7 +70,7 @@ fn check_may_veto(node: &Node, name: BundleName, client: &ClientId) -> Result<()
             if !takes_only_from(&changes(&node.bundle(), &next), client) {
                 return Ok(());
             }
-            let detail = "the bundle only takes powers from the client that asks; another client must veto it";
+            let detail = "the bundle only removes rights from the requesting client; another client must veto it";
             Err(Refusal::new(Reason::PolicyDenied).with("detail", detail))
         }
         known => Err(Refusal::new(Reason::BundleSettled).with("state", known.state.as_str())),

@@ -132,7 +132,7 @@ fn check_willing(
     stage: Stage,
 ) -> Result<(), Refusal> {
     if change.gone.contains(node.name()) {
-        return Err(nodes::refused("this machine is to lose its seat, and has no vote in that"));
+        return Err(nodes::refused("this machine cannot vote on its own removal"));
     }
     node.check_not_fenced()?;
     // A machine still in state sync does not count as a remaining node with full state. The change could also remove

@@ -105,7 +105,7 @@ fn read(bytes: &[u8]) -> Result<SignedBundle, Fault> {
 fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, Fault> {
     if signed.header().previous != Some(active.digest()) {
         return Err(Refusal::new(Reason::BundleChain)
-            .with("detail", "other rules have become active; begin the draft again")
+            .with("detail", "another bundle has become active; start a new draft")
             .into());
     }
     Ok(signed.open(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)

@@ -20,7 +20,7 @@ pub type Texts = BTreeMap<String, String>;
 pub fn texts(signed: &SignedBundle) -> Result<Texts, Fault> {
     let text = |(path, content): (String, Vec<u8>)| match String::from_utf8(content) {
         Ok(text) => Ok((path, text)),
-        Err(_) => Err(Fault::range(format!("{path} is not UTF-8, and a page cannot show it"))),
+        Err(_) => Err(Fault::range(format!("{path} is not UTF-8, so the console cannot show it"))),
     };
     signed.files().map_err(Fault::range)?.into_iter().map(text).collect()
 }

@@ -44,10 +44,10 @@ pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
     let (name, size) = (node.name(), node.sinks.outbox.log_end()?);
     let detail = match since {
         Since::Moment(time) => return first_since(node, *time).map(Position::at),
-        Since::Cursor(of, _) if of != name => format!("the cursor is of {of}, and this is {name}"),
+        Since::Cursor(of, _) if of != name => format!("the cursor belongs to {of}, but this node is {name}"),
         Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
         Since::Cursor(..) => {
-            format!("the log of {name} has only {size} leaves; after a restore or on a new machine, begin at a moment")
+            format!("the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp")
         }
     };
     Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
@@ -61,7 +61,7 @@ pub fn check_tenants(node: &Node, filter: &Filter) -> Result<(), Refusal> {
     let present = tenants::of(node.bundle().roster());
     for tenant in filter.tenants().filter(|tenant| !present.contains(tenant)) {
         if node.store.requests(tenant, None, 1)?.is_empty() {
-            let detail = format!("no client of the roster is of the tenant `{tenant}`, and it has no request here");
+            let detail = format!("the tenant `{tenant}` has no client in the roster and no request on this node");
             return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
         }
     }

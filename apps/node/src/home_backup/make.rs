@@ -43,7 +43,7 @@ pub async fn signing_key(node: &Node, id: ObjectId, scheme: HsmScheme) -> Made<P
         // crash. It is not destroyed, because a rolled-back store looks the same, and in that case the key is in use.
         Err(HsmError::KeyExists { .. }) => match node.hsm.create_signing_key(id, scheme).await {
             Err(HsmError::Configuration { .. }) => {
-                let detail = "this request was cut off before its key had a backup: ask again with a new request id";
+                let detail = "this request was interrupted before its key was backed up: retry with a new request ID";
                 return Err(Refusal::new(Reason::RequestIdConflict).with("detail", detail));
             }
             found => found,

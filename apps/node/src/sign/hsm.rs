@@ -47,7 +47,7 @@ impl Work for SignInHsm {
     ) -> Result<Self::Answer, Refusal> {
         let Intent { tenant, request_id, key, .. } = started.intent();
         if node.store.bound_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
-            let detail = "the machine that had this seat has signed it; show the request at another node";
+            let detail = "this node's previous machine has signed the request; fetch the result from another node";
             return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
         }
         let key = key.clone();

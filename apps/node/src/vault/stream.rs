@@ -72,7 +72,7 @@ impl Work for OpenStream {
         running: &Running,
     ) -> Result<Self::Answer, Refusal> {
         if running.before.is_some() {
-            return Err(Refusal::new(Reason::RequestIdConflict).with("detail", "an intent opens one stream, once"));
+            return Err(Refusal::new(Reason::RequestIdConflict).with("detail", "an intent can open only one stream; use a new request ID"));
         }
         running.record(started.open_stream_step(now())).await?;
         running.end_wait(OPENED);

@@ -101,7 +101,7 @@ fn stored_state_alone_prevents_a_second_vote_with_one_presignature() {
         cluster.switch_off(Guard::TakenFromPool);
         one_after_the_other(&mut cluster);
         let broken = &cluster.history.violations;
-        assert!(broken.iter().all(|what| what.ends_with("the presignature has served a vote")), "{broken:?}");
+        assert!(broken.iter().all(|what| what.ends_with("the presignature was already used for a vote")), "{broken:?}");
         refused += broken.len();
     }
     assert!(refused > 0);

@@ -296,7 +296,7 @@ fn file_with_security_codes_after_the_pans_is_rejected() {
         format!("{{\"pan\":\"{VISA} 003\"}}\n"),
     ] {
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
-        assert!(why.contains("line ") && why.contains("nobody may keep") && !why.contains("003"), "{text}: {why}");
+        assert!(why.contains("line ") && why.contains("must never be stored") && !why.contains("003"), "{text}: {why}");
     }
 }
 
