@@ -41,7 +41,7 @@ pub async fn drill(cluster: &Cluster) {
     cluster.backups_are(0, ended("unfinished")).await;
     waiting.kill().unwrap();
     waiting.wait().unwrap();
-    assert!(cluster.printed(1, "tally recovery status").contains("stopped half-way"));
+    assert!(cluster.printed(1, "tally recovery status").contains("was interrupted or is still running"));
 
     // A bad backup that only decryption can distinguish from a good one.
     let file = cluster.file(&cluster.backup_files(0, "share.fast")[0]);

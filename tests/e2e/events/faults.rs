@@ -126,7 +126,7 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
         (usual.replace("\"secret\"", "\"password\""), "`whsec_`"),
         (usual.replace("\"request\"", "\"signed\""), "no event has the type `signed`"),
         (usual.replace("\"webhook\"", "\"slack\""), "`url_file`"),
-        (usual.replace("[\"*\"]", "[\"acmee\"]"), "of the tenant `acmee`"),
+        (usual.replace("[\"*\"]", "[\"acmee\"]"), "the tenant `acmee` has no client"),
         (usual.clone() + "since = \"node-1/999999\"", "has only"),
         (usual.clone() + "since = \"node-2/0\"", "the cursor belongs to node-2"),
     ] {

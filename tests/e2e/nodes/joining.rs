@@ -94,7 +94,7 @@ pub async fn disks_that_cannot_come_back_say_so(cluster: &mut Cluster) {
     cluster.serving(WITNESS).await;
     until(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("this machine cannot finish state sync")).await;
     let (exit, status) = crate::key_ends::tally(cluster, "node status");
-    assert!(exit == 5 && status["not_well"].to_string().contains("never finish state sync and must be replaced"), "{status}");
+    assert!(exit == 5 && status["not_well"].to_string().contains("cannot finish state sync and must be replaced"), "{status}");
 
     lose_disk(cluster, 0);
     let said = cluster.refuses_to_start(0);

@@ -32,7 +32,7 @@ pub fn trouble(node: &NodeInfo) -> Option<String> {
     let learning = node.learning.as_ref()?;
     let open: Vec<_> = learning.tellers.iter().filter(|t| !t.done).map(|t| t.node.as_str()).collect();
     let why = if learning.tellers.len() < learning.needed as usize {
-        "too few sync sources remain, so it can never finish state sync and must be replaced; see docs/operate/state-sync.md".into()
+        "too few sync sources remain, so it cannot finish state sync and must be replaced; see docs/operate/state-sync.md".into()
     } else if open.is_empty() {
         "it is storing the keys that it received".into()
     } else {
