@@ -1,9 +1,9 @@
-import { indexed } from "./api.js";
-import { choice, download, field, fill, h, Outcome, table, theirs } from "./dom.js";
+import { callWhenIndexed } from "./api.js";
+import { download, dropdown, field, fill, h, StatusArea, table, userText } from "./dom.js";
 import { payee } from "./payment.js";
-import { badge, what } from "./request.js";
+import { badge, requestTitle } from "./request.js";
 import { linkTo } from "./waiting.js";
-import { language, t, time } from "./words.js";
+import { formatTime, language, t } from "./words.js";
 const STATES = [
     "waiting",
     "signed",
@@ -24,7 +24,7 @@ export async function activity(query) {
         most: h("input", { inputmode: "decimal" }),
         since: h("input", { type: "date" }),
         until: h("input", { type: "date" }),
-        state: choice([["", t("any")], ...STATES.map((state) => [state, t(`state ${state}`)])]),
+        state: dropdown([["", t("any")], ...STATES.map((state) => [state, t(`state ${state}`)])]),
     };
     for (const [name, input] of Object.entries(inputs))
         input.value = new URLSearchParams(query).get(name) ?? "";
@@ -34,39 +34,39 @@ export async function activity(query) {
         since: inputs.since.value ? Date.parse(`${inputs.since.value}T00:00`) : null,
         until: inputs.until.value ? Date.parse(`${inputs.until.value}T24:00`) : null,
     });
-    const [outcome, results] = [new Outcome(), h("div", "")];
-    const tell = (left) => outcome.say("soft", t("indexing", left));
+    const [statusArea, results] = [new StatusArea(), h("div", "")];
+    const onProgress = (remaining) => statusArea.show("soft", t("indexing", remaining));
     const row = (entry) => [
-        time(entry.time),
-        h("a", { href: linkTo(entry), "data-step": "" }, theirs(what(entry))),
+        formatTime(entry.time),
+        h("a", { href: linkTo(entry), "data-step": "" }, userText(requestTitle(entry))),
         entry.payments[0] && entry.payment_count === 1 && payee(entry.payments[0].payee, entry.payments[0].address),
-        entry.note && theirs(entry.note),
+        entry.note && userText(entry.note),
         badge(entry),
     ];
-    const search = async (wanted, before, after) => {
-        const { entries, next } = await indexed("search", { filter: wanted, after, language }, tell);
-        const all = [...before, ...entries];
-        fill(outcome.element, h("p", "soft", t(all.length === 0 ? "nothingFound" : next ? "foundMore" : "found", all.length)));
+    const search = async (criteria, loaded, after) => {
+        const { entries, next } = await callWhenIndexed("search", { filter: criteria, after, language }, onProgress);
+        const all = [...loaded, ...entries];
+        fill(statusArea.element, h("p", "soft", t(all.length === 0 ? "nothingFound" : next ? "foundMore" : "found", all.length)));
         const more = next &&
-            h("div", "row", outcome.button(t("more"), "", () => search(wanted, all, next)));
+            h("div", "row", statusArea.button(t("more"), "", () => search(criteria, all, next)));
         fill(results, all.length > 0 && table([t("time"), t("amount"), t("to"), t("note"), t("state")], all.map(row), true), more);
     };
     const csv = async () => {
-        const [parts, wanted] = [[], filter()];
+        const [parts, criteria] = [[], filter()];
         let after = "";
         do {
-            const part = await indexed("csv", { filter: wanted, after, language }, tell);
+            const part = await callWhenIndexed("csv", { filter: criteria, after, language }, onProgress);
             parts.push(part.csv);
             after = part.next;
         } while (after);
         download("tally-activity.csv", "text/csv", parts);
     };
     const fields = Object.entries(inputs).map(([name, input]) => field(t(`find ${name}`), input, name === "text" ? "wide" : ""));
-    const form = outcome.form(fields, t("search"), "primary", () => {
+    const form = statusArea.form(fields, t("search"), "primary", () => {
         history.replaceState(null, "", `#activity/${new URLSearchParams(Object.entries(values()).filter(([, value]) => value))}`);
         return search(filter(), [], "");
     });
-    form.append(outcome.button(t("csv"), "", csv));
-    void outcome.run(() => search(filter(), [], ""));
-    return [form, outcome.element, results];
+    form.append(statusArea.button(t("csv"), "", csv));
+    void statusArea.run(() => search(filter(), [], ""));
+    return [form, statusArea.element, results];
 }

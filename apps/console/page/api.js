@@ -1,32 +1,32 @@
-export class Refused extends Error {
-    fault;
-    constructor(fault) {
-        super(fault.sentence);
-        this.fault = fault;
+export class ApiError extends Error {
+    body;
+    constructor(body) {
+        super(body.sentence);
+        this.body = body;
     }
 }
-let ahead = 0;
-export const now = () => Date.now() + ahead;
+let clockOffsetMs = 0;
+export const now = () => Date.now() + clockOffsetMs;
 export async function call(name, body = {}, idle = false) {
     const headers = { "content-type": "application/json", ...(idle ? { "tally-idle": "1" } : {}) };
-    const answer = await fetch(`/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => null);
-    if (!answer)
-        throw new Refused({ reason: "NO_ANSWER", sentence: "", facts: {} });
-    if (answer.ok)
-        return answer.json();
-    const isOurs = answer.headers.get("content-type") === "application/json";
-    throw new Refused(isOurs ? await answer.json() : { reason: String(answer.status), sentence: await answer.text(), facts: {} });
+    const response = await fetch(`/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => null);
+    if (!response)
+        throw new ApiError({ reason: "NO_ANSWER", sentence: "", facts: {} });
+    if (response.ok)
+        return response.json();
+    const isJson = response.headers.get("content-type") === "application/json";
+    throw new ApiError(isJson ? await response.json() : { reason: String(response.status), sentence: await response.text(), facts: {} });
 }
-export async function hello(idle = false) {
-    const answer = await call("hello", {}, idle);
-    ahead = answer.time - Date.now();
-    return answer;
+export async function fetchNodeInfo(idle = false) {
+    const response = await call("hello", {}, idle);
+    clockOffsetMs = response.time - Date.now();
+    return response;
 }
-export async function indexed(name, body, tell) {
+export async function callWhenIndexed(name, body, onProgress) {
     for (;;) {
-        const answer = await call(name, body);
-        if (answer.behind === 0)
-            return answer;
-        tell(answer.behind);
+        const response = await call(name, body);
+        if (response.behind === 0)
+            return response;
+        onProgress(response.behind);
     }
 }

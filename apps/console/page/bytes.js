@@ -9,10 +9,10 @@ export function toBase64(bytes) {
 export const random = (length) => crypto.getRandomValues(new Uint8Array(length));
 export function join(parts) {
     const all = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-    let at = 0;
+    let offset = 0;
     for (const part of parts) {
-        all.set(part, at);
-        at += part.length;
+        all.set(part, offset);
+        offset += part.length;
     }
     return all;
 }
@@ -29,14 +29,14 @@ function varint(number) {
         bytes.push((rest % 128) + 128);
     return Uint8Array.from([...bytes, rest]);
 }
-export function message(fields) {
+export function encodeMessage(fields) {
     const encode = (number, value) => {
         if (typeof value === "number")
             return value === 0 ? [] : [varint(number * 8), varint(value)];
         if (typeof value === "string")
             return encode(number, utf8(value));
         if (Array.isArray(value))
-            return value.flatMap((one) => encode(number, one));
+            return value.flatMap((item) => encode(number, item));
         return value.length === 0 ? [] : [varint(number * 8 + 2), varint(value.length), value];
     };
     return join(Object.entries(fields).flatMap(([number, value]) => encode(Number(number), value)));

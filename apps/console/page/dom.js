@@ -1,10 +1,10 @@
-import { Refused } from "./api.js";
-import { why } from "./words.js";
-function nodes(children) {
-    return children.flatMap((child) => (Array.isArray(child) ? nodes(child) : child ? [child] : []));
+import { ApiError } from "./api.js";
+import { formatError } from "./words.js";
+function flatten(children) {
+    return children.flatMap((child) => (Array.isArray(child) ? flatten(child) : child ? [child] : []));
 }
 export function fill(element, ...children) {
-    element.replaceChildren(...nodes(children));
+    element.replaceChildren(...flatten(children));
     return element;
 }
 export function h(tag, attributes, ...children) {
@@ -14,28 +14,28 @@ export function h(tag, attributes, ...children) {
     }
     return fill(element, ...children);
 }
-export const theirs = (text) => h("bdi", "", text);
+export const userText = (text) => h("bdi", "", text);
 export const code = (text) => h("code", "", text);
 export const pre = (text) => h("pre", { tabindex: "0" }, text);
-export const items = (all) => all.length > 0 &&
-    h("ul", "", all.map((one) => h("li", "", one)));
-export const folded = (title, ...content) => h("details", "", h("summary", "", title), content);
-export const facts = (rows) => h("dl", "", rows
-    .filter(([, value]) => nodes([value]).length > 0)
+export const bulletList = (all) => all.length > 0 &&
+    h("ul", "", all.map((item) => h("li", "", item)));
+export const collapsible = (title, ...content) => h("details", "", h("summary", "", title), content);
+export const definitionList = (rows) => h("dl", "", rows
+    .filter(([, value]) => flatten([value]).length > 0)
     .map(([name, value]) => [h("dt", "", name), h("dd", "", value)]));
-export function table(headings, rows, bare = false) {
-    const cell = (content, column) => h("td", { role: "cell", ...(bare ? {} : { "data-name": headings[column] ?? "" }) }, content);
+export function table(headings, rows, omitLabels = false) {
+    const cell = (content, column) => h("td", { role: "cell", ...(omitLabels ? {} : { "data-name": headings[column] ?? "" }) }, content);
     const head = h("thead", "", h("tr", "", headings.map((heading) => h("th", { scope: "col" }, heading))));
     return h("table", "", head, h("tbody", "", rows.map((row) => h("tr", { role: "row" }, row.map(cell)))));
 }
 export const field = (label, input, style = "") => h("label", style, label, input);
-export const tick = (label, input) => h("label", "tick", input, label);
+export const checkboxField = (label, input) => h("label", "tick", input, label);
 export const checkbox = () => h("input", { type: "checkbox" });
-export const choice = (options) => h("select", "", options.map(([value, text]) => h("option", { value }, text)));
-export class Outcome {
+export const dropdown = (options) => h("select", "", options.map(([value, text]) => h("option", { value }, text)));
+export class StatusArea {
     element = h("div", { role: "status", tabindex: "-1" });
     busy = false;
-    say(style, ...content) {
+    show(style, ...content) {
         fill(this.element, h("div", style, content));
         this.element.scrollIntoView({ block: "nearest" });
     }
@@ -49,9 +49,9 @@ export class Outcome {
             await work();
         }
         catch (error) {
-            if (error instanceof Refused && error.fault.reason === "LOGGED_OUT")
+            if (error instanceof ApiError && error.body.reason === "LOGGED_OUT")
                 redraw();
-            this.say("bad", why(error));
+            this.show("bad", formatError(error));
         }
         this.busy = false;
         document.body.ariaBusy = "false";
@@ -70,8 +70,8 @@ export class Outcome {
         return form;
     }
 }
-export function redraw(done) {
-    dispatchEvent(new CustomEvent("redraw", { detail: done }));
+export function redraw(notice) {
+    dispatchEvent(new CustomEvent("redraw", { detail: notice }));
 }
 export function download(name, type, parts) {
     const href = URL.createObjectURL(new Blob(parts, { type }));

@@ -1,10 +1,10 @@
 import { call } from "./api.js";
 import { fromBase64 } from "./bytes.js";
-import { choice, download, facts, field, fill, folded, h, items, Outcome, pre, redraw, table, theirs, } from "./dom.js";
-import { changes } from "./nodes.js";
+import { bulletList, collapsible, definitionList, download, dropdown, field, fill, h, pre, redraw, StatusArea, table, userText, } from "./dom.js";
+import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
 import { BUNDLE, bundle } from "./statements.js";
-import { fault, list, span, t, time } from "./words.js";
+import { formatApiError, formatDuration, formatList, formatTime, t } from "./words.js";
 function difference(before, after) {
     const parts = [...new Set([...Object.keys(before), ...Object.keys(after)])]
         .filter((path) => before[path] !== after[path])
@@ -24,45 +24,45 @@ function difference(before, after) {
 export class Draft {
     session;
     active;
-    outcome = new Outcome();
+    statusArea = new StatusArea();
     element = h("div", "");
     editor = h("div", "");
     files;
-    stored;
+    storageKey;
     constructor(session, active) {
         this.session = session;
         this.active = active;
-        this.stored = `draft ${session.me.person} ${active.digest}`;
-        const kept = sessionStorage.getItem(this.stored);
-        this.files = kept ? JSON.parse(kept) : active.files;
-        this.drawEditor("policy.cedar");
-        if (kept)
-            void this.outcome.run(() => this.edit(null));
+        this.storageKey = `draft ${session.me.person} ${active.digest}`;
+        const saved = sessionStorage.getItem(this.storageKey);
+        this.files = saved ? JSON.parse(saved) : active.files;
+        this.renderEditor("policy.cedar");
+        if (saved)
+            void this.statusArea.run(() => this.edit(null));
     }
     edit(edit) {
         return this.open({ files: [this.files, edit] });
     }
     async open(source) {
-        this.take(await call("draft", source));
+        this.applyResponse(await call("draft", source));
     }
-    take({ files, problem, checked }) {
+    applyResponse({ files, problem, checked }) {
         this.files = files;
-        sessionStorage.setItem(this.stored, JSON.stringify(files));
-        this.drawEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
-        const discard = this.outcome.button(t("discard"), "", async () => {
-            sessionStorage.removeItem(this.stored);
+        sessionStorage.setItem(this.storageKey, JSON.stringify(files));
+        this.renderEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
+        const discard = this.statusArea.button(t("discard"), "", async () => {
+            sessionStorage.removeItem(this.storageKey);
             redraw();
         });
-        const again = !checked && this.outcome.button(t("check"), "", () => this.edit(null));
-        fill(this.element, checked ? this.described(checked, discard) : h("div", "row", again, discard));
+        const recheck = !checked && this.statusArea.button(t("check"), "", () => this.edit(null));
+        fill(this.element, checked ? this.renderSummary(checked, discard) : h("div", "row", recheck, discard));
         if (problem)
-            this.outcome.say("bad", problem);
+            this.statusArea.show("bad", problem);
         else
-            this.outcome.say("good", t("draftLoads"));
+            this.statusArea.show("good", t("draftValid"));
     }
-    drawEditor(path) {
+    renderEditor(path) {
         const [file, text] = [
-            choice(Object.keys(this.files).map((name) => [name, name])),
+            dropdown(Object.keys(this.files).map((name) => [name, name])),
             h("textarea", { rows: "16", spellcheck: "false" }),
         ];
         file.value = path;
@@ -72,53 +72,53 @@ export class Draft {
         };
         text.oninput = () => {
             this.files = { ...this.files, [file.value]: text.value };
-            sessionStorage.setItem(this.stored, JSON.stringify(this.files));
+            sessionStorage.setItem(this.storageKey, JSON.stringify(this.files));
             fill(this.element);
         };
-        fill(this.editor, this.outcome.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () => this.edit(null)));
+        fill(this.editor, this.statusArea.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () => this.edit(null)));
     }
-    described(checked, discard) {
+    renderSummary(checked, discard) {
         const { me } = this.session;
-        const [outcome, replayed] = [new Outcome(), h("div", "")];
-        const cases = checked.changed_cases.map(({ name, was, is, expected }) => [theirs(name), was, is, expected]);
+        const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+        const cases = checked.changed_cases.map(({ name, was, is, expected }) => [userText(name), was, is, expected]);
         const save = async () => download(`${checked.version}.bundle`, "application/octet-stream", [fromBase64(checked.file)]);
         const maySign = me.admin && !checked.too_old;
         return [
             h("h3", "", t("draft", checked.version)),
-            changes(checked.changes) || h("p", "", t("noChange")),
-            h("p", checked.wait === null ? "good" : "warn", checked.wait === null ? t("atOnce") : t("waits", span(checked.wait))),
-            checked.too_old && h("p", "bad", fault(checked.too_old)),
-            checked.doubts.length > 0 && h("div", "warn", items(checked.doubts)),
-            folded(t("difference"), pre(difference(this.active.files, this.files))),
-            facts([
-                [t("until"), time(checked.not_after)],
+            renderChanges(checked.changes) || h("p", "", t("noChange")),
+            h("p", checked.wait === null ? "good" : "warn", checked.wait === null ? t("immediate") : t("timeLocked", formatDuration(checked.wait))),
+            checked.too_old && h("p", "bad", formatApiError(checked.too_old)),
+            checked.doubts.length > 0 && h("div", "warn", bulletList(checked.doubts)),
+            collapsible(t("difference"), pre(difference(this.active.files, this.files))),
+            definitionList([
+                [t("until"), formatTime(checked.not_after)],
                 [t("cases"), t("casesChanged", cases.length, checked.cases)],
-                [t("signedBy"), list(checked.signed_by)],
+                [t("signedBy"), formatList(checked.signed_by)],
             ]),
             cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
             replayed,
             !me.admin && h("p", "soft", t("adminsOnly")),
-            h("div", "row", outcome.button(t("replay"), "", () => this.replay(checked, replayed)), maySign && outcome.button(t("signDraft"), "primary", () => this.sign(checked)), outcome.button(t("saveFile"), "", save), discard),
-            outcome.element,
+            h("div", "row", statusArea.button(t("replay"), "", () => this.replay(checked, replayed)), maySign && statusArea.button(t("signDraft"), "primary", () => this.sign(checked)), statusArea.button(t("saveFile"), "", save), discard),
+            statusArea.element,
         ];
     }
-    async replay({ file }, into) {
+    async replay({ file }, container) {
         const { requests, changed, tightened, loosened, shown } = await call("replay", { file });
-        const rows = shown.map((one) => [time(one.time), theirs(one.summary), one.was, one.is]);
-        fill(into, h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)), rows.length > 0 && table([t("time"), t("request"), t("before"), t("after")], rows));
+        const rows = shown.map((item) => [formatTime(item.time), userText(item.summary), item.was, item.is]);
+        fill(container, h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)), rows.length > 0 && table([t("time"), t("request"), t("before"), t("after")], rows));
     }
     async sign(checked) {
         const { me } = this.session;
         const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
-        const touch = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
-        const answer = await call("sign", { file: checked.file, touch });
-        if (answer.proposed) {
-            sessionStorage.removeItem(this.stored);
-            return redraw(t(answer.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+        const proof = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
+        const response = await call("sign", { file: checked.file, touch: proof });
+        if (response.proposed) {
+            sessionStorage.removeItem(this.storageKey);
+            return redraw(t(response.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
         }
-        this.take(answer);
-        sessionStorage.removeItem(this.stored);
-        const counts = answer.checked?.signed_by.includes(me.person);
-        this.outcome.say(counts ? "good" : "warn", t(counts ? "youSigned" : "signElsewhere"));
+        this.applyResponse(response);
+        sessionStorage.removeItem(this.storageKey);
+        const signatureCounts = response.checked?.signed_by.includes(me.person);
+        this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
     }
 }

@@ -1,45 +1,48 @@
-import { call, hello } from "./api.js";
+import { call, fetchNodeInfo } from "./api.js";
 import { contentDigest, utf8 } from "./bytes.js";
-import { checkbox, code, field, fill, h, Outcome, pre, redraw, tick } from "./dom.js";
-import { ask, create } from "./passkey.js";
+import { checkbox, checkboxField, code, field, fill, h, pre, redraw, StatusArea } from "./dom.js";
+import { create, getAssertion } from "./passkey.js";
 import { LOGIN } from "./statements.js";
 import { t } from "./words.js";
-export function login(place) {
-    const outcome = new Outcome();
-    const enter = async (trial) => {
-        const { challenge } = await hello();
-        await call("login", { challenge, touch: await ask(place, await contentDigest(LOGIN, utf8(challenge)), [], trial) });
+export function login(nodeInfo) {
+    const statusArea = new StatusArea();
+    const logIn = async (trial) => {
+        const { challenge } = await fetchNodeInfo();
+        await call("login", {
+            challenge,
+            touch: await getAssertion(nodeInfo, await contentDigest(LOGIN, utf8(challenge)), [], trial),
+        });
         redraw();
     };
-    const isTrial = place.trial.length > 0;
-    const trials = place.trial.map((person, index) => outcome.button(t("tryAs", person), index === 0 ? "primary" : "", () => enter(person)));
-    return h("div", "card", isTrial && [h("p", "", t("trialMeans")), h("div", "row", trials)], h("p", "", t("loginMeans")), h("div", "row", outcome.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => enter()), h("a", { href: "#enrol" }, t("enrol"))), outcome.element);
+    const isTrial = nodeInfo.trial.length > 0;
+    const trials = nodeInfo.trial.map((person, index) => statusArea.button(t("tryAs", person), index === 0 ? "primary" : "", () => logIn(person)));
+    return h("div", "card", isTrial && [h("p", "", t("trialHelp")), h("div", "row", trials)], h("p", "", t("loginHelp")), h("div", "row", statusArea.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => logIn()), h("a", { href: "#enrol" }, t("enrol"))), statusArea.element);
 }
-export function enrol(place) {
-    const [outcome, result] = [new Outcome(), h("div", "")];
+export function enrol(nodeInfo) {
+    const [statusArea, result] = [new StatusArea(), h("div", "")];
     const person = h("input", {
         required: "",
         pattern: "[A-Za-z0-9._\\-]{1,64}",
         autocapitalize: "none",
-        value: place.me?.person ?? "",
+        value: nodeInfo.me?.person ?? "",
     });
     const [label, admin] = [h("input", { required: "", maxlength: "64" }), checkbox()];
-    const make = async () => {
-        const made = {
-            ...(await create(place, person.value)),
+    const submit = async () => {
+        const passkey = {
+            ...(await create(nodeInfo, person.value)),
             person: person.value,
             label: label.value,
             admin: admin.checked,
         };
-        const { entry, words } = await call("enrol", made);
-        const copy = outcome.button(t("copy"), "", () => navigator.clipboard.writeText(entry).then(() => outcome.say("good", t("copied"))));
-        fill(result, h("p", "", t("sendEntry")), pre(entry), copy, h("p", "", t("tellWords")), h("p", "verdict", code(words)));
-        outcome.say("good", t("passkeyMade"));
+        const { entry, words } = await call("enrol", passkey);
+        const copy = statusArea.button(t("copy"), "", () => navigator.clipboard.writeText(entry).then(() => statusArea.show("good", t("copied"))));
+        fill(result, h("p", "", t("sendEntry")), pre(entry), copy, h("p", "", t("readFingerprint")), h("p", "verdict", code(words)));
+        statusArea.show("good", t("passkeyCreated"));
     };
     const inputs = [
         field(t("yourName"), person, "wide"),
-        field(t("whichDevice"), label, "wide"),
-        tick(t("iAmAdmin"), admin),
+        field(t("deviceName"), label, "wide"),
+        checkboxField(t("iAmAdmin"), admin),
     ];
-    return h("div", "card", h("p", "", t("enrolMeans")), outcome.form(inputs, t("makePasskey"), "primary", make), outcome.element, result);
+    return h("div", "card", h("p", "", t("enrolHelp")), statusArea.form(inputs, t("createPasskey"), "primary", submit), statusArea.element, result);
 }

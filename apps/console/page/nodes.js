@@ -1,34 +1,37 @@
 import { call } from "./api.js";
-import { choice, field, h, items, Outcome, redraw, table } from "./dom.js";
+import { bulletList, dropdown, field, h, redraw, StatusArea, table } from "./dom.js";
 import { send, sign } from "./passkey.js";
 import { freeze, INTENT, veto } from "./statements.js";
-import { known, list, t, time } from "./words.js";
-export const changes = (all) => items(all.map(({ looser, file, item, words }) => [
-    h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "loosens" : "tightens")),
+import { formatList, formatTime, t, tryTranslate } from "./words.js";
+export const renderChanges = (all) => bulletList(all.map(({ looser, file, item, words }) => [
+    h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "permissive" : "restrictive")),
     ` ${file} ${item}: ${words}`,
 ]));
-function stopping(session, inputs, label, done, intent) {
+function freezeOrVetoForm(session, inputs, label, notice, intent) {
     const { clients } = session.me;
     if (clients.length === 0)
         return h("p", "soft", t("operatorsOnly"));
-    const [outcome, who] = [new Outcome(), choice(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`]))];
+    const [statusArea, clientSelect] = [
+        new StatusArea(),
+        dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`])),
+    ];
     const stop = async () => {
-        const payloads = clients.filter(({ id }) => id === who.value).map(intent);
+        const payloads = clients.filter(({ id }) => id === clientSelect.value).map(intent);
         const { not_told } = await send("stop", payloads, await sign(session, INTENT, payloads));
-        redraw(not_told.length > 0 ? `${done} ${t("notTold", list(not_told))}` : done);
+        redraw(not_told.length > 0 ? `${notice} ${t("notNotified", formatList(not_told))}` : notice);
     };
-    return [outcome.form([inputs, field(t("inNameOf"), who)], label, "danger", stop), outcome.element];
+    return [statusArea.form([inputs, field(t("onBehalfOf"), clientSelect)], label, "danger", stop), statusArea.element];
 }
-export const proposals = (session, all) => all.map((one) => h("section", "card", h("h2", "", t("proposal", one.version, time(one.due))), changes(one.changes), stopping(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, one))));
+export const renderProposals = (session, all) => all.map((item) => h("section", "card", h("h2", "", t("proposal", item.version, formatTime(item.due))), renderChanges(item.changes), freezeOrVetoForm(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, item))));
 export async function nodes(session, idle) {
     const status = await call("nodes", {}, idle);
-    const state = (word) => known(`node ${word}`) ?? word;
-    const troubles = [
-        ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, time(at))),
+    const state = (value) => tryTranslate(`node ${value}`) ?? value;
+    const problems = [
+        ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, formatTime(at))),
         ...status.nodes.filter((node) => node.state !== "well").map((node) => `${node.name}: ${state(node.state)}`),
-        ...status.troubles.map((trouble) => known(`trouble ${trouble}`) ?? trouble),
+        ...status.troubles.map((trouble) => tryTranslate(`trouble ${trouble}`) ?? trouble),
     ];
-    const key = choice([
+    const key = dropdown([
         ...status.keys.map(({ name, tenant }) => [name, `${name} (${tenant})`]),
         ["", t("everything")],
     ]);
@@ -38,13 +41,12 @@ export async function nodes(session, idle) {
         h("span", `badge ${node.state === "well" ? "good" : "bad"}`, state(node.state)),
     ]);
     return [
-        h("div", troubles.length > 0 ? "bad" : "good", h("p", "verdict", t(troubles.length > 0 ? "attention" : "allWell")), items(troubles)),
-        h("h2", "", t("runsOut")),
-        items(status.ends.map(({ at, what, name }) => `${time(at)}: ${known(`end ${what}`, name) ?? what}`)) ||
-            h("p", "soft", t("nothingRunsOut")),
+        h("div", problems.length > 0 ? "bad" : "good", h("p", "verdict", t(problems.length > 0 ? "attention" : "healthy")), bulletList(problems)),
+        h("h2", "", t("expiring")),
+        bulletList(status.ends.map(({ at, what, name }) => `${formatTime(at)}: ${tryTranslate(`end ${what}`, name) ?? what}`)) || h("p", "soft", t("nothingExpiring")),
         h("h2", "", t("seenFrom", session.node)),
         table([t("node"), t("role"), t("state")], rows, true),
-        h("section", "card", h("h2", "", t("freeze")), h("p", "", t("freezeMeans")), stopping(session, [field(t("what"), key)], t("freeze"), t("youFroze"), (client) => freeze(session, client, key.value))),
-        proposals(session, status.proposals),
+        h("section", "card", h("h2", "", t("freeze")), h("p", "", t("freezeHelp")), freezeOrVetoForm(session, [field(t("scope"), key)], t("freeze"), t("youFroze"), (client) => freeze(session, client, key.value))),
+        renderProposals(session, status.proposals),
     ];
 }

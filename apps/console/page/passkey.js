@@ -1,17 +1,17 @@
 import { call } from "./api.js";
 import { contentDigest, fromBase64, random, taggedHash, toBase64, toHex } from "./bytes.js";
-export const LIST_MAX = 50;
+export const BATCH_MAX = 50;
 const ALGORITHMS = [-7, -8, -257];
 const BACKUP_ELIGIBLE = 0x08;
-export async function ask(place, challenge, ids, trial) {
+export async function getAssertion(nodeInfo, challenge, ids, trial) {
     if (trial)
         return call("trial", { person: trial, challenge: toBase64(challenge) });
     const allowCredentials = ids.map((id) => ({ type: "public-key", id: fromBase64(id) }));
-    const publicKey = { challenge, rpId: place.rp_id, allowCredentials, userVerification: "required" };
-    const got = (await navigator.credentials.get({ publicKey }));
-    const { authenticatorData, clientDataJSON, signature } = got.response;
+    const publicKey = { challenge, rpId: nodeInfo.rp_id, allowCredentials, userVerification: "required" };
+    const credential = (await navigator.credentials.get({ publicKey }));
+    const { authenticatorData, clientDataJSON, signature } = credential.response;
     return {
-        credential: toBase64(got.rawId),
+        credential: toBase64(credential.rawId),
         assertions: [[toBase64(authenticatorData), toBase64(clientDataJSON), toBase64(signature)]],
     };
 }
@@ -20,23 +20,23 @@ export async function challengeOf(type, payloads) {
     digests.sort((a, b) => (toHex(a) < toHex(b) ? -1 : 1));
     return digests.length === 1 && digests[0] ? digests[0] : taggedHash("tally/v1/approvals", digests);
 }
-export async function sign(session, type, payloads, ids = session.me.passkeys.map((one) => one.id)) {
-    return ask(session, await challengeOf(type, payloads), ids, session.me.trial ? session.me.person : undefined);
+export async function sign(session, type, payloads, ids = session.me.passkeys.map((item) => item.id)) {
+    return getAssertion(session, await challengeOf(type, payloads), ids, session.me.trial ? session.me.person : undefined);
 }
-export const send = (name, payloads, touch) => call(name, { payloads: payloads.map(toBase64), touch });
-export async function create(place, person) {
+export const send = (name, payloads, proof) => call(name, { payloads: payloads.map(toBase64), touch: proof });
+export async function create(nodeInfo, person) {
     const publicKey = {
         challenge: random(32),
-        rp: { id: place.rp_id, name: `Tigertally ${place.cluster}` },
+        rp: { id: nodeInfo.rp_id, name: `Tigertally ${nodeInfo.cluster}` },
         user: { id: random(16), name: person, displayName: person },
         pubKeyCredParams: ALGORITHMS.map((alg) => ({ type: "public-key", alg })),
         authenticatorSelection: { residentKey: "required", userVerification: "required" },
     };
-    const made = (await navigator.credentials.create({ publicKey }));
-    const response = made.response;
+    const credential = (await navigator.credentials.create({ publicKey }));
+    const response = credential.response;
     const flags = new Uint8Array(response.getAuthenticatorData())[32] ?? 0;
     return {
-        id: toBase64(made.rawId),
+        id: toBase64(credential.rawId),
         key: toBase64(response.getPublicKey() ?? new ArrayBuffer(0)),
         synced: (flags & BACKUP_ELIGIBLE) !== 0,
     };

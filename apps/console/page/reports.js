@@ -1,16 +1,16 @@
-import { indexed, now } from "./api.js";
-import { download, field, fill, h, Outcome, table } from "./dom.js";
+import { callWhenIndexed, now } from "./api.js";
+import { download, field, fill, h, StatusArea, table } from "./dom.js";
 import { language, t } from "./words.js";
 const DAY_MS = 86_400_000;
-function shape(name, attributes, ...children) {
+function svgElement(name, attributes, ...children) {
     const element = document.createElementNS("http://www.w3.org/2000/svg", name);
     for (const [attribute, value] of Object.entries(attributes))
         element.setAttribute(attribute, value);
     return fill(element, children);
 }
-function drawn({ title, columns, rows, bars, remark }) {
-    const most = rows.reduce((greatest, row) => Math.max(greatest, Number(row[bars ?? 0]) || 0), 1);
-    const bar = (width) => shape("svg", { viewBox: `0 0 ${most} 1`, preserveAspectRatio: "none", "aria-hidden": "true" }, shape("rect", { width, height: "1" }));
+function renderTable({ title, columns, rows, bars, remark }) {
+    const max = rows.reduce((greatest, row) => Math.max(greatest, Number(row[bars ?? 0]) || 0), 1);
+    const bar = (width) => svgElement("svg", { viewBox: `0 0 ${max} 1`, preserveAspectRatio: "none", "aria-hidden": "true" }, svgElement("rect", { width, height: "1" }));
     const cells = rows.map((row) => row.map((text, column) => [column === bars && bar(text), text]));
     return [
         h("h3", "", title),
@@ -20,19 +20,19 @@ function drawn({ title, columns, rows, bars, remark }) {
 }
 export function reports() {
     const day = (ms) => h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
-    const [since, until, outcome, result] = [day(now() - 29 * DAY_MS), day(now()), new Outcome(), h("div", "")];
-    const make = async () => {
+    const [since, until, statusArea, result] = [day(now() - 29 * DAY_MS), day(now()), new StatusArea(), h("div", "")];
+    const generate = async () => {
         const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };
-        const { report, html } = await indexed("report", period, (left) => outcome.say("soft", t("indexing", left)));
+        const { report, html } = await callWhenIndexed("report", period, (remaining) => statusArea.show("soft", t("indexing", remaining)));
         const save = async () => download(`tally-report-${since.value}.html`, "text/html", [html]);
-        const buttons = h("div", "row", outcome.button(t("print"), "", async () => print()), outcome.button(t("saveReport"), "", save));
-        fill(outcome.element);
-        fill(result, h("h2", "", report.title), buttons, report.tables.map(drawn));
+        const buttons = h("div", "row", statusArea.button(t("print"), "", async () => print()), statusArea.button(t("saveReport"), "", save));
+        fill(statusArea.element);
+        fill(result, h("h2", "", report.title), buttons, report.tables.map(renderTable));
     };
-    void outcome.run(make);
+    void statusArea.run(generate);
     return [
-        outcome.form([field(t("fromUtc"), since), field(t("toUtc"), until)], t("show"), "primary", make),
-        outcome.element,
+        statusArea.form([field(t("fromUtc"), since), field(t("toUtc"), until)], t("show"), "primary", generate),
+        statusArea.element,
         result,
     ];
 }

@@ -1,11 +1,11 @@
-import { call, Refused } from "./api.js";
+import { ApiError, call, } from "./api.js";
 import { utf8 } from "./bytes.js";
-import { code, facts, field, folded, h, Outcome, redraw, table, theirs } from "./dom.js";
+import { code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "./dom.js";
 import { send, sign } from "./passkey.js";
-import { payee, shown } from "./payment.js";
-import { APPROVAL, CANCELLATION, cancellation, verdict } from "./statements.js";
+import { payee, renderPending } from "./payment.js";
+import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./statements.js";
 import { approve } from "./waiting.js";
-import { grouped, known, t, time } from "./words.js";
+import { formatTime, groupDigits, t, tryTranslate } from "./words.js";
 const REASON_MAX_BYTES = 256;
 const STYLES = {
     signed: "plain",
@@ -16,25 +16,25 @@ const STYLES = {
     permitted: "warn",
 };
 export function badge({ state, action, payment_count }) {
-    const isOnly = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
-    const word = isOnly ? `${state} only` : state;
+    const needsCaveat = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
+    const label = needsCaveat ? `${state} only` : state;
     const style = state === "permitted" && action !== "sign" ? "good" : (STYLES[state] ?? "bad");
-    return h("span", `badge ${style}`, known(`state ${word}`) ?? word);
+    return h("span", `badge ${style}`, tryTranslate(`state ${label}`) ?? label);
 }
-export function what({ payments: [first], payment_count, summary, action }) {
+export function requestTitle({ payments: [first], payment_count, summary, action }) {
     if (!first)
         return summary || action;
-    return payment_count > 1 ? t("payments", payment_count) : `${grouped(first.amount)} ${first.asset}`;
+    return payment_count > 1 ? t("payments", payment_count) : `${groupDigits(first.amount)} ${first.asset}`;
 }
 function actions(session, request) {
-    const [outcome, reason] = [new Outcome(), h("input", { required: "" })];
+    const [statusArea, reason] = [new StatusArea(), h("input", { required: "" })];
     const reject = async () => {
         if (utf8(reason.value).length > REASON_MAX_BYTES)
             throw new Error(t("reasonTooLong"));
-        const payloads = [await verdict(session, request, reason.value)];
+        const payloads = [await encodeVerdict(session, request, reason.value)];
         const { faults } = await send("say", payloads, await sign(session, APPROVAL, payloads));
         if (faults[0])
-            throw new Refused(faults[0]);
+            throw new ApiError(faults[0]);
         redraw(t("youRejected"));
     };
     const cancel = async () => {
@@ -43,35 +43,40 @@ function actions(session, request) {
         redraw(t("youCancelled"));
     };
     const { person, clients } = session.me;
-    const [isAsked, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
-    const isOpen = isAsked && request.state === "waiting" && !request.approved.includes(person);
+    const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
+    const canApprove = isApprover && request.state === "waiting" && !request.approved.includes(person);
     return [
         request.state === "approved" &&
-            h("p", "warn", t("approvedNotSigned"), " ", known(request.reason) ?? request.reason),
-        isOpen &&
-            h("div", "row", outcome.button(t("approve"), "primary", () => approve(session, [request], outcome))),
-        !isAsked && h("p", "soft", t(operates ? "youOperate" : "notAsked")),
-        isAsked &&
-            folded(t("reject"), h("p", "", t("rejectIsFinal")), outcome.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject)),
-        operates && folded(t("cancel"), h("p", "", t("cancelIsFinal")), outcome.button(t("cancelNow"), "danger", cancel)),
-        outcome.element,
+            h("p", "warn", t("approvedNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
+        canApprove &&
+            h("div", "row", statusArea.button(t("approve"), "primary", () => approve(session, [request], statusArea))),
+        !isApprover && h("p", "soft", t(operates ? "youOperate" : "notApprover")),
+        isApprover &&
+            collapsible(t("reject"), h("p", "", t("rejectIsFinal")), statusArea.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject)),
+        operates &&
+            collapsible(t("cancel"), h("p", "", t("cancelIsFinal")), statusArea.button(t("cancelNow"), "danger", cancel)),
+        statusArea.element,
     ];
 }
-function done(entry) {
-    const rows = entry.payments.map((one) => [`${grouped(one.amount)} ${one.asset}`, payee(one.payee, one.address)]);
+function renderEntry(entry) {
+    const rows = entry.payments.map((item) => [
+        `${groupDigits(item.amount)} ${item.asset}`,
+        payee(item.payee, item.address),
+    ]);
     return [
-        h("h2", entry.payment_count > 0 ? "amount" : "", theirs(what(entry))),
+        h("h2", entry.payment_count > 0 ? "amount" : "", userText(requestTitle(entry))),
         rows.length > 1 && table([t("amount"), t("to")], rows, true),
         entry.payment_count > rows.length && h("p", "soft", t("moreInCsv", entry.payment_count - rows.length)),
-        facts([
+        definitionList([
             [t("state"), badge(entry)],
             [t("to"), rows.length === 1 && rows[0]?.[1]],
-            [t("askedBy"), t("withKey", entry.client, entry.tenant, entry.key)],
-            [t("note"), entry.note && theirs(entry.note)],
+            [t("requestedBy"), t("withKey", entry.client, entry.tenant, entry.key)],
+            [t("note"), entry.note && userText(entry.note)],
             [t("rule"), entry.rule],
             [
                 t("reason"),
-                entry.reason && theirs(entry.state === "rejected" ? entry.reason : (known(entry.reason) ?? entry.reason)),
+                entry.reason &&
+                    userText(entry.state === "rejected" ? entry.reason : (tryTranslate(entry.reason) ?? entry.reason)),
             ],
             [t("transaction"), entry.transaction && code(entry.transaction)],
             [t("request"), code(entry.id)],
@@ -80,17 +85,20 @@ function done(entry) {
 }
 export async function request(session, tenant, id, idle) {
     const { entry, story, pending } = await call("request", { tenant, id }, idle);
-    const step = ({ time: at, kind, who, detail, leaf }) => {
-        const said = kind === "request.reported"
-            ? known(`progress ${detail}`)
+    const historyRow = ({ time: at, kind, who, detail, leaf }) => {
+        const translated = kind === "request.reported"
+            ? tryTranslate(`progress ${detail}`)
             : kind === "request.refused"
-                ? known(detail)
+                ? tryTranslate(detail)
                 : undefined;
-        return [time(at), theirs(known(kind, who, said ?? detail) ?? kind), String(leaf)];
+        return [formatTime(at), userText(tryTranslate(kind, who, translated ?? detail) ?? kind), String(leaf)];
     };
-    const isOver = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
+    const isClosed = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
     return [
-        h("article", "card", pending && !isOver ? [shown(pending), actions(session, pending)] : entry && done(entry)),
-        story.length > 0 && [h("h2", "", t("story")), table([t("time"), t("what"), t("leaf")], story.map(step))],
+        h("article", "card", pending && !isClosed ? [renderPending(pending), actions(session, pending)] : entry && renderEntry(entry)),
+        story.length > 0 && [
+            h("h2", "", t("history")),
+            table([t("time"), t("event"), t("logEntry")], story.map(historyRow)),
+        ],
     ];
 }

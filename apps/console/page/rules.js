@@ -1,10 +1,10 @@
 import { call } from "./api.js";
 import { toBase64 } from "./bytes.js";
-import { checkbox, choice, code, facts, field, folded, h, items, table, theirs, tick } from "./dom.js";
+import { bulletList, checkbox, checkboxField, code, collapsible, definitionList, dropdown, field, h, table, userText, } from "./dom.js";
 import { Draft } from "./draft.js";
-import { proposals } from "./nodes.js";
+import { renderProposals } from "./nodes.js";
 import { payee, quorums } from "./payment.js";
-import { grouped, known, list, span, t, time, units } from "./words.js";
+import { formatDuration, formatList, formatTime, formatUnits, groupDigits, t, tryTranslate, } from "./words.js";
 const CONDITIONS = [
     [/^context\.\w+\.amount\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "atMost"],
     [/^context\.tx\.fee\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "feeAtMost"],
@@ -13,40 +13,40 @@ const CONDITIONS = [
     [/^context\.\w+\.to in List::"([^"]+)"$/, "onList"],
 ];
 function condition(text) {
-    const [pattern, word] = CONDITIONS.find(([one]) => one.test(text)) ?? [];
-    return pattern && word ? t(word, grouped(pattern.exec(text)?.[1] ?? "")) : code(text);
+    const [pattern, messageKey] = CONDITIONS.find(([item]) => item.test(text)) ?? [];
+    return pattern && messageKey ? t(messageKey, groupDigits(pattern.exec(text)?.[1] ?? "")) : code(text);
 }
 function rule({ id, forbids, description, who, actions, keys, conditions, approvals }) {
-    const names = (all, none) => list(all) || t(none);
-    const does = names(actions.map((action) => known(`action ${action}`) ?? action.replaceAll("_", " ")), "anything");
+    const names = (all, none) => formatList(all) || t(none);
+    const actionNames = names(actions.map((action) => tryTranslate(`action ${action}`) ?? action.replaceAll("_", " ")), "anything");
     return [
         id,
         [
-            t(forbids ? "mayNot" : "may", names(who, "anybody"), does, names(keys.filter((key) => key !== "*"), "anyKey")),
-            description && h("div", "soft", theirs(description)),
+            t(forbids ? "mayNot" : "may", names(who, "anybody"), actionNames, names(keys.filter((key) => key !== "*"), "anyKey")),
+            description && h("div", "soft", userText(description)),
         ],
-        items(conditions.map(condition)),
+        bulletList(conditions.map(condition)),
         quorums(approvals),
     ];
 }
-function forms(words, draft) {
-    const { outcome } = draft;
+function forms(summary, draft) {
+    const { statusArea: outcome } = draft;
     const [onList, address, name] = [
-        choice(words.lists.map((one) => [one.name, one.name])),
+        dropdown(summary.lists.map((item) => [item.name, item.name])),
         h("input", { required: "" }),
         h("input", ""),
     ];
     const [limit, max] = [
-        choice(words.limits.map(({ id }) => [id, id])),
+        dropdown(summary.limits.map(({ id }) => [id, id])),
         h("input", { required: "", inputmode: "decimal" }),
     ];
     const [entry, groups] = [
         h("textarea", { required: "", rows: "5" }),
-        words.groups.map((group) => [group, checkbox()]),
+        summary.groups.map((group) => [group, checkbox()]),
     ];
     const file = h("input", { type: "file" });
     file.onchange = () => outcome.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
-    const form = (title, inputs, edit) => folded(t(title), outcome.form(inputs, t("addToDraft"), "", () => draft.edit(edit())));
+    const form = (title, inputs, edit) => collapsible(t(title), outcome.form(inputs, t("addToDraft"), "", () => draft.edit(edit())));
     return [
         form("addPayee", [field(t("list"), onList), field(t("address"), address), field(t("name"), name)], () => ({
             edit: "add_payee",
@@ -59,63 +59,66 @@ function forms(words, draft) {
             id: limit.value,
             max: max.value,
         })),
-        form("addPerson", [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => tick(t("joins", group), box))], () => ({
+        form("addUser", [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => checkboxField(t("addToGroup", group), box))], () => ({
             edit: "enrol",
             entry: entry.value,
             groups: groups.filter(([, box]) => box.checked).map(([group]) => group),
         })),
-        folded(t("asText"), draft.editor),
-        folded(t("openFile"), field(t("bundleFile"), file)),
+        collapsible(t("editAsText"), draft.editor),
+        collapsible(t("openFile"), field(t("bundleFile"), file)),
     ];
 }
-function inWords(words, draft) {
-    const remove = (what, edit) => {
-        const button = draft?.outcome.button(t("remove"), "small", () => draft.edit(edit));
-        button?.setAttribute("aria-label", `${t("remove")} ${what}`);
+function renderPolicy(summary, draft) {
+    const remove = (itemName, edit) => {
+        const button = draft?.statusArea.button(t("remove"), "small", () => draft.edit(edit));
+        button?.setAttribute("aria-label", `${t("remove")} ${itemName}`);
         return button && [" ", button];
     };
-    const limits = words.limits.map(({ id, max, decimals, window, scope, by }) => [
+    const limits = summary.limits.map(({ id, max, decimals, window, scope, by }) => [
         id,
-        t("per", grouped(units(BigInt(max), decimals)), span(window)),
-        list(scope.map(([, value]) => value)),
-        list(by),
+        t("per", groupDigits(formatUnits(BigInt(max), decimals)), formatDuration(window)),
+        formatList(scope.map(([, value]) => value)),
+        formatList(by),
     ]);
-    const persons = words.persons.map(({ name, groups, clients, passkeys }) => [
+    const persons = summary.persons.map(({ name, groups, clients, passkeys }) => [
         [name, remove(name, { edit: "remove_person", name })],
-        list(groups),
-        list(clients),
-        passkeys.map(({ id, label, words }) => h("div", "", theirs(label), " ", code(words), remove(`${name} ${label}`, { edit: "remove_passkey", id }))),
+        formatList(groups),
+        formatList(clients),
+        passkeys.map(({ id, label, words }) => h("div", "", userText(label), " ", code(words), remove(`${name} ${label}`, { edit: "remove_passkey", id }))),
     ]);
-    const lists = words.lists.map(({ name, count, payees }) => folded(`${name} (${count})`, items(payees.map(({ address, name: called }) => [
-        payee(called ?? "", address),
+    const lists = summary.lists.map(({ name, count, payees }) => collapsible(`${name} (${count})`, bulletList(payees.map(({ address, name: payeeName }) => [
+        payee(payeeName ?? "", address),
         remove(address, { edit: "remove_payee", list: name, address }),
     ])), count > payees.length && h("p", "soft", t("moreInFile"))));
     return [
         h("h2", "", t("limits")),
-        table([t("limit"), t("most"), t("for"), t("eachApart")], limits),
+        table([t("limit"), t("maximum"), t("appliesTo"), t("countedPer")], limits),
         h("h2", "", t("payees")),
         lists,
-        h("h2", "", t("persons")),
+        h("h2", "", t("users")),
         table([t("name"), t("groups"), t("operates"), t("passkeys")], persons),
-        h("h2", "", t("whoMay")),
+        h("h2", "", t("permissions")),
         h("p", "soft", t("elseDenied")),
-        table([t("rule"), t("what"), t("when"), t("approvals")], words.rules.map(rule)),
+        table([t("rule"), t("effect"), t("conditions"), t("approvals")], summary.rules.map(rule)),
     ];
 }
 export async function rules(session) {
     const active = await call("rules");
     const { files, words } = active;
     const draft = files && new Draft(session, { digest: active.digest, files });
-    const kept = active.drafts.map(({ digest, version, signed_by }) => h("div", "row", t("keptDraft", version, list(signed_by) || "–"), draft?.outcome.button(t("open"), "", () => draft.open({ kept: digest }))));
+    const storedDrafts = active.drafts.map(({ digest, version, signed_by }) => h("div", "row", t("storedDraft", version, formatList(signed_by) || "–"), draft?.statusArea.button(t("open"), "", () => draft.open({ kept: digest }))));
     return [
-        facts([
+        definitionList([
             [t("version"), String(active.version)],
-            [t("until"), active.until ? time(active.until) : null],
-            [t("admins"), active.words.admins_needed ? t("quorum", active.words.admins_needed, list(words.admins)) : null],
+            [t("until"), active.until ? formatTime(active.until) : null],
+            [
+                t("admins"),
+                active.words.admins_needed ? t("quorum", active.words.admins_needed, formatList(words.admins)) : null,
+            ],
         ]),
-        proposals(session, active.proposals),
+        renderProposals(session, active.proposals),
         draft &&
-            h("section", "card", h("h2", "", t("change")), kept, forms(words, draft), draft.outcome.element, draft.element),
-        inWords(words, draft),
+            h("section", "card", h("h2", "", t("change")), storedDrafts, forms(words, draft), draft.statusArea.element, draft.element),
+        renderPolicy(words, draft),
     ];
 }

@@ -1,26 +1,26 @@
 import { call } from "./api.js";
 import { fromBase64, toBase64, utf8 } from "./bytes.js";
-import { checkbox, fill, h, Outcome, redraw, tick } from "./dom.js";
-import { challengeOf, LIST_MAX, send, sign } from "./passkey.js";
-import { shown, together } from "./payment.js";
-import { APPROVAL, verdict } from "./statements.js";
-import { fault, list, t } from "./words.js";
+import { checkbox, checkboxField, fill, h, redraw, StatusArea } from "./dom.js";
+import { BATCH_MAX, challengeOf, send, sign } from "./passkey.js";
+import { formatTotal, renderPending } from "./payment.js";
+import { APPROVAL, encodeVerdict } from "./statements.js";
+import { formatApiError, formatList, t } from "./words.js";
 export const linkTo = ({ tenant, id }) => `#request/${tenant}/${id}`;
-const signed = ([, clientData]) => JSON.parse(new TextDecoder().decode(fromBase64(clientData)));
-export async function approve(session, requests, outcome, before) {
-    const payloads = await Promise.all(requests.map((request) => verdict(session, request)));
-    const touch = await sign(session, APPROVAL, payloads, before && [before.credential]);
-    touch.assertions.unshift(...(before?.assertions ?? []));
-    if (touch.assertions.length < session.me.pages_needed) {
-        const handed = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch };
-        const left = Object.entries(session.me.pages).filter(([, page]) => !touch.assertions.some((one) => signed(one).origin === page));
-        const link = ([node, page]) => h("a", { class: "button", href: `${page}/#confirm/${toBase64(utf8(JSON.stringify(handed)))}` }, t("confirmAt", node));
-        return outcome.say("warn", t("anotherPage"), h("div", "row", left.map(link)));
+const parseClientData = ([, clientData]) => JSON.parse(new TextDecoder().decode(fromBase64(clientData)));
+export async function approve(session, requests, statusArea, earlierProof) {
+    const payloads = await Promise.all(requests.map((request) => encodeVerdict(session, request)));
+    const proof = await sign(session, APPROVAL, payloads, earlierProof && [earlierProof.credential]);
+    proof.assertions.unshift(...(earlierProof?.assertions ?? []));
+    if (proof.assertions.length < session.me.pages_needed) {
+        const partial = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch: proof };
+        const remainingConsoles = Object.entries(session.me.pages).filter(([, origin]) => !proof.assertions.some((item) => parseClientData(item).origin === origin));
+        const link = ([node, origin]) => h("a", { class: "button", href: `${origin}/#confirm/${toBase64(utf8(JSON.stringify(partial)))}` }, t("confirmAt", node));
+        return statusArea.show("warn", t("confirmElsewhere"), h("div", "row", remainingConsoles.map(link)));
     }
-    const { faults } = await send("say", payloads, touch);
-    const refused = requests.flatMap((request, place) => faults[place] ? [[together([request]), fault(faults[place])].join(" ")] : []);
-    if (refused.length > 0)
-        return outcome.say("bad", t("approvedOf", requests.length - refused.length, requests.length), refused.map((why) => h("p", "", why)));
+    const { faults } = await send("say", payloads, proof);
+    const failures = requests.flatMap((request, index) => faults[index] ? [[formatTotal([request]), formatApiError(faults[index])].join(" ")] : []);
+    if (failures.length > 0)
+        return statusArea.show("bad", t("approvedOf", requests.length - failures.length, requests.length), failures.map((message) => h("p", "", message)));
     const [only] = requests.length === 1 ? requests : [];
     history.pushState(null, "", only ? linkTo(only) : "#waiting");
     redraw(only ? t("youApproved") : t("approvedOf", requests.length, requests.length));
@@ -29,40 +29,40 @@ export async function waiting(session, main, idle) {
     const { requests, drafts } = await call("waiting", {}, idle);
     const unsigned = drafts
         .filter(({ signed_by }) => !signed_by.includes(session.me.person))
-        .map(({ version, signed_by }) => h("p", "card", h("a", { href: "#rules" }, t("keptDraft", version, list(signed_by) || "–"))));
+        .map(({ version, signed_by }) => h("p", "card", h("a", { href: "#rules" }, t("storedDraft", version, formatList(signed_by) || "–"))));
     const [mine, others] = [true, false].map((open) => requests.filter(({ approved }) => approved.includes(session.me.person) !== open));
-    const chosen = new Set();
-    const [outcome, bar] = [new Outcome(), h("div", "row")];
-    const choose = (request, is) => {
-        if (is)
-            chosen.add(request);
+    const selected = new Set();
+    const [statusArea, bar] = [new StatusArea(), h("div", "row")];
+    const setSelected = (request, isSelected) => {
+        if (isSelected)
+            selected.add(request);
         else
-            chosen.delete(request);
-        main.toggleAttribute("data-in-use", chosen.size > 0);
-        const all = outcome.button(t("approveChosen", chosen.size, together([...chosen])), "primary", () => approve(session, [...chosen], outcome));
-        fill(bar, chosen.size > LIST_MAX ? h("p", "warn", t("listMax", LIST_MAX)) : chosen.size > 0 && all);
+            selected.delete(request);
+        main.toggleAttribute("data-in-use", selected.size > 0);
+        const approveButton = statusArea.button(t("approveSelected", selected.size, formatTotal([...selected])), "primary", () => approve(session, [...selected], statusArea));
+        fill(bar, selected.size > BATCH_MAX ? h("p", "warn", t("batchMax", BATCH_MAX)) : selected.size > 0 && approveButton);
     };
     const card = (request) => {
-        const [own, box] = [new Outcome(), checkbox()];
-        box.onchange = () => choose(request, box.checked);
+        const [cardStatus, box] = [new StatusArea(), checkbox()];
+        box.onchange = () => setSelected(request, box.checked);
         const actions = request.words
             ? [
-                own.button(t("approve"), "primary", () => approve(session, [request], own)),
+                cardStatus.button(t("approve"), "primary", () => approve(session, [request], cardStatus)),
                 h("a", { class: "button", href: linkTo(request) }, t("rejectOrMore")),
-                requests.length > 1 && tick(t("withOthers"), box),
+                requests.length > 1 && checkboxField(t("selectForBatch"), box),
             ]
-            : h("a", { class: "button", href: linkTo(request) }, t("readWhole"));
-        return h("article", "card", shown(request, linkTo(request)), h("div", "row", actions), own.element);
+            : h("a", { class: "button", href: linkTo(request) }, t("reviewInFull"));
+        return h("article", "card", renderPending(request, linkTo(request)), h("div", "row", actions), cardStatus.element);
     };
     return [
         unsigned,
-        mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingWaits")),
+        mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingPending")),
         bar,
-        outcome.element,
+        statusArea.element,
         others?.length
             ? [
                 h("h2", "", t("waitsForOthers")),
-                others.map((request) => h("article", "card", shown(request, linkTo(request)))),
+                others.map((request) => h("article", "card", renderPending(request, linkTo(request)))),
             ]
             : null,
     ];
@@ -70,19 +70,19 @@ export async function waiting(session, main, idle) {
 export async function confirm(session, fragment) {
     const { requests: names, touch } = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
     const requests = [];
-    for (const [tenant, id] of names.slice(0, LIST_MAX)) {
+    for (const [tenant, id] of names.slice(0, BATCH_MAX)) {
         const { pending } = await call("request", { tenant, id });
         if (!pending)
             return h("p", "warn", t("NOT_WAITING"));
         requests.push(pending);
     }
-    const challenge = toBase64(await challengeOf(APPROVAL, await Promise.all(requests.map((request) => verdict(session, request)))));
-    const isSame = touch.assertions.every((one) => signed(one).challenge === challenge);
-    const outcome = new Outcome();
+    const challenge = toBase64(await challengeOf(APPROVAL, await Promise.all(requests.map((request) => encodeVerdict(session, request)))));
+    const isSame = touch.assertions.every((item) => parseClientData(item).challenge === challenge);
+    const statusArea = new StatusArea();
     return [
-        h("p", isSame ? "warn" : "bad", t(isSame ? "readAgain" : "pagesDiffer")),
-        requests.map((request) => h("article", "card", shown(request))),
-        isSame && outcome.button(t("approve"), "primary", () => approve(session, requests, outcome, touch)),
-        outcome.element,
+        h("p", isSame ? "warn" : "bad", t(isSame ? "readAgain" : "consolesDiffer")),
+        requests.map((request) => h("article", "card", renderPending(request))),
+        isSame && statusArea.button(t("approve"), "primary", () => approve(session, requests, statusArea, touch)),
+        statusArea.element,
     ];
 }

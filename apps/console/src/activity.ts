@@ -1,11 +1,11 @@
-// "Activity": finds requests, and gives them as CSV.
+// The "Activity" screen: searches requests and exports them as CSV.
 
-import { type Entry, indexed } from "./api.js";
-import { type Child, choice, download, field, fill, h, Outcome, table, theirs } from "./dom.js";
+import { type ActivityEntry, callWhenIndexed } from "./api.js";
+import { type Child, download, dropdown, field, fill, h, StatusArea, table, userText } from "./dom.js";
 import { payee } from "./payment.js";
-import { badge, what } from "./request.js";
+import { badge, requestTitle } from "./request.js";
 import { linkTo } from "./waiting.js";
-import { language, t, time } from "./words.js";
+import { formatTime, language, t } from "./words.js";
 
 const STATES = [
   "waiting",
@@ -21,7 +21,7 @@ const STATES = [
   "permitted",
 ] as const;
 
-/** The search is in the address, so that "back" from a request finds it again. */
+/** The filter is stored in the URL, so that going back from a request restores the search. */
 export async function activity(query: string): Promise<Child> {
   const inputs = {
     text: h("input", { type: "search", maxlength: "80" }),
@@ -29,7 +29,7 @@ export async function activity(query: string): Promise<Child> {
     most: h("input", { inputmode: "decimal" }),
     since: h("input", { type: "date" }),
     until: h("input", { type: "date" }),
-    state: choice([["", t("any")], ...STATES.map((state): [string, string] => [state, t(`state ${state}`)])]),
+    state: dropdown([["", t("any")], ...STATES.map((state): [string, string] => [state, t(`state ${state}`)])]),
   };
   for (const [name, input] of Object.entries(inputs)) input.value = new URLSearchParams(query).get(name) ?? "";
   const values = () => Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, input.value]));
@@ -38,24 +38,24 @@ export async function activity(query: string): Promise<Child> {
     since: inputs.since.value ? Date.parse(`${inputs.since.value}T00:00`) : null,
     until: inputs.until.value ? Date.parse(`${inputs.until.value}T24:00`) : null,
   });
-  const [outcome, results] = [new Outcome(), h("div", "")];
-  const tell = (left: number) => outcome.say("soft", t("indexing", left));
-  const row = (entry: Entry) => [
-    time(entry.time),
-    h("a", { href: linkTo(entry), "data-step": "" }, theirs(what(entry))),
+  const [statusArea, results] = [new StatusArea(), h("div", "")];
+  const onProgress = (remaining: number) => statusArea.show("soft", t("indexing", remaining));
+  const row = (entry: ActivityEntry) => [
+    formatTime(entry.time),
+    h("a", { href: linkTo(entry), "data-step": "" }, userText(requestTitle(entry))),
     entry.payments[0] && entry.payment_count === 1 && payee(entry.payments[0].payee, entry.payments[0].address),
-    entry.note && theirs(entry.note),
+    entry.note && userText(entry.note),
     badge(entry),
   ];
-  const search = async (wanted: object, before: Entry[], after: string) => {
-    const { entries, next } = await indexed<{ entries: Entry[]; next: string; behind: number }>(
+  const search = async (criteria: object, loaded: ActivityEntry[], after: string) => {
+    const { entries, next } = await callWhenIndexed<{ entries: ActivityEntry[]; next: string; behind: number }>(
       "search",
-      { filter: wanted, after, language },
-      tell,
+      { filter: criteria, after, language },
+      onProgress,
     );
-    const all = [...before, ...entries];
+    const all = [...loaded, ...entries];
     fill(
-      outcome.element,
+      statusArea.element,
       h("p", "soft", t(all.length === 0 ? "nothingFound" : next ? "foundMore" : "found", all.length)),
     );
     const more =
@@ -63,7 +63,7 @@ export async function activity(query: string): Promise<Child> {
       h(
         "div",
         "row",
-        outcome.button(t("more"), "", () => search(wanted, all, next)),
+        statusArea.button(t("more"), "", () => search(criteria, all, next)),
       );
     fill(
       results,
@@ -72,13 +72,13 @@ export async function activity(query: string): Promise<Child> {
     );
   };
   const csv = async () => {
-    const [parts, wanted] = [[] as string[], filter()];
+    const [parts, criteria] = [[] as string[], filter()];
     let after = "";
     do {
-      const part = await indexed<{ csv: string; next: string; behind: number }>(
+      const part = await callWhenIndexed<{ csv: string; next: string; behind: number }>(
         "csv",
-        { filter: wanted, after, language },
-        tell,
+        { filter: criteria, after, language },
+        onProgress,
       );
       parts.push(part.csv);
       after = part.next;
@@ -88,7 +88,7 @@ export async function activity(query: string): Promise<Child> {
   const fields = Object.entries(inputs).map(([name, input]) =>
     field(t(`find ${name as keyof typeof inputs}`), input, name === "text" ? "wide" : ""),
   );
-  const form = outcome.form(fields, t("search"), "primary", () => {
+  const form = statusArea.form(fields, t("search"), "primary", () => {
     history.replaceState(
       null,
       "",
@@ -96,7 +96,7 @@ export async function activity(query: string): Promise<Child> {
     );
     return search(filter(), [], "");
   });
-  form.append(outcome.button(t("csv"), "", csv));
-  void outcome.run(() => search(filter(), [], ""));
-  return [form, outcome.element, results];
+  form.append(statusArea.button(t("csv"), "", csv));
+  void statusArea.run(() => search(filter(), [], ""));
+  return [form, statusArea.element, results];
 }

@@ -1,18 +1,18 @@
-// Calls to this page's node (apps/node/src/console), and what they answer.
+// The HTTP API of the node that serves this console (apps/node/src/console), and its response types.
 
-export interface Fault {
+export interface ErrorBody {
   reason: string;
   sentence: string;
   facts: Record<string, string>;
 }
 
-export class Refused extends Error {
-  constructor(readonly fault: Fault) {
-    super(fault.sentence);
+export class ApiError extends Error {
+  constructor(readonly body: ErrorBody) {
+    super(body.sentence);
   }
 }
 
-export interface Me {
+export interface CurrentUser {
   person: string;
   passkeys: { id: string; admin: boolean }[];
   trial: boolean;
@@ -29,26 +29,26 @@ export interface Client {
   tenant: string;
 }
 
-export interface Hello {
+export interface NodeInfo {
   cluster: string;
   node: string;
   rp_id: string;
   time: number;
   challenge: string;
   trial: string[];
-  me: Me | null;
+  me: CurrentUser | null;
 }
 
-/** A person who is logged in, and where. */
-export type Session = Hello & { me: Me };
+/** A logged-in user, with the node's details. */
+export type Session = NodeInfo & { me: CurrentUser };
 
 export interface Quorum {
   group: string;
   persons: number;
 }
 
-/** A request that waits. `text` is what is signed; `words` is null where it is cut. */
-export interface Pending {
+/** A request pending approval. Approvers sign `text`. Its fingerprint, `words`, is null if `text` is truncated. */
+export interface PendingRequest {
   tenant: string;
   id: string;
   client: string;
@@ -70,7 +70,7 @@ export interface Pending {
   advice: { first_count: number; first: string[]; alike: [string, string][] } | null;
 }
 
-export interface Entry {
+export interface ActivityEntry {
   time: number;
   tenant: string;
   id: string;
@@ -87,10 +87,10 @@ export interface Entry {
   payments: { asset: string; amount: string; address: string; payee: string }[];
 }
 
-export interface Story {
-  entry: Entry | null;
+export interface RequestDetails {
+  entry: ActivityEntry | null;
   story: { leaf: number; time: number; kind: string; who: string; detail: string }[];
-  pending: Pending | null;
+  pending: PendingRequest | null;
 }
 
 export interface Change {
@@ -108,37 +108,39 @@ export interface Proposal {
 }
 
 /** How far the node's clock is ahead of this device's. */
-let ahead = 0;
+let clockOffsetMs = 0;
 
-export const now = (): number => Date.now() + ahead;
+export const now = (): number => Date.now() + clockOffsetMs;
 
-/** A call that is `idle` is the page's own, and does not keep the session alive. */
+/** Calls the node. An `idle` call is a background refresh and does not keep the session alive. */
 export async function call<T>(name: string, body: unknown = {}, idle = false): Promise<T> {
   const headers = { "content-type": "application/json", ...(idle ? { "tally-idle": "1" } : {}) };
-  const answer = await fetch(`/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => null);
-  if (!answer) throw new Refused({ reason: "NO_ANSWER", sentence: "", facts: {} });
-  if (answer.ok) return answer.json();
-  const isOurs = answer.headers.get("content-type") === "application/json";
-  throw new Refused(
-    isOurs ? await answer.json() : { reason: String(answer.status), sentence: await answer.text(), facts: {} },
+  const response = await fetch(`/api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(
+    () => null,
+  );
+  if (!response) throw new ApiError({ reason: "NO_ANSWER", sentence: "", facts: {} });
+  if (response.ok) return response.json();
+  const isJson = response.headers.get("content-type") === "application/json";
+  throw new ApiError(
+    isJson ? await response.json() : { reason: String(response.status), sentence: await response.text(), facts: {} },
   );
 }
 
-export async function hello(idle = false): Promise<Hello> {
-  const answer = await call<Hello>("hello", {}, idle);
-  ahead = answer.time - Date.now();
-  return answer;
+export async function fetchNodeInfo(idle = false): Promise<NodeInfo> {
+  const response = await call<NodeInfo>("hello", {}, idle);
+  clockOffsetMs = response.time - Date.now();
+  return response;
 }
 
-/** Calls until the node's index has all of its log. */
-export async function indexed<T extends { behind: number }>(
+/** Repeats a call until the node's search index has caught up with its audit log. */
+export async function callWhenIndexed<T extends { behind: number }>(
   name: string,
   body: unknown,
-  tell: (left: number) => void,
+  onProgress: (remaining: number) => void,
 ): Promise<T> {
   for (;;) {
-    const answer = await call<T>(name, body);
-    if (answer.behind === 0) return answer;
-    tell(answer.behind);
+    const response = await call<T>(name, body);
+    if (response.behind === 0) return response;
+    onProgress(response.behind);
   }
 }

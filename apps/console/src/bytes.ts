@@ -1,4 +1,4 @@
-// Bytes, digests, and as much of protobuf as signed statements need.
+// Byte encodings, digests, and the subset of protobuf that signed messages need.
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -21,10 +21,10 @@ export const random = (length: number): Bytes => crypto.getRandomValues(new Uint
 
 export function join(parts: Bytes[]): Bytes {
   const all = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
+  let offset = 0;
   for (const part of parts) {
-    all.set(part, at);
-    at += part.length;
+    all.set(part, offset);
+    offset += part.length;
   }
   return all;
 }
@@ -32,7 +32,7 @@ export function join(parts: Bytes[]): Bytes {
 export const sha256 = async (bytes: Bytes): Promise<Bytes> =>
   new Uint8Array(await crypto.subtle.digest("SHA-256", bytes));
 
-/** As `TaggedHash` of libs/domain/src/digest.rs: each field after its length in eight bytes. */
+/** Matches `TaggedHash` in libs/domain/src/digest.rs: each field is prefixed with its 8-byte length. */
 export function taggedHash(tag: string, fields: Bytes[]): Promise<Bytes> {
   const framed = (field: Bytes) => [fromHex(field.length.toString(16).padStart(16, "0")), field];
   return sha256(join([utf8(tag), ...fields].flatMap(framed)));
@@ -51,12 +51,12 @@ function varint(number: number): Bytes {
 
 type Field = number | string | Bytes | Bytes[];
 
-/** A message in its canonical encoding: fields by ascending number, as objects keep them, and none that is empty or 0. */
-export function message(fields: Record<number, Field>): Bytes {
+/** Encodes canonical protobuf: fields in ascending order (as integer keys iterate), omitting empty and zero values. */
+export function encodeMessage(fields: Record<number, Field>): Bytes {
   const encode = (number: number, value: Field): Bytes[] => {
     if (typeof value === "number") return value === 0 ? [] : [varint(number * 8), varint(value)];
     if (typeof value === "string") return encode(number, utf8(value));
-    if (Array.isArray(value)) return value.flatMap((one) => encode(number, one));
+    if (Array.isArray(value)) return value.flatMap((item) => encode(number, item));
     return value.length === 0 ? [] : [varint(number * 8 + 2), varint(value.length), value];
   };
   return join(Object.entries(fields).flatMap(([number, value]) => encode(Number(number), value)));

@@ -1,20 +1,20 @@
-// Builds the page. Text only ever becomes a text node, so nothing that a user wrote can become markup.
+// DOM helpers. Strings are only inserted as text nodes, so user input cannot become markup.
 
-import { Refused } from "./api.js";
-import { why } from "./words.js";
+import { ApiError } from "./api.js";
+import { formatError } from "./words.js";
 
 export type Child = Node | string | false | null | undefined | Child[];
 
-function nodes(children: Child[]): (Node | string)[] {
-  return children.flatMap((child) => (Array.isArray(child) ? nodes(child) : child ? [child] : []));
+function flatten(children: Child[]): (Node | string)[] {
+  return children.flatMap((child) => (Array.isArray(child) ? flatten(child) : child ? [child] : []));
 }
 
 export function fill<T extends Element>(element: T, ...children: Child[]): T {
-  element.replaceChildren(...nodes(children));
+  element.replaceChildren(...flatten(children));
   return element;
 }
 
-/** An element; a text in place of attributes is its class. */
+/** Creates an element. If `attributes` is a string, it is the class name. */
 export function h<K extends keyof HTMLElementTagNameMap>(
   tag: K,
   attributes: string | Record<string, string>,
@@ -29,37 +29,37 @@ export function h<K extends keyof HTMLElementTagNameMap>(
   return fill(element, ...children);
 }
 
-/** Text of a user, which cannot turn the direction of what stands around it. */
-export const theirs = (text: string): HTMLElement => h("bdi", "", text);
+/** Isolates untrusted text so that it cannot change the direction of the surrounding text. */
+export const userText = (text: string): HTMLElement => h("bdi", "", text);
 
 export const code = (text: string): HTMLElement => h("code", "", text);
 
 export const pre = (text: string): HTMLElement => h("pre", { tabindex: "0" }, text);
 
-export const items = (all: Child[]): Child =>
+export const bulletList = (all: Child[]): Child =>
   all.length > 0 &&
   h(
     "ul",
     "",
-    all.map((one) => h("li", "", one)),
+    all.map((item) => h("li", "", item)),
   );
 
-export const folded = (title: string, ...content: Child[]): HTMLElement =>
+export const collapsible = (title: string, ...content: Child[]): HTMLElement =>
   h("details", "", h("summary", "", title), content);
 
-export const facts = (rows: [string, Child][]): HTMLElement =>
+export const definitionList = (rows: [string, Child][]): HTMLElement =>
   h(
     "dl",
     "",
     rows
-      .filter(([, value]) => nodes([value]).length > 0)
+      .filter(([, value]) => flatten([value]).length > 0)
       .map(([name, value]) => [h("dt", "", name), h("dd", "", value)]),
   );
 
-/** At a phone's width each cell has its heading before it, unless `bare`. */
-export function table(headings: string[], rows: Child[][], bare = false): HTMLElement {
+/** On narrow screens, each cell is labelled with its column heading unless `omitLabels` is set. */
+export function table(headings: string[], rows: Child[][], omitLabels = false): HTMLElement {
   const cell = (content: Child, column: number) =>
-    h("td", { role: "cell", ...(bare ? {} : { "data-name": headings[column] ?? "" }) }, content);
+    h("td", { role: "cell", ...(omitLabels ? {} : { "data-name": headings[column] ?? "" }) }, content);
   const head = h(
     "thead",
     "",
@@ -83,28 +83,28 @@ export function table(headings: string[], rows: Child[][], bare = false): HTMLEl
 
 export const field = (label: string, input: HTMLElement, style = ""): HTMLElement => h("label", style, label, input);
 
-export const tick = (label: string, input: HTMLInputElement): HTMLElement => h("label", "tick", input, label);
+export const checkboxField = (label: string, input: HTMLInputElement): HTMLElement => h("label", "tick", input, label);
 
 export const checkbox = (): HTMLInputElement => h("input", { type: "checkbox" });
 
-export const choice = (options: [string, string][]): HTMLSelectElement =>
+export const dropdown = (options: [string, string][]): HTMLSelectElement =>
   h(
     "select",
     "",
     options.map(([value, text]) => h("option", { value }, text)),
   );
 
-/** Where a part of the page tells what came of an action; screen readers read it out. */
-export class Outcome {
+/** A live region that shows the result of an action. Screen readers announce it. */
+export class StatusArea {
   readonly element = h("div", { role: "status", tabindex: "-1" });
   private busy = false;
 
-  say(style: "good" | "bad" | "warn" | "soft", ...content: Child[]): void {
+  show(style: "good" | "bad" | "warn" | "soft", ...content: Child[]): void {
     fill(this.element, h("div", style, content));
     this.element.scrollIntoView({ block: "nearest" });
   }
 
-  /** Does one thing at a time, and shows why it has failed. */
+  /** Runs an action and shows any error. Does nothing if another action is still running. */
   async run(work: () => Promise<unknown>): Promise<void> {
     if (this.busy) return;
     this.busy = true;
@@ -113,8 +113,8 @@ export class Outcome {
     try {
       await work();
     } catch (error) {
-      if (error instanceof Refused && error.fault.reason === "LOGGED_OUT") redraw();
-      this.say("bad", why(error));
+      if (error instanceof ApiError && error.body.reason === "LOGGED_OUT") redraw();
+      this.show("bad", formatError(error));
     }
     this.busy = false;
     document.body.ariaBusy = "false";
@@ -136,9 +136,9 @@ export class Outcome {
   }
 }
 
-/** Draws the screen anew, with a sentence on what was just done. */
-export function redraw(done?: string): void {
-  dispatchEvent(new CustomEvent("redraw", { detail: done }));
+/** Renders the screen again, with an optional success message. */
+export function redraw(notice?: string): void {
+  dispatchEvent(new CustomEvent("redraw", { detail: notice }));
 }
 
 export function download(name: string, type: string, parts: BlobPart[]): void {

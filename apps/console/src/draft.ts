@@ -1,52 +1,52 @@
-// A draft of the next bundle: its difference, its cases, its replay, and the admins' signatures.
+// A draft of the next bundle, with its diff, test cases, replay and admin signatures.
 
-import { type Change, call, type Fault, type Session } from "./api.js";
+import { type Change, call, type ErrorBody, type Session } from "./api.js";
 import { fromBase64 } from "./bytes.js";
 import {
+  bulletList,
   type Child,
-  choice,
+  collapsible,
+  definitionList,
   download,
-  facts,
+  dropdown,
   field,
   fill,
-  folded,
   h,
-  items,
-  Outcome,
   pre,
   redraw,
+  StatusArea,
   table,
-  theirs,
+  userText,
 } from "./dom.js";
-import { changes } from "./nodes.js";
+import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
 import { BUNDLE, bundle, type Files, type Header } from "./statements.js";
-import { fault, list, span, t, time } from "./words.js";
+import { formatApiError, formatDuration, formatList, formatTime, t } from "./words.js";
 
-export interface Active {
+export interface ActiveBundle {
   digest: string;
   files: Files;
 }
 
-interface Checked extends Header {
+interface CheckedDraft extends Header {
   file: string;
   wait: number | null;
   changes: Change[];
   doubts: string[];
-  too_old: Fault | null;
+  too_old: ErrorBody | null;
   signed_by: string[];
   cases: number;
   changed_cases: { name: string; was: string; is: string; expected: string | null }[];
 }
 
-interface Answer {
+interface DraftResponse {
   files: Files;
   problem?: string;
-  checked?: Checked;
+  checked?: CheckedDraft;
   proposed?: string;
 }
 
-interface Replayed {
+interface ReplayResult {
   requests: number;
   changed: number;
   tightened: number;
@@ -54,7 +54,7 @@ interface Replayed {
   shown: { time: number; summary: string; was: string; is: string }[];
 }
 
-/** The changed part of each file, between the lines that both have at their beginning and end. */
+/** Returns a diff of each changed file, omitting the common leading and trailing lines. */
 function difference(before: Files, after: Files): string {
   const parts = [...new Set([...Object.keys(before), ...Object.keys(after)])]
     .filter((path) => before[path] !== after[path])
@@ -68,27 +68,27 @@ function difference(before: Files, after: Files): string {
         lines.slice(head, lines.length - tail).map((line) => `${mark} ${line}`);
       return [`${path}:${head + 1}`, ...marked("-", old), ...marked("+", fresh)].join("\n");
     });
-  // What is not seen, or turns the direction, must not hide a part of what an admin signs.
+  // Invisible and bidirectional control characters must not hide any of the text that an admin signs.
   return parts.join("\n\n").replace(/[\p{Cf}\r]/gu, (c) => (c === "\r" ? "" : "\ufffd"));
 }
 
 export class Draft {
-  readonly outcome = new Outcome();
+  readonly statusArea = new StatusArea();
   readonly element = h("div", "");
   readonly editor = h("div", "");
   private files: Files;
-  /** Where the browser keeps the draft, so that a reload or the end of a session loses nothing. */
-  private readonly stored: string;
+  /** The draft's key in `sessionStorage`, where it survives a reload or an expired session. */
+  private readonly storageKey: string;
 
   constructor(
     private readonly session: Session,
-    private readonly active: Active,
+    private readonly active: ActiveBundle,
   ) {
-    this.stored = `draft ${session.me.person} ${active.digest}`;
-    const kept = sessionStorage.getItem(this.stored);
-    this.files = kept ? JSON.parse(kept) : active.files;
-    this.drawEditor("policy.cedar");
-    if (kept) void this.outcome.run(() => this.edit(null));
+    this.storageKey = `draft ${session.me.person} ${active.digest}`;
+    const saved = sessionStorage.getItem(this.storageKey);
+    this.files = saved ? JSON.parse(saved) : active.files;
+    this.renderEditor("policy.cedar");
+    if (saved) void this.statusArea.run(() => this.edit(null));
   }
 
   edit(edit: object | null): Promise<void> {
@@ -96,26 +96,26 @@ export class Draft {
   }
 
   async open(source: object): Promise<void> {
-    this.take(await call<Answer>("draft", source));
+    this.applyResponse(await call<DraftResponse>("draft", source));
   }
 
-  private take({ files, problem, checked }: Answer): void {
+  private applyResponse({ files, problem, checked }: DraftResponse): void {
     this.files = files;
-    sessionStorage.setItem(this.stored, JSON.stringify(files));
-    this.drawEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
-    const discard = this.outcome.button(t("discard"), "", async () => {
-      sessionStorage.removeItem(this.stored);
+    sessionStorage.setItem(this.storageKey, JSON.stringify(files));
+    this.renderEditor(this.editor.querySelector("select")?.value ?? "policy.cedar");
+    const discard = this.statusArea.button(t("discard"), "", async () => {
+      sessionStorage.removeItem(this.storageKey);
       redraw();
     });
-    const again = !checked && this.outcome.button(t("check"), "", () => this.edit(null));
-    fill(this.element, checked ? this.described(checked, discard) : h("div", "row", again, discard));
-    if (problem) this.outcome.say("bad", problem);
-    else this.outcome.say("good", t("draftLoads"));
+    const recheck = !checked && this.statusArea.button(t("check"), "", () => this.edit(null));
+    fill(this.element, checked ? this.renderSummary(checked, discard) : h("div", "row", recheck, discard));
+    if (problem) this.statusArea.show("bad", problem);
+    else this.statusArea.show("good", t("draftValid"));
   }
 
-  private drawEditor(path: string): void {
+  private renderEditor(path: string): void {
     const [file, text] = [
-      choice(Object.keys(this.files).map((name) => [name, name])),
+      dropdown(Object.keys(this.files).map((name) => [name, name])),
       h("textarea", { rows: "16", spellcheck: "false" }),
     ];
     file.value = path;
@@ -125,40 +125,40 @@ export class Draft {
     };
     text.oninput = () => {
       this.files = { ...this.files, [file.value]: text.value };
-      sessionStorage.setItem(this.stored, JSON.stringify(this.files));
-      // What was checked is no longer what is shown.
+      sessionStorage.setItem(this.storageKey, JSON.stringify(this.files));
+      // The edit invalidates the last check.
       fill(this.element);
     };
     fill(
       this.editor,
-      this.outcome.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () =>
+      this.statusArea.form([field(t("file"), file), field(t("text"), text, "wide")], t("check"), "", () =>
         this.edit(null),
       ),
     );
   }
 
-  private described(checked: Checked, discard: Child): Child {
+  private renderSummary(checked: CheckedDraft, discard: Child): Child {
     const { me } = this.session;
-    const [outcome, replayed] = [new Outcome(), h("div", "")];
-    const cases = checked.changed_cases.map(({ name, was, is, expected }) => [theirs(name), was, is, expected]);
+    const [statusArea, replayed] = [new StatusArea(), h("div", "")];
+    const cases = checked.changed_cases.map(({ name, was, is, expected }) => [userText(name), was, is, expected]);
     const save = async () =>
       download(`${checked.version}.bundle`, "application/octet-stream", [fromBase64(checked.file)]);
     const maySign = me.admin && !checked.too_old;
     return [
       h("h3", "", t("draft", checked.version)),
-      changes(checked.changes) || h("p", "", t("noChange")),
+      renderChanges(checked.changes) || h("p", "", t("noChange")),
       h(
         "p",
         checked.wait === null ? "good" : "warn",
-        checked.wait === null ? t("atOnce") : t("waits", span(checked.wait)),
+        checked.wait === null ? t("immediate") : t("timeLocked", formatDuration(checked.wait)),
       ),
-      checked.too_old && h("p", "bad", fault(checked.too_old)),
-      checked.doubts.length > 0 && h("div", "warn", items(checked.doubts)),
-      folded(t("difference"), pre(difference(this.active.files, this.files))),
-      facts([
-        [t("until"), time(checked.not_after)],
+      checked.too_old && h("p", "bad", formatApiError(checked.too_old)),
+      checked.doubts.length > 0 && h("div", "warn", bulletList(checked.doubts)),
+      collapsible(t("difference"), pre(difference(this.active.files, this.files))),
+      definitionList([
+        [t("until"), formatTime(checked.not_after)],
         [t("cases"), t("casesChanged", cases.length, checked.cases)],
-        [t("signedBy"), list(checked.signed_by)],
+        [t("signedBy"), formatList(checked.signed_by)],
       ]),
       cases.length > 0 && table([t("name"), t("before"), t("after"), t("expected")], cases),
       replayed,
@@ -166,39 +166,39 @@ export class Draft {
       h(
         "div",
         "row",
-        outcome.button(t("replay"), "", () => this.replay(checked, replayed)),
-        maySign && outcome.button(t("signDraft"), "primary", () => this.sign(checked)),
-        outcome.button(t("saveFile"), "", save),
+        statusArea.button(t("replay"), "", () => this.replay(checked, replayed)),
+        maySign && statusArea.button(t("signDraft"), "primary", () => this.sign(checked)),
+        statusArea.button(t("saveFile"), "", save),
         discard,
       ),
-      outcome.element,
+      statusArea.element,
     ];
   }
 
-  private async replay({ file }: Checked, into: HTMLElement): Promise<void> {
-    const { requests, changed, tightened, loosened, shown } = await call<Replayed>("replay", { file });
-    const rows = shown.map((one) => [time(one.time), theirs(one.summary), one.was, one.is]);
+  private async replay({ file }: CheckedDraft, container: HTMLElement): Promise<void> {
+    const { requests, changed, tightened, loosened, shown } = await call<ReplayResult>("replay", { file });
+    const rows = shown.map((item) => [formatTime(item.time), userText(item.summary), item.was, item.is]);
     fill(
-      into,
+      container,
       h("p", { role: "status" }, t("replayed", requests, changed, tightened, loosened)),
       rows.length > 0 && table([t("time"), t("request"), t("before"), t("after")], rows),
     );
   }
 
-  /** The page encodes the bundle itself, from the files that it shows. */
-  private async sign(checked: Checked): Promise<void> {
+  /** Signs a bundle that the console encodes itself from the displayed files. */
+  private async sign(checked: CheckedDraft): Promise<void> {
     const { me } = this.session;
     const ids = me.passkeys.filter(({ admin }) => admin).map(({ id }) => id);
-    const touch = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
-    const answer = await call<Answer>("sign", { file: checked.file, touch });
-    if (answer.proposed) {
-      sessionStorage.removeItem(this.stored);
-      return redraw(t(answer.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
+    const proof = await sign(this.session, BUNDLE, [bundle(this.session, checked, this.files)], ids);
+    const response = await call<DraftResponse>("sign", { file: checked.file, touch: proof });
+    if (response.proposed) {
+      sessionStorage.removeItem(this.storageKey);
+      return redraw(t(response.proposed === "active" ? "nowActive" : "nowProposed", checked.version));
     }
-    this.take(answer);
-    // From here on the node keeps it, under the dates that were signed.
-    sessionStorage.removeItem(this.stored);
-    const counts = answer.checked?.signed_by.includes(me.person);
-    this.outcome.say(counts ? "good" : "warn", t(counts ? "youSigned" : "signElsewhere"));
+    this.applyResponse(response);
+    // The node now stores the draft, with the validity period that was signed.
+    sessionStorage.removeItem(this.storageKey);
+    const signatureCounts = response.checked?.signed_by.includes(me.person);
+    this.statusArea.show(signatureCounts ? "good" : "warn", t(signatureCounts ? "youSigned" : "signElsewhere"));
   }
 }

@@ -1,79 +1,82 @@
-// What anybody may open: the log-in, and the making of a passkey.
+// The screens that need no session: login and passkey enrolment.
 
-import { call, type Hello, hello } from "./api.js";
+import { call, fetchNodeInfo, type NodeInfo } from "./api.js";
 import { contentDigest, utf8 } from "./bytes.js";
-import { type Child, checkbox, code, field, fill, h, Outcome, pre, redraw, tick } from "./dom.js";
-import { ask, create } from "./passkey.js";
+import { type Child, checkbox, checkboxField, code, field, fill, h, pre, redraw, StatusArea } from "./dom.js";
+import { create, getAssertion } from "./passkey.js";
 import { LOGIN } from "./statements.js";
 import { t } from "./words.js";
 
-export function login(place: Hello): Child {
-  const outcome = new Outcome();
-  const enter = async (trial?: string) => {
-    const { challenge } = await hello();
-    await call("login", { challenge, touch: await ask(place, await contentDigest(LOGIN, utf8(challenge)), [], trial) });
+export function login(nodeInfo: NodeInfo): Child {
+  const statusArea = new StatusArea();
+  const logIn = async (trial?: string) => {
+    const { challenge } = await fetchNodeInfo();
+    await call("login", {
+      challenge,
+      touch: await getAssertion(nodeInfo, await contentDigest(LOGIN, utf8(challenge)), [], trial),
+    });
     redraw();
   };
-  const isTrial = place.trial.length > 0;
-  const trials = place.trial.map((person, index) =>
-    outcome.button(t("tryAs", person), index === 0 ? "primary" : "", () => enter(person)),
+  const isTrial = nodeInfo.trial.length > 0;
+  const trials = nodeInfo.trial.map((person, index) =>
+    statusArea.button(t("tryAs", person), index === 0 ? "primary" : "", () => logIn(person)),
   );
   return h(
     "div",
     "card",
-    isTrial && [h("p", "", t("trialMeans")), h("div", "row", trials)],
-    h("p", "", t("loginMeans")),
+    isTrial && [h("p", "", t("trialHelp")), h("div", "row", trials)],
+    h("p", "", t("loginHelp")),
     h(
       "div",
       "row",
-      outcome.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => enter()),
+      statusArea.button(t("loginWithPasskey"), isTrial ? "" : "primary", () => logIn()),
       h("a", { href: "#enrol" }, t("enrol")),
     ),
-    outcome.element,
+    statusArea.element,
   );
 }
 
-export function enrol(place: Hello): Child {
-  const [outcome, result] = [new Outcome(), h("div", "")];
+export function enrol(nodeInfo: NodeInfo): Child {
+  const [statusArea, result] = [new StatusArea(), h("div", "")];
   const person = h("input", {
     required: "",
     pattern: "[A-Za-z0-9._\\-]{1,64}",
     autocapitalize: "none",
-    value: place.me?.person ?? "",
+    value: nodeInfo.me?.person ?? "",
   });
   const [label, admin] = [h("input", { required: "", maxlength: "64" }), checkbox()];
-  const make = async () => {
-    const made = {
-      ...(await create(place, person.value)),
+  const submit = async () => {
+    const passkey = {
+      ...(await create(nodeInfo, person.value)),
       person: person.value,
       label: label.value,
       admin: admin.checked,
     };
-    const { entry, words } = await call<{ entry: string; words: string }>("enrol", made);
-    const copy = outcome.button(t("copy"), "", () =>
-      navigator.clipboard.writeText(entry).then(() => outcome.say("good", t("copied"))),
+    const { entry, words } = await call<{ entry: string; words: string }>("enrol", passkey);
+    const copy = statusArea.button(t("copy"), "", () =>
+      navigator.clipboard.writeText(entry).then(() => statusArea.show("good", t("copied"))),
     );
     fill(
       result,
       h("p", "", t("sendEntry")),
       pre(entry),
       copy,
-      h("p", "", t("tellWords")),
+      h("p", "", t("readFingerprint")),
       h("p", "verdict", code(words)),
     );
-    outcome.say("good", t("passkeyMade"));
+    statusArea.show("good", t("passkeyCreated"));
   };
   const inputs = [
     field(t("yourName"), person, "wide"),
-    field(t("whichDevice"), label, "wide"),
-    tick(t("iAmAdmin"), admin),
+    field(t("deviceName"), label, "wide"),
+    checkboxField(t("iAmAdmin"), admin),
   ];
   return h(
     "div",
     "card",
-    h("p", "", t("enrolMeans")),
-    outcome.form(inputs, t("makePasskey"), "primary", make),
-    outcome.element,
+    h("p", "", t("enrolHelp")),
+    statusArea.form(inputs, t("createPasskey"), "primary", submit),
+    statusArea.element,
     result,
   );
 }

@@ -1,45 +1,45 @@
-// Chooses the screen by the address's fragment, and draws it.
+// Selects a screen from the URL fragment and renders it.
 
 import { activity } from "./activity.js";
-import { call, type Hello, hello, type Session } from "./api.js";
-import { type Child, fill, h, Outcome, redraw } from "./dom.js";
+import { call, fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
+import { type Child, fill, h, redraw, StatusArea } from "./dom.js";
 import { enrol, login } from "./entrance.js";
 import { nodes } from "./nodes.js";
 import { reports } from "./reports.js";
 import { request } from "./request.js";
 import { rules } from "./rules.js";
 import { confirm, waiting } from "./waiting.js";
-import { language, locale, t, why } from "./words.js";
+import { formatError, language, locale, t } from "./words.js";
 
 const SCREENS = ["waiting", "activity", "reports", "rules", "nodes", "request", "confirm", "enrol"] as const;
 
 type Screen = (typeof SCREENS)[number] | "login";
 
-/** The screens that follow the node by themselves, and how often. */
-const LIVE: Screen[] = ["waiting", "request", "nodes"];
+/** The screens that refresh automatically, and the refresh interval. */
+const AUTO_REFRESHED: Screen[] = ["waiting", "request", "nodes"];
 const REFRESH_MS = 3_000;
 
 const [head, main] = ["head", "main"].map((id) => document.getElementById(id)) as [HTMLElement, HTMLElement];
 
-let [turn, timer, drawn] = [0, 0, ""];
+let [latestRender, timer, renderedText] = [0, 0, ""];
 
-function header(place: Hello, screen: Screen): Child {
-  const { me } = place;
-  const outcome = new Outcome();
+function header(nodeInfo: NodeInfo, screen: Screen): Child {
+  const { me } = nodeInfo;
+  const statusArea = new StatusArea();
   const tabs = SCREENS.slice(0, 5).filter((name) => me && (name === "rules" || name === "nodes" ? me[name] : true));
-  const other = outcome.button(language === "zh" ? "English" : "中文", "small", async () => {
+  const languageButton = statusArea.button(language === "zh" ? "English" : "中文", "small", async () => {
     localStorage.setItem("language", language === "zh" ? "en" : "zh");
     location.reload();
   });
-  other.lang = language === "zh" ? "en" : "zh-Hans";
-  const leave = outcome.button(t("logout"), "small", () => call("logout").then(() => redraw()));
+  languageButton.lang = language === "zh" ? "en" : "zh-Hans";
+  const logoutButton = statusArea.button(t("logout"), "small", () => call("logout").then(() => redraw()));
   return [
     h(
       "div",
       "",
       h("img", { src: "/icon.svg", alt: "" }),
       h("strong", "", "Tigertally"),
-      h("span", "soft", ` ${place.cluster} · ${place.node}`),
+      h("span", "soft", ` ${nodeInfo.cluster} · ${nodeInfo.node}`),
     ),
     me &&
       h(
@@ -49,20 +49,28 @@ function header(place: Hello, screen: Screen): Child {
           h("a", { href: `#${name}`, ...(name === screen ? { "aria-current": "page" } : {}) }, t(name)),
         ),
       ),
-    h("div", "row", me?.person, me?.trial && h("span", "badge warn", t("trial")), other, me && leave, outcome.element),
+    h(
+      "div",
+      "row",
+      me?.person,
+      me?.trial && h("span", "badge warn", t("trial")),
+      languageButton,
+      me && logoutButton,
+      statusArea.element,
+    ),
   ];
 }
 
 function content(
   screen: Screen,
-  place: Hello,
+  nodeInfo: NodeInfo,
   [first = "", second = ""]: string[],
   idle: boolean,
 ): Child | Promise<Child> {
-  const session = place as Session;
+  const session = nodeInfo as Session;
   return {
-    login: () => login(place),
-    enrol: () => enrol(place),
+    login: () => login(nodeInfo),
+    enrol: () => enrol(nodeInfo),
     waiting: () => waiting(session, main, idle),
     confirm: () => confirm(session, first),
     request: () => request(session, first, second, idle),
@@ -73,70 +81,70 @@ function content(
   }[screen]();
 }
 
-/** Nothing moves under a person who reads or decides: no button may become another's between look and touch. */
+/** Refreshes pause during interaction, so that another request's button cannot move under the user's pointer. */
 function isInUse(): boolean {
   const inUse =
     "details[open], [role=status]:not(:empty):not(.done), :is(a, button, input, select):focus, button:hover";
   return main.hasAttribute("data-in-use") || document.body.ariaBusy === "true" || main.querySelector(inUse) !== null;
 }
 
-async function draw(idle: boolean, done?: string): Promise<void> {
-  const own = ++turn;
+async function render(idle: boolean, notice?: string): Promise<void> {
+  const renderId = ++latestRender;
   clearTimeout(timer);
   const [name, ...rest] = location.hash.slice(1).split("/");
-  const wanted = SCREENS.find((one) => one === name) ?? "waiting";
-  let [screen, body, top]: [Screen, Child, Child] = [wanted, null, null];
+  const requested = SCREENS.find((item) => item === name) ?? "waiting";
+  let [screen, body, top]: [Screen, Child, Child] = [requested, null, null];
   try {
-    const place = await hello(idle);
-    screen = place.me || wanted === "enrol" ? wanted : "login";
-    top = header(place, screen);
-    body = await content(screen, place, rest, idle);
+    const nodeInfo = await fetchNodeInfo(idle);
+    screen = nodeInfo.me || requested === "enrol" ? requested : "login";
+    top = header(nodeInfo, screen);
+    body = await content(screen, nodeInfo, rest, idle);
   } catch (error) {
-    body = h("p", { class: "bad", role: "alert" }, why(error));
+    body = h("p", { class: "bad", role: "alert" }, formatError(error));
   }
-  if (own !== turn) return;
-  const again = () => (document.hidden || isInUse() ? later() : void draw(true, done));
-  const later = () => {
-    timer = setTimeout(again, REFRESH_MS);
+  if (renderId !== latestRender) return;
+  const refresh = () => (document.hidden || isInUse() ? scheduleRefresh() : void render(true, notice));
+  const scheduleRefresh = () => {
+    timer = setTimeout(refresh, REFRESH_MS);
   };
-  if (LIVE.includes(screen)) later();
-  const said = done && screen !== "login" && h("p", { class: "good done", role: "status" }, done);
-  const whole = h("div", screen === "login" || screen === "enrol" ? "narrow" : "", h("h1", "", t(screen)), said, body);
-  // A list in which something waits only ever changes when its person asks for that.
+  if (AUTO_REFRESHED.includes(screen)) scheduleRefresh();
+  const banner = notice && screen !== "login" && h("p", { class: "good done", role: "status" }, notice);
+  const view = h("div", screen === "login" || screen === "enrol" ? "narrow" : "", h("h1", "", t(screen)), banner, body);
+  // A non-empty list of pending requests changes only when the user refreshes it.
   const wouldMove = screen === "waiting" && main.querySelector("article") !== null;
-  if (idle && (whole.textContent === drawn || isInUse())) return;
+  if (idle && (view.textContent === renderedText || isInUse())) return;
   if (idle && wouldMove) {
-    main.querySelector("h1")?.after(new Outcome().button(t("showNews"), "news", () => draw(false)));
+    main.querySelector("h1")?.after(new StatusArea().button(t("listChanged"), "news", () => render(false)));
     return clearTimeout(timer);
   }
-  drawn = whole.textContent ?? "";
+  renderedText = view.textContent ?? "";
   document.title = `${t(screen)} · Tigertally`;
   main.removeAttribute("data-in-use");
   if (top) fill(head, top);
-  fill(main, whole);
+  fill(main, view);
   if (idle) return;
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
 }
 
-/** j and k go through a list, / to its search, ? tells that. No key approves. */
+/** Shortcuts: j and k move through a list, / focuses the search field, and ? shows help. None approves a request. */
 function onKey(event: KeyboardEvent): void {
   if (event.ctrlKey || event.metaKey || event.altKey || (event.target as Element).matches("input, textarea, select"))
     return;
   const steps = Array.from(main.querySelectorAll<HTMLElement>("[data-step]"));
-  const at = steps.indexOf(document.activeElement as HTMLElement);
+  const focused = steps.indexOf(document.activeElement as HTMLElement);
   const targets: Record<string, HTMLElement | null | undefined> = {
-    j: steps[at + 1],
-    k: steps[at - 1],
+    j: steps[focused + 1],
+    k: steps[focused - 1],
     "/": main.querySelector("[type=search]") as HTMLElement | null,
   };
-  if (event.key === "?") alert(t("keys"));
+  if (event.key === "?") alert(t("shortcuts"));
   if (targets[event.key]) event.preventDefault();
   targets[event.key]?.focus();
 }
 
 document.documentElement.lang = locale;
 main.addEventListener("keydown", onKey);
-addEventListener("hashchange", () => draw(false));
-addEventListener("redraw", (event) => draw(false, (event as CustomEvent).detail ?? undefined));
-void draw(false);
+addEventListener("hashchange", () => render(false));
+addEventListener("redraw", (event) => render(false, (event as CustomEvent).detail ?? undefined));
+void render(false);

@@ -1,11 +1,11 @@
-// "Nodes": the verdict first, what runs out, and the two ways to stop something.
+// The "Nodes" screen: cluster health, upcoming expiries, freezes and vetoes.
 
 import { type Change, type Client, call, type Proposal, type Session } from "./api.js";
 import type { Bytes } from "./bytes.js";
-import { type Child, choice, field, h, items, Outcome, redraw, table } from "./dom.js";
+import { bulletList, type Child, dropdown, field, h, redraw, StatusArea, table } from "./dom.js";
 import { send, sign } from "./passkey.js";
 import { freeze, INTENT, veto } from "./statements.js";
-import { known, list, t, time } from "./words.js";
+import { formatList, formatTime, t, tryTranslate } from "./words.js";
 
 interface Status {
   nodes: { name: string; role: string; state: string }[];
@@ -16,53 +16,56 @@ interface Status {
   proposals: Proposal[];
 }
 
-export const changes = (all: Change[]): Child =>
-  items(
+export const renderChanges = (all: Change[]): Child =>
+  bulletList(
     all.map(({ looser, file, item, words }) => [
-      h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "loosens" : "tightens")),
+      h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "permissive" : "restrictive")),
       ` ${file} ${item}: ${words}`,
     ]),
   );
 
-/** A form that stops something in the name of a client that the person operates. */
-function stopping(
+/** A form that submits a freeze or a veto on behalf of a client that the user operates. */
+function freezeOrVetoForm(
   session: Session,
   inputs: Child[],
   label: string,
-  done: string,
+  notice: string,
   intent: (client: Client) => Bytes,
 ): Child {
   const { clients } = session.me;
   if (clients.length === 0) return h("p", "soft", t("operatorsOnly"));
-  const [outcome, who] = [new Outcome(), choice(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`]))];
+  const [statusArea, clientSelect] = [
+    new StatusArea(),
+    dropdown(clients.map(({ id, tenant }) => [id, `${id} (${tenant})`])),
+  ];
   const stop = async () => {
-    const payloads = clients.filter(({ id }) => id === who.value).map(intent);
+    const payloads = clients.filter(({ id }) => id === clientSelect.value).map(intent);
     const { not_told } = await send<{ not_told: string[] }>("stop", payloads, await sign(session, INTENT, payloads));
-    redraw(not_told.length > 0 ? `${done} ${t("notTold", list(not_told))}` : done);
+    redraw(not_told.length > 0 ? `${notice} ${t("notNotified", formatList(not_told))}` : notice);
   };
-  return [outcome.form([inputs, field(t("inNameOf"), who)], label, "danger", stop), outcome.element];
+  return [statusArea.form([inputs, field(t("onBehalfOf"), clientSelect)], label, "danger", stop), statusArea.element];
 }
 
-export const proposals = (session: Session, all: Proposal[]): Child =>
-  all.map((one) =>
+export const renderProposals = (session: Session, all: Proposal[]): Child =>
+  all.map((item) =>
     h(
       "section",
       "card",
-      h("h2", "", t("proposal", one.version, time(one.due))),
-      changes(one.changes),
-      stopping(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, one)),
+      h("h2", "", t("proposal", item.version, formatTime(item.due))),
+      renderChanges(item.changes),
+      freezeOrVetoForm(session, [], t("veto"), t("youVetoed"), (client) => veto(session, client, item)),
     ),
   );
 
 export async function nodes(session: Session, idle: boolean): Promise<Child> {
   const status = await call<Status>("nodes", {}, idle);
-  const state = (word: string) => known(`node ${word}`) ?? word;
-  const troubles = [
-    ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, time(at))),
+  const state = (value: string) => tryTranslate(`node ${value}`) ?? value;
+  const problems = [
+    ...status.freezes.map(({ key, at, by }) => t("isFrozen", key || t("everything"), by, formatTime(at))),
     ...status.nodes.filter((node) => node.state !== "well").map((node) => `${node.name}: ${state(node.state)}`),
-    ...status.troubles.map((trouble) => known(`trouble ${trouble}`) ?? trouble),
+    ...status.troubles.map((trouble) => tryTranslate(`trouble ${trouble}`) ?? trouble),
   ];
-  const key = choice([
+  const key = dropdown([
     ...status.keys.map(({ name, tenant }): [string, string] => [name, `${name} (${tenant})`]),
     ["", t("everything")],
   ]);
@@ -74,24 +77,25 @@ export async function nodes(session: Session, idle: boolean): Promise<Child> {
   return [
     h(
       "div",
-      troubles.length > 0 ? "bad" : "good",
-      h("p", "verdict", t(troubles.length > 0 ? "attention" : "allWell")),
-      items(troubles),
+      problems.length > 0 ? "bad" : "good",
+      h("p", "verdict", t(problems.length > 0 ? "attention" : "healthy")),
+      bulletList(problems),
     ),
-    h("h2", "", t("runsOut")),
-    items(status.ends.map(({ at, what, name }) => `${time(at)}: ${known(`end ${what}`, name) ?? what}`)) ||
-      h("p", "soft", t("nothingRunsOut")),
+    h("h2", "", t("expiring")),
+    bulletList(
+      status.ends.map(({ at, what, name }) => `${formatTime(at)}: ${tryTranslate(`end ${what}`, name) ?? what}`),
+    ) || h("p", "soft", t("nothingExpiring")),
     h("h2", "", t("seenFrom", session.node)),
     table([t("node"), t("role"), t("state")], rows, true),
     h(
       "section",
       "card",
       h("h2", "", t("freeze")),
-      h("p", "", t("freezeMeans")),
-      stopping(session, [field(t("what"), key)], t("freeze"), t("youFroze"), (client) =>
+      h("p", "", t("freezeHelp")),
+      freezeOrVetoForm(session, [field(t("scope"), key)], t("freeze"), t("youFroze"), (client) =>
         freeze(session, client, key.value),
       ),
     ),
-    proposals(session, status.proposals),
+    renderProposals(session, status.proposals),
   ];
 }

@@ -1,7 +1,7 @@
-// "Reports": a period in tables with bars. The node has worded them.
+// The "Reports" screen: tables and bar charts for a period. The node supplies the translated text.
 
-import { indexed, now } from "./api.js";
-import { type Child, download, field, fill, h, Outcome, table } from "./dom.js";
+import { callWhenIndexed, now } from "./api.js";
+import { type Child, download, field, fill, h, StatusArea, table } from "./dom.js";
 import { language, t } from "./words.js";
 
 interface Table {
@@ -12,7 +12,7 @@ interface Table {
   remark: string;
 }
 
-interface Answer {
+interface ReportResponse {
   report: { title: string; tables: Table[] };
   html: string;
   behind: number;
@@ -20,19 +20,19 @@ interface Answer {
 
 const DAY_MS = 86_400_000;
 
-function shape(name: string, attributes: Record<string, string>, ...children: Child[]): SVGElement {
+function svgElement(name: string, attributes: Record<string, string>, ...children: Child[]): SVGElement {
   const element = document.createElementNS("http://www.w3.org/2000/svg", name);
   for (const [attribute, value] of Object.entries(attributes)) element.setAttribute(attribute, value);
   return fill(element, children);
 }
 
-function drawn({ title, columns, rows, bars, remark }: Table): Child {
-  const most = rows.reduce((greatest, row) => Math.max(greatest, Number(row[bars ?? 0]) || 0), 1);
+function renderTable({ title, columns, rows, bars, remark }: Table): Child {
+  const max = rows.reduce((greatest, row) => Math.max(greatest, Number(row[bars ?? 0]) || 0), 1);
   const bar = (width: string) =>
-    shape(
+    svgElement(
       "svg",
-      { viewBox: `0 0 ${most} 1`, preserveAspectRatio: "none", "aria-hidden": "true" },
-      shape("rect", { width, height: "1" }),
+      { viewBox: `0 0 ${max} 1`, preserveAspectRatio: "none", "aria-hidden": "true" },
+      svgElement("rect", { width, height: "1" }),
     );
   const cells = rows.map((row) => row.map((text, column) => [column === bars && bar(text), text]));
   return [
@@ -45,26 +45,26 @@ function drawn({ title, columns, rows, bars, remark }: Table): Child {
 export function reports(): Child {
   const day = (ms: number) =>
     h("input", { type: "date", required: "", value: new Date(ms).toISOString().slice(0, 10) });
-  const [since, until, outcome, result] = [day(now() - 29 * DAY_MS), day(now()), new Outcome(), h("div", "")];
-  const make = async () => {
+  const [since, until, statusArea, result] = [day(now() - 29 * DAY_MS), day(now()), new StatusArea(), h("div", "")];
+  const generate = async () => {
     const period = { since: since.valueAsNumber, until: until.valueAsNumber + DAY_MS, language };
-    const { report, html } = await indexed<Answer>("report", period, (left) =>
-      outcome.say("soft", t("indexing", left)),
+    const { report, html } = await callWhenIndexed<ReportResponse>("report", period, (remaining) =>
+      statusArea.show("soft", t("indexing", remaining)),
     );
     const save = async () => download(`tally-report-${since.value}.html`, "text/html", [html]);
     const buttons = h(
       "div",
       "row",
-      outcome.button(t("print"), "", async () => print()),
-      outcome.button(t("saveReport"), "", save),
+      statusArea.button(t("print"), "", async () => print()),
+      statusArea.button(t("saveReport"), "", save),
     );
-    fill(outcome.element);
-    fill(result, h("h2", "", report.title), buttons, report.tables.map(drawn));
+    fill(statusArea.element);
+    fill(result, h("h2", "", report.title), buttons, report.tables.map(renderTable));
   };
-  void outcome.run(make);
+  void statusArea.run(generate);
   return [
-    outcome.form([field(t("fromUtc"), since), field(t("toUtc"), until)], t("show"), "primary", make),
-    outcome.element,
+    statusArea.form([field(t("fromUtc"), since), field(t("toUtc"), until)], t("show"), "primary", generate),
+    statusArea.element,
     result,
   ];
 }

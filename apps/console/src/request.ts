@@ -1,13 +1,21 @@
-// One request: what it is, what a person can do about it, and its story.
+// The screen for one request: its details, available actions and history.
 
-import { call, type Entry, type Fault, type Pending, Refused, type Session, type Story } from "./api.js";
+import {
+  type ActivityEntry,
+  ApiError,
+  call,
+  type ErrorBody,
+  type PendingRequest,
+  type RequestDetails,
+  type Session,
+} from "./api.js";
 import { utf8 } from "./bytes.js";
-import { type Child, code, facts, field, folded, h, Outcome, redraw, table, theirs } from "./dom.js";
+import { type Child, code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "./dom.js";
 import { send, sign } from "./passkey.js";
-import { payee, shown } from "./payment.js";
-import { APPROVAL, CANCELLATION, cancellation, verdict } from "./statements.js";
+import { payee, renderPending } from "./payment.js";
+import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./statements.js";
 import { approve } from "./waiting.js";
-import { grouped, known, t, time } from "./words.js";
+import { formatTime, groupDigits, t, tryTranslate } from "./words.js";
 
 /** `REASON_MAX_BYTES` of libs/domain/src/approval.rs. */
 const REASON_MAX_BYTES = 256;
@@ -21,30 +29,30 @@ const STYLES: Record<string, string> = {
   permitted: "warn",
 };
 
-/** "Signed" is said to be no more than that wherever money is meant to move. */
-export function badge({ state, action, payment_count }: Entry): HTMLElement {
-  const isOnly = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
-  const word = isOnly ? `${state} only` : state;
+/** Renders the state. Labels make clear that a signed payment may be unsent, and a permitted one unsigned. */
+export function badge({ state, action, payment_count }: ActivityEntry): HTMLElement {
+  const needsCaveat = (state === "signed" && payment_count > 0) || (state === "permitted" && action === "sign");
+  const label = needsCaveat ? `${state} only` : state;
   const style = state === "permitted" && action !== "sign" ? "good" : (STYLES[state] ?? "bad");
-  return h("span", `badge ${style}`, known(`state ${word}`) ?? word);
+  return h("span", `badge ${style}`, tryTranslate(`state ${label}`) ?? label);
 }
 
-export function what({ payments: [first], payment_count, summary, action }: Entry): string {
+export function requestTitle({ payments: [first], payment_count, summary, action }: ActivityEntry): string {
   if (!first) return summary || action;
-  return payment_count > 1 ? t("payments", payment_count) : `${grouped(first.amount)} ${first.asset}`;
+  return payment_count > 1 ? t("payments", payment_count) : `${groupDigits(first.amount)} ${first.asset}`;
 }
 
-function actions(session: Session, request: Pending): Child {
-  const [outcome, reason] = [new Outcome(), h("input", { required: "" })];
+function actions(session: Session, request: PendingRequest): Child {
+  const [statusArea, reason] = [new StatusArea(), h("input", { required: "" })];
   const reject = async () => {
     if (utf8(reason.value).length > REASON_MAX_BYTES) throw new Error(t("reasonTooLong"));
-    const payloads = [await verdict(session, request, reason.value)];
-    const { faults } = await send<{ faults: (Fault | null)[] }>(
+    const payloads = [await encodeVerdict(session, request, reason.value)];
+    const { faults } = await send<{ faults: (ErrorBody | null)[] }>(
       "say",
       payloads,
       await sign(session, APPROVAL, payloads),
     );
-    if (faults[0]) throw new Refused(faults[0]);
+    if (faults[0]) throw new ApiError(faults[0]);
     redraw(t("youRejected"));
   };
   const cancel = async () => {
@@ -53,44 +61,49 @@ function actions(session: Session, request: Pending): Child {
     redraw(t("youCancelled"));
   };
   const { person, clients } = session.me;
-  const [isAsked, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
-  const isOpen = isAsked && request.state === "waiting" && !request.approved.includes(person);
+  const [isApprover, operates] = [request.asked.includes(person), clients.some(({ id }) => id === request.client)];
+  const canApprove = isApprover && request.state === "waiting" && !request.approved.includes(person);
   return [
     request.state === "approved" &&
-      h("p", "warn", t("approvedNotSigned"), " ", known(request.reason) ?? request.reason),
-    isOpen &&
+      h("p", "warn", t("approvedNotSigned"), " ", tryTranslate(request.reason) ?? request.reason),
+    canApprove &&
       h(
         "div",
         "row",
-        outcome.button(t("approve"), "primary", () => approve(session, [request], outcome)),
+        statusArea.button(t("approve"), "primary", () => approve(session, [request], statusArea)),
       ),
-    !isAsked && h("p", "soft", t(operates ? "youOperate" : "notAsked")),
-    isAsked &&
-      folded(
+    !isApprover && h("p", "soft", t(operates ? "youOperate" : "notApprover")),
+    isApprover &&
+      collapsible(
         t("reject"),
         h("p", "", t("rejectIsFinal")),
-        outcome.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject),
+        statusArea.form([field(t("reason"), reason)], t("rejectNow"), "danger", reject),
       ),
-    operates && folded(t("cancel"), h("p", "", t("cancelIsFinal")), outcome.button(t("cancelNow"), "danger", cancel)),
-    outcome.element,
+    operates &&
+      collapsible(t("cancel"), h("p", "", t("cancelIsFinal")), statusArea.button(t("cancelNow"), "danger", cancel)),
+    statusArea.element,
   ];
 }
 
-function done(entry: Entry): Child {
-  const rows = entry.payments.map((one) => [`${grouped(one.amount)} ${one.asset}`, payee(one.payee, one.address)]);
+function renderEntry(entry: ActivityEntry): Child {
+  const rows = entry.payments.map((item) => [
+    `${groupDigits(item.amount)} ${item.asset}`,
+    payee(item.payee, item.address),
+  ]);
   return [
-    h("h2", entry.payment_count > 0 ? "amount" : "", theirs(what(entry))),
+    h("h2", entry.payment_count > 0 ? "amount" : "", userText(requestTitle(entry))),
     rows.length > 1 && table([t("amount"), t("to")], rows, true),
     entry.payment_count > rows.length && h("p", "soft", t("moreInCsv", entry.payment_count - rows.length)),
-    facts([
+    definitionList([
       [t("state"), badge(entry)],
       [t("to"), rows.length === 1 && rows[0]?.[1]],
-      [t("askedBy"), t("withKey", entry.client, entry.tenant, entry.key)],
-      [t("note"), entry.note && theirs(entry.note)],
+      [t("requestedBy"), t("withKey", entry.client, entry.tenant, entry.key)],
+      [t("note"), entry.note && userText(entry.note)],
       [t("rule"), entry.rule],
       [
         t("reason"),
-        entry.reason && theirs(entry.state === "rejected" ? entry.reason : (known(entry.reason) ?? entry.reason)),
+        entry.reason &&
+          userText(entry.state === "rejected" ? entry.reason : (tryTranslate(entry.reason) ?? entry.reason)),
       ],
       [t("transaction"), entry.transaction && code(entry.transaction)],
       [t("request"), code(entry.id)],
@@ -99,19 +112,26 @@ function done(entry: Entry): Child {
 }
 
 export async function request(session: Session, tenant: string, id: string, idle: boolean): Promise<Child> {
-  const { entry, story, pending } = await call<Story>("request", { tenant, id }, idle);
-  const step = ({ time: at, kind, who, detail, leaf }: Story["story"][number]) => {
-    const said =
+  const { entry, story, pending } = await call<RequestDetails>("request", { tenant, id }, idle);
+  const historyRow = ({ time: at, kind, who, detail, leaf }: RequestDetails["story"][number]) => {
+    const translated =
       kind === "request.reported"
-        ? known(`progress ${detail}`)
+        ? tryTranslate(`progress ${detail}`)
         : kind === "request.refused"
-          ? known(detail)
+          ? tryTranslate(detail)
           : undefined;
-    return [time(at), theirs(known(kind, who, said ?? detail) ?? kind), String(leaf)];
+    return [formatTime(at), userText(tryTranslate(kind, who, translated ?? detail) ?? kind), String(leaf)];
   };
-  const isOver = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
+  const isClosed = entry && pending && ["rejected", "cancelled", "expired"].includes(pending.state);
   return [
-    h("article", "card", pending && !isOver ? [shown(pending), actions(session, pending)] : entry && done(entry)),
-    story.length > 0 && [h("h2", "", t("story")), table([t("time"), t("what"), t("leaf")], story.map(step))],
+    h(
+      "article",
+      "card",
+      pending && !isClosed ? [renderPending(pending), actions(session, pending)] : entry && renderEntry(entry),
+    ),
+    story.length > 0 && [
+      h("h2", "", t("history")),
+      table([t("time"), t("event"), t("logEntry")], story.map(historyRow)),
+    ],
   ];
 }

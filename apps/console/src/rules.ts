@@ -1,12 +1,34 @@
-// "Rules": the active bundle in words, and forms for everyday changes of it.
+// The "Rules" screen: a summary of the active bundle, and forms for common changes.
 
 import { call, type Proposal, type Quorum, type Session } from "./api.js";
 import { toBase64 } from "./bytes.js";
-import { type Child, checkbox, choice, code, facts, field, folded, h, items, table, theirs, tick } from "./dom.js";
-import { type Active, Draft } from "./draft.js";
-import { proposals } from "./nodes.js";
+import {
+  bulletList,
+  type Child,
+  checkbox,
+  checkboxField,
+  code,
+  collapsible,
+  definitionList,
+  dropdown,
+  field,
+  h,
+  table,
+  userText,
+} from "./dom.js";
+import { type ActiveBundle, Draft } from "./draft.js";
+import { renderProposals } from "./nodes.js";
 import { payee, quorums } from "./payment.js";
-import { grouped, known, list, span, t, time, units, type Word } from "./words.js";
+import {
+  formatDuration,
+  formatList,
+  formatTime,
+  formatUnits,
+  groupDigits,
+  type MessageKey,
+  t,
+  tryTranslate,
+} from "./words.js";
 
 interface Rule {
   id: string;
@@ -19,7 +41,7 @@ interface Rule {
   approvals: Quorum[];
 }
 
-interface InWords {
+interface PolicySummary {
   rules: Rule[];
   limits: {
     id: string;
@@ -41,17 +63,17 @@ interface InWords {
   admins_needed: number | null;
 }
 
-interface Answer extends Omit<Active, "files"> {
-  files: Active["files"] | null;
+interface RulesResponse extends Omit<ActiveBundle, "files"> {
+  files: ActiveBundle["files"] | null;
   version: number;
   until: number | null;
-  words: InWords;
+  words: PolicySummary;
   proposals: Proposal[];
   drafts: { digest: string; version: number; signed_by: string[] }[];
 }
 
-/** Conditions that have plain words; any other is shown as its author wrote it. */
-const CONDITIONS: [RegExp, Word][] = [
+/** Conditions that have a plain-language form. Any other condition is shown as Cedar source. */
+const CONDITIONS: [RegExp, MessageKey][] = [
   [/^context\.\w+\.amount\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "atMost"],
   [/^context\.tx\.fee\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "feeAtMost"],
   [/^context\.\w+\.(?:asset|currency) == "([^"]+)"$/, "assetIs"],
@@ -60,14 +82,14 @@ const CONDITIONS: [RegExp, Word][] = [
 ];
 
 function condition(text: string): Child {
-  const [pattern, word] = CONDITIONS.find(([one]) => one.test(text)) ?? [];
-  return pattern && word ? t(word, grouped(pattern.exec(text)?.[1] ?? "")) : code(text);
+  const [pattern, messageKey] = CONDITIONS.find(([item]) => item.test(text)) ?? [];
+  return pattern && messageKey ? t(messageKey, groupDigits(pattern.exec(text)?.[1] ?? "")) : code(text);
 }
 
 function rule({ id, forbids, description, who, actions, keys, conditions, approvals }: Rule): Child[] {
-  const names = (all: string[], none: Word) => list(all) || t(none);
-  const does = names(
-    actions.map((action) => known(`action ${action}`) ?? action.replaceAll("_", " ")),
+  const names = (all: string[], none: MessageKey) => formatList(all) || t(none);
+  const actionNames = names(
+    actions.map((action) => tryTranslate(`action ${action}`) ?? action.replaceAll("_", " ")),
     "anything",
   );
   return [
@@ -76,39 +98,39 @@ function rule({ id, forbids, description, who, actions, keys, conditions, approv
       t(
         forbids ? "mayNot" : "may",
         names(who, "anybody"),
-        does,
+        actionNames,
         names(
           keys.filter((key) => key !== "*"),
           "anyKey",
         ),
       ),
-      description && h("div", "soft", theirs(description)),
+      description && h("div", "soft", userText(description)),
     ],
-    items(conditions.map(condition)),
+    bulletList(conditions.map(condition)),
     quorums(approvals),
   ];
 }
 
-function forms(words: InWords, draft: Draft): Child {
-  const { outcome } = draft;
+function forms(summary: PolicySummary, draft: Draft): Child {
+  const { statusArea: outcome } = draft;
   const [onList, address, name] = [
-    choice(words.lists.map((one) => [one.name, one.name])),
+    dropdown(summary.lists.map((item) => [item.name, item.name])),
     h("input", { required: "" }),
     h("input", ""),
   ];
   const [limit, max] = [
-    choice(words.limits.map(({ id }) => [id, id])),
+    dropdown(summary.limits.map(({ id }) => [id, id])),
     h("input", { required: "", inputmode: "decimal" }),
   ];
   const [entry, groups] = [
     h("textarea", { required: "", rows: "5" }),
-    words.groups.map((group) => [group, checkbox()] as const),
+    summary.groups.map((group) => [group, checkbox()] as const),
   ];
   const file = h("input", { type: "file" });
   file.onchange = () =>
     outcome.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
-  const form = (title: Word, inputs: Child[], edit: () => object) =>
-    folded(
+  const form = (title: MessageKey, inputs: Child[], edit: () => object) =>
+    collapsible(
       t(title),
       outcome.form(inputs, t("addToDraft"), "", () => draft.edit(edit())),
     );
@@ -125,45 +147,45 @@ function forms(words: InWords, draft: Draft): Child {
       max: max.value,
     })),
     form(
-      "addPerson",
-      [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => tick(t("joins", group), box))],
+      "addUser",
+      [field(t("pasteEntry"), entry, "wide"), groups.map(([group, box]) => checkboxField(t("addToGroup", group), box))],
       () => ({
         edit: "enrol",
         entry: entry.value,
         groups: groups.filter(([, box]) => box.checked).map(([group]) => group),
       }),
     ),
-    folded(t("asText"), draft.editor),
-    folded(t("openFile"), field(t("bundleFile"), file)),
+    collapsible(t("editAsText"), draft.editor),
+    collapsible(t("openFile"), field(t("bundleFile"), file)),
   ];
 }
 
-function inWords(words: InWords, draft: Draft | null): Child {
-  const remove = (what: string, edit: object) => {
-    const button = draft?.outcome.button(t("remove"), "small", () => draft.edit(edit));
-    button?.setAttribute("aria-label", `${t("remove")} ${what}`);
+function renderPolicy(summary: PolicySummary, draft: Draft | null): Child {
+  const remove = (itemName: string, edit: object) => {
+    const button = draft?.statusArea.button(t("remove"), "small", () => draft.edit(edit));
+    button?.setAttribute("aria-label", `${t("remove")} ${itemName}`);
     return button && [" ", button];
   };
-  const limits = words.limits.map(({ id, max, decimals, window, scope, by }) => [
+  const limits = summary.limits.map(({ id, max, decimals, window, scope, by }) => [
     id,
-    t("per", grouped(units(BigInt(max), decimals)), span(window)),
-    list(scope.map(([, value]) => value)),
-    list(by),
+    t("per", groupDigits(formatUnits(BigInt(max), decimals)), formatDuration(window)),
+    formatList(scope.map(([, value]) => value)),
+    formatList(by),
   ]);
-  const persons = words.persons.map(({ name, groups, clients, passkeys }) => [
+  const persons = summary.persons.map(({ name, groups, clients, passkeys }) => [
     [name, remove(name, { edit: "remove_person", name })],
-    list(groups),
-    list(clients),
+    formatList(groups),
+    formatList(clients),
     passkeys.map(({ id, label, words }) =>
-      h("div", "", theirs(label), " ", code(words), remove(`${name} ${label}`, { edit: "remove_passkey", id })),
+      h("div", "", userText(label), " ", code(words), remove(`${name} ${label}`, { edit: "remove_passkey", id })),
     ),
   ]);
-  const lists = words.lists.map(({ name, count, payees }) =>
-    folded(
+  const lists = summary.lists.map(({ name, count, payees }) =>
+    collapsible(
       `${name} (${count})`,
-      items(
-        payees.map(({ address, name: called }) => [
-          payee(called ?? "", address),
+      bulletList(
+        payees.map(({ address, name: payeeName }) => [
+          payee(payeeName ?? "", address),
           remove(address, { edit: "remove_payee", list: name, address }),
         ]),
       ),
@@ -172,38 +194,49 @@ function inWords(words: InWords, draft: Draft | null): Child {
   );
   return [
     h("h2", "", t("limits")),
-    table([t("limit"), t("most"), t("for"), t("eachApart")], limits),
+    table([t("limit"), t("maximum"), t("appliesTo"), t("countedPer")], limits),
     h("h2", "", t("payees")),
     lists,
-    h("h2", "", t("persons")),
+    h("h2", "", t("users")),
     table([t("name"), t("groups"), t("operates"), t("passkeys")], persons),
-    h("h2", "", t("whoMay")),
+    h("h2", "", t("permissions")),
     h("p", "soft", t("elseDenied")),
-    table([t("rule"), t("what"), t("when"), t("approvals")], words.rules.map(rule)),
+    table([t("rule"), t("effect"), t("conditions"), t("approvals")], summary.rules.map(rule)),
   ];
 }
 
 export async function rules(session: Session): Promise<Child> {
-  const active = await call<Answer>("rules");
+  const active = await call<RulesResponse>("rules");
   const { files, words } = active;
   const draft = files && new Draft(session, { digest: active.digest, files });
-  const kept = active.drafts.map(({ digest, version, signed_by }) =>
+  const storedDrafts = active.drafts.map(({ digest, version, signed_by }) =>
     h(
       "div",
       "row",
-      t("keptDraft", version, list(signed_by) || "–"),
-      draft?.outcome.button(t("open"), "", () => draft.open({ kept: digest })),
+      t("storedDraft", version, formatList(signed_by) || "–"),
+      draft?.statusArea.button(t("open"), "", () => draft.open({ kept: digest })),
     ),
   );
   return [
-    facts([
+    definitionList([
       [t("version"), String(active.version)],
-      [t("until"), active.until ? time(active.until) : null],
-      [t("admins"), active.words.admins_needed ? t("quorum", active.words.admins_needed, list(words.admins)) : null],
+      [t("until"), active.until ? formatTime(active.until) : null],
+      [
+        t("admins"),
+        active.words.admins_needed ? t("quorum", active.words.admins_needed, formatList(words.admins)) : null,
+      ],
     ]),
-    proposals(session, active.proposals),
+    renderProposals(session, active.proposals),
     draft &&
-      h("section", "card", h("h2", "", t("change")), kept, forms(words, draft), draft.outcome.element, draft.element),
-    inWords(words, draft),
+      h(
+        "section",
+        "card",
+        h("h2", "", t("change")),
+        storedDrafts,
+        forms(words, draft),
+        draft.statusArea.element,
+        draft.element,
+      ),
+    renderPolicy(words, draft),
   ];
 }

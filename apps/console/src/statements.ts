@@ -1,7 +1,7 @@
-// What persons sign, built here from what the page shows. The numbers are those of proto/tally/v1.
+// Encodes the messages that users sign, from the displayed data. Field numbers follow proto/tally/v1.
 
-import { type Client, now, type Pending, type Proposal, type Session } from "./api.js";
-import { type Bytes, fromHex, message, random, taggedHash, utf8 } from "./bytes.js";
+import { type Client, now, type PendingRequest, type Proposal, type Session } from "./api.js";
+import { type Bytes, encodeMessage, fromHex, random, taggedHash, utf8 } from "./bytes.js";
 
 const type = (name: string) => `application/vnd.tally.${name}.v1+protobuf`;
 
@@ -11,12 +11,12 @@ export const INTENT = type("intent");
 export const BUNDLE = type("bundle");
 export const LOGIN = "application/vnd.tally.login.v1+text";
 
-/** As long as an intent that waits for nobody may be valid. */
-const INTENT_MS = 120_000;
+/** The maximum validity period of an intent that needs no approval. */
+const INTENT_VALIDITY_MS = 120_000;
 
-/** An approval, or with a reason, which may be empty, a rejection. The digest is of the very text that is shown. */
-export async function verdict(session: Session, request: Pending, reason?: string): Promise<Bytes> {
-  return message({
+/** Encodes an approval, or a rejection if `reason` is given (even if empty). The digest covers the displayed text. */
+export async function encodeVerdict(session: Session, request: PendingRequest, reason?: string): Promise<Bytes> {
+  return encodeMessage({
     1: session.cluster,
     2: request.tenant,
     3: fromHex(request.id),
@@ -30,8 +30,8 @@ export async function verdict(session: Session, request: Pending, reason?: strin
   });
 }
 
-export const cancellation = (session: Session, request: Pending): Bytes =>
-  message({
+export const cancellation = (session: Session, request: PendingRequest): Bytes =>
+  encodeMessage({
     1: session.cluster,
     2: request.tenant,
     3: request.client,
@@ -41,10 +41,10 @@ export const cancellation = (session: Session, request: Pending): Bytes =>
     7: request.action,
   });
 
-/** Of both actions the content's kind has the action's number. */
+/** Encodes a freeze or veto intent. For both, the content kind has the same number as the action. */
 function intent(session: Session, client: Client, action: number, key: string, content: Bytes): Bytes {
   const from = now();
-  return message({
+  return encodeMessage({
     1: random(16),
     2: client.tenant,
     3: client.id,
@@ -54,18 +54,18 @@ function intent(session: Session, client: Client, action: number, key: string, c
     9: content,
     10: 2,
     11: from,
-    12: from + INTENT_MS,
+    12: from + INTENT_VALIDITY_MS,
     14: `${session.me.person}, at the console`,
     15: session.cluster,
   });
 }
 
-/** Of one key, or without one of everything. */
+/** Encodes a freeze of one key, or of the whole cluster if `key` is empty. */
 export const freeze = (session: Session, client: Client, key: string): Bytes =>
-  intent(session, client, 20, key || "all", message({ 1: key ? 2 : 1, 2: key }));
+  intent(session, client, 20, key || "all", encodeMessage({ 1: key ? 2 : 1, 2: key }));
 
 export const veto = (session: Session, client: Client, { version, digest }: Proposal): Bytes =>
-  intent(session, client, 30, "policy", message({ 1: version, 2: fromHex(digest) }));
+  intent(session, client, 30, "policy", encodeMessage({ 1: version, 2: fromHex(digest) }));
 
 export type Files = Record<string, string>;
 
@@ -78,10 +78,10 @@ export interface Header {
 }
 
 export function bundle(session: Session, header: Header, files: Files): Bytes {
-  const each = Object.keys(files)
+  const encodedFiles = Object.keys(files)
     .sort()
-    .map((path) => message({ 1: path, 2: files[path] ?? "" }));
-  return message({
+    .map((path) => encodeMessage({ 1: path, 2: files[path] ?? "" }));
+  return encodeMessage({
     1: 1,
     2: session.cluster,
     3: header.version,
@@ -89,6 +89,6 @@ export function bundle(session: Session, header: Header, files: Files): Bytes {
     5: header.not_before,
     6: header.not_after,
     7: header.delay,
-    8: each,
+    8: encodedFiles,
   });
 }

@@ -1,51 +1,56 @@
-// "Waiting for me", and approving: one request or a list, at one page or several.
+// The "Waiting for me" screen, and approval of one request or a batch in one or more consoles.
 
-import { call, type Fault, type Pending, type Session, type Story } from "./api.js";
+import { call, type ErrorBody, type PendingRequest, type RequestDetails, type Session } from "./api.js";
 import { fromBase64, toBase64, utf8 } from "./bytes.js";
-import { type Child, checkbox, fill, h, Outcome, redraw, tick } from "./dom.js";
-import { challengeOf, LIST_MAX, send, sign, type Touch } from "./passkey.js";
-import { shown, together } from "./payment.js";
-import { APPROVAL, verdict } from "./statements.js";
-import { fault, list, t } from "./words.js";
+import { type Child, checkbox, checkboxField, fill, h, redraw, StatusArea } from "./dom.js";
+import { BATCH_MAX, challengeOf, type PasskeyProof, send, sign } from "./passkey.js";
+import { formatTotal, renderPending } from "./payment.js";
+import { APPROVAL, encodeVerdict } from "./statements.js";
+import { formatApiError, formatList, t } from "./words.js";
 
-/** What one page hands to the next, in the fragment of a link. It is no secret, and alone approves nothing. */
-interface Handed {
+/** The data passed to the next console in a URL fragment. It is not secret and approves nothing by itself. */
+interface PartialApproval {
   requests: [string, string][];
-  touch: Touch;
+  touch: PasskeyProof;
 }
 
 export const linkTo = ({ tenant, id }: { tenant: string; id: string }): string => `#request/${tenant}/${id}`;
 
-const signed = ([, clientData]: Touch["assertions"][number]): { origin: string; challenge: string } =>
+const parseClientData = ([, clientData]: PasskeyProof["assertions"][number]): { origin: string; challenge: string } =>
   JSON.parse(new TextDecoder().decode(fromBase64(clientData)));
 
-/** Approves with one touch. While pages are missing, it shows the way to them instead. */
-export async function approve(session: Session, requests: Pending[], outcome: Outcome, before?: Touch): Promise<void> {
-  const payloads = await Promise.all(requests.map((request) => verdict(session, request)));
-  const touch = await sign(session, APPROVAL, payloads, before && [before.credential]);
-  touch.assertions.unshift(...(before?.assertions ?? []));
-  if (touch.assertions.length < session.me.pages_needed) {
-    const handed: Handed = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch };
-    const left = Object.entries(session.me.pages).filter(
-      ([, page]) => !touch.assertions.some((one) => signed(one).origin === page),
+/** Approves with one passkey signature. If more consoles must confirm, shows links to them instead of submitting. */
+export async function approve(
+  session: Session,
+  requests: PendingRequest[],
+  statusArea: StatusArea,
+  earlierProof?: PasskeyProof,
+): Promise<void> {
+  const payloads = await Promise.all(requests.map((request) => encodeVerdict(session, request)));
+  const proof = await sign(session, APPROVAL, payloads, earlierProof && [earlierProof.credential]);
+  proof.assertions.unshift(...(earlierProof?.assertions ?? []));
+  if (proof.assertions.length < session.me.pages_needed) {
+    const partial: PartialApproval = { requests: requests.map(({ tenant, id }) => [tenant, id]), touch: proof };
+    const remainingConsoles = Object.entries(session.me.pages).filter(
+      ([, origin]) => !proof.assertions.some((item) => parseClientData(item).origin === origin),
     );
-    const link = ([node, page]: [string, string]) =>
+    const link = ([node, origin]: [string, string]) =>
       h(
         "a",
-        { class: "button", href: `${page}/#confirm/${toBase64(utf8(JSON.stringify(handed)))}` },
+        { class: "button", href: `${origin}/#confirm/${toBase64(utf8(JSON.stringify(partial)))}` },
         t("confirmAt", node),
       );
-    return outcome.say("warn", t("anotherPage"), h("div", "row", left.map(link)));
+    return statusArea.show("warn", t("confirmElsewhere"), h("div", "row", remainingConsoles.map(link)));
   }
-  const { faults } = await send<{ faults: (Fault | null)[] }>("say", payloads, touch);
-  const refused = requests.flatMap((request, place) =>
-    faults[place] ? [[together([request]), fault(faults[place])].join(" ")] : [],
+  const { faults } = await send<{ faults: (ErrorBody | null)[] }>("say", payloads, proof);
+  const failures = requests.flatMap((request, index) =>
+    faults[index] ? [[formatTotal([request]), formatApiError(faults[index])].join(" ")] : [],
   );
-  if (refused.length > 0)
-    return outcome.say(
+  if (failures.length > 0)
+    return statusArea.show(
       "bad",
-      t("approvedOf", requests.length - refused.length, requests.length),
-      refused.map((why) => h("p", "", why)),
+      t("approvedOf", requests.length - failures.length, requests.length),
+      failures.map((message) => h("p", "", message)),
     );
   const [only] = requests.length === 1 ? requests : [];
   history.pushState(null, "", only ? linkTo(only) : "#waiting");
@@ -53,71 +58,76 @@ export async function approve(session: Session, requests: Pending[], outcome: Ou
 }
 
 export async function waiting(session: Session, main: HTMLElement, idle: boolean): Promise<Child> {
-  type Answer = { requests: Pending[]; drafts: { version: number; signed_by: string[] }[] };
-  const { requests, drafts } = await call<Answer>("waiting", {}, idle);
+  type PendingResponse = { requests: PendingRequest[]; drafts: { version: number; signed_by: string[] }[] };
+  const { requests, drafts } = await call<PendingResponse>("waiting", {}, idle);
   const unsigned = drafts
     .filter(({ signed_by }) => !signed_by.includes(session.me.person))
     .map(({ version, signed_by }) =>
-      h("p", "card", h("a", { href: "#rules" }, t("keptDraft", version, list(signed_by) || "–"))),
+      h("p", "card", h("a", { href: "#rules" }, t("storedDraft", version, formatList(signed_by) || "–"))),
     );
   const [mine, others] = [true, false].map((open) =>
     requests.filter(({ approved }) => approved.includes(session.me.person) !== open),
   );
-  const chosen = new Set<Pending>();
-  const [outcome, bar] = [new Outcome(), h("div", "row")];
-  const choose = (request: Pending, is: boolean) => {
-    if (is) chosen.add(request);
-    else chosen.delete(request);
-    main.toggleAttribute("data-in-use", chosen.size > 0);
-    const all = outcome.button(t("approveChosen", chosen.size, together([...chosen])), "primary", () =>
-      approve(session, [...chosen], outcome),
+  const selected = new Set<PendingRequest>();
+  const [statusArea, bar] = [new StatusArea(), h("div", "row")];
+  const setSelected = (request: PendingRequest, isSelected: boolean) => {
+    if (isSelected) selected.add(request);
+    else selected.delete(request);
+    main.toggleAttribute("data-in-use", selected.size > 0);
+    const approveButton = statusArea.button(
+      t("approveSelected", selected.size, formatTotal([...selected])),
+      "primary",
+      () => approve(session, [...selected], statusArea),
     );
-    fill(bar, chosen.size > LIST_MAX ? h("p", "warn", t("listMax", LIST_MAX)) : chosen.size > 0 && all);
+    fill(
+      bar,
+      selected.size > BATCH_MAX ? h("p", "warn", t("batchMax", BATCH_MAX)) : selected.size > 0 && approveButton,
+    );
   };
-  const card = (request: Pending) => {
-    const [own, box] = [new Outcome(), checkbox()];
-    box.onchange = () => choose(request, box.checked);
+  const card = (request: PendingRequest) => {
+    const [cardStatus, box] = [new StatusArea(), checkbox()];
+    box.onchange = () => setSelected(request, box.checked);
     const actions = request.words
       ? [
-          own.button(t("approve"), "primary", () => approve(session, [request], own)),
+          cardStatus.button(t("approve"), "primary", () => approve(session, [request], cardStatus)),
           h("a", { class: "button", href: linkTo(request) }, t("rejectOrMore")),
-          requests.length > 1 && tick(t("withOthers"), box),
+          requests.length > 1 && checkboxField(t("selectForBatch"), box),
         ]
-      : h("a", { class: "button", href: linkTo(request) }, t("readWhole"));
-    return h("article", "card", shown(request, linkTo(request)), h("div", "row", actions), own.element);
+      : h("a", { class: "button", href: linkTo(request) }, t("reviewInFull"));
+    return h("article", "card", renderPending(request, linkTo(request)), h("div", "row", actions), cardStatus.element);
   };
   return [
     unsigned,
-    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingWaits")),
+    mine?.length ? mine.map(card) : unsigned.length === 0 && h("p", "card", t("nothingPending")),
     bar,
-    outcome.element,
+    statusArea.element,
     others?.length
       ? [
           h("h2", "", t("waitsForOthers")),
-          others.map((request) => h("article", "card", shown(request, linkTo(request)))),
+          others.map((request) => h("article", "card", renderPending(request, linkTo(request)))),
         ]
       : null,
   ];
 }
 
-/** The second page: it shows the requests as its own node has them, and takes from the link only their names. */
+/** Confirms an approval begun in another console. Request contents come from this node, never from the link. */
 export async function confirm(session: Session, fragment: string): Promise<Child> {
-  const { requests: names, touch }: Handed = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
-  const requests: Pending[] = [];
-  for (const [tenant, id] of names.slice(0, LIST_MAX)) {
-    const { pending } = await call<Story>("request", { tenant, id });
+  const { requests: names, touch }: PartialApproval = JSON.parse(new TextDecoder().decode(fromBase64(fragment)));
+  const requests: PendingRequest[] = [];
+  for (const [tenant, id] of names.slice(0, BATCH_MAX)) {
+    const { pending } = await call<RequestDetails>("request", { tenant, id });
     if (!pending) return h("p", "warn", t("NOT_WAITING"));
     requests.push(pending);
   }
   const challenge = toBase64(
-    await challengeOf(APPROVAL, await Promise.all(requests.map((request) => verdict(session, request)))),
+    await challengeOf(APPROVAL, await Promise.all(requests.map((request) => encodeVerdict(session, request)))),
   );
-  const isSame = touch.assertions.every((one) => signed(one).challenge === challenge);
-  const outcome = new Outcome();
+  const isSame = touch.assertions.every((item) => parseClientData(item).challenge === challenge);
+  const statusArea = new StatusArea();
   return [
-    h("p", isSame ? "warn" : "bad", t(isSame ? "readAgain" : "pagesDiffer")),
-    requests.map((request) => h("article", "card", shown(request))),
-    isSame && outcome.button(t("approve"), "primary", () => approve(session, requests, outcome, touch)),
-    outcome.element,
+    h("p", isSame ? "warn" : "bad", t(isSame ? "readAgain" : "consolesDiffer")),
+    requests.map((request) => h("article", "card", renderPending(request))),
+    isSame && statusArea.button(t("approve"), "primary", () => approve(session, requests, statusArea, touch)),
+    statusArea.element,
   ];
 }

@@ -1,10 +1,10 @@
-// The page's two languages, and how it writes times and numbers.
+// Translation, and formatting of times, numbers and errors.
 
-import { type Fault, Refused } from "./api.js";
+import { ApiError, type ErrorBody } from "./api.js";
 import { en } from "./en.js";
 import { zh } from "./zh.js";
 
-export type Word = keyof typeof en;
+export type MessageKey = keyof typeof en;
 
 export const language: "en" | "zh" = (localStorage.getItem("language") ?? navigator.language).startsWith("zh")
   ? "zh"
@@ -12,17 +12,17 @@ export const language: "en" | "zh" = (localStorage.getItem("language") ?? naviga
 
 export const locale = language === "zh" ? "zh-Hans" : "en";
 
-/** One of our sentences, with values in the places of {0}, {1}. */
-export function t(word: Word, ...values: (string | number)[]): string {
-  return (language === "zh" ? zh : en)[word].replace(/\{(\d)\}/g, (_, place) => String(values[Number(place)]));
+/** Returns a translated message, substituting `values` for {0}, {1} and so on. */
+export function t(key: MessageKey, ...values: (string | number)[]): string {
+  return (language === "zh" ? zh : en)[key].replace(/\{(\d)\}/g, (_, index) => String(values[Number(index)]));
 }
 
-/** The sentence for a word of the node's, if the page has one. */
-export function known(word: string, ...values: (string | number)[]): string | undefined {
-  return Object.hasOwn(en, word) ? t(word as Word, ...values) : undefined;
+/** Translates a value from the node, or returns undefined if it has no translation. */
+export function tryTranslate(key: string, ...values: (string | number)[]): string | undefined {
+  return Object.hasOwn(en, key) ? t(key as MessageKey, ...values) : undefined;
 }
 
-export const time = (ms: number): string =>
+export const formatTime = (ms: number): string =>
   new Date(ms).toLocaleString(locale, {
     year: "numeric",
     month: "short",
@@ -32,31 +32,31 @@ export const time = (ms: number): string =>
     hourCycle: "h23",
   });
 
-export const span = (ms: number): string =>
+export const formatDuration = (ms: number): string =>
   ms % 3_600_000 ? t("minutes", Math.round(ms / 60_000)) : t("hours", ms / 3_600_000);
 
-export const list = (names: string[]): string => names.join(t("comma"));
+export const formatList = (names: string[]): string => names.join(t("comma"));
 
-/** Groups of three digits with a narrow space, which nobody takes for a decimal mark. Never through a float. */
-export const grouped = (amount: string): string =>
+/** Separates thousands with a narrow space, which cannot be mistaken for a decimal mark. Avoids floating point. */
+export const groupDigits = (amount: string): string =>
   amount.replace(/^\d{4,}/, (whole) => whole.replace(/\B(?=(\d{3})+$)/g, "\u202f"));
 
-export function units(smallest: bigint, decimals: number | null): string {
-  const digits = smallest.toString().padStart((decimals ?? 0) + 1, "0");
+export function formatUnits(baseUnits: bigint, decimals: number | null): string {
+  const digits = baseUnits.toString().padStart((decimals ?? 0) + 1, "0");
   const point = digits.length - (decimals ?? 0);
   return `${digits.slice(0, point)}.${digits.slice(point)}`.replace(/\.?0*$/, "");
 }
 
-export function fault({ reason, sentence, facts }: Fault): string {
+export function formatApiError({ reason, sentence, facts }: ErrorBody): string {
   const details = Object.entries(facts).map(([name, value]) =>
-    name === "detail" ? value : `${known(`fact ${name}`) ?? name}: ${value}`,
+    name === "detail" ? value : `${tryTranslate(`fact ${name}`) ?? name}: ${value}`,
   );
-  const own = known(reason, sentence) ?? `${sentence} (${reason})`;
-  return [own, ...details].join(" · ");
+  const message = tryTranslate(reason, sentence) ?? `${sentence} (${reason})`;
+  return [message, ...details].join(" · ");
 }
 
-export function why(error: unknown): string {
-  if (error instanceof Refused) return fault(error.fault);
-  if (error instanceof DOMException && error.name === "NotAllowedError") return t("noTouch");
+export function formatError(error: unknown): string {
+  if (error instanceof ApiError) return formatApiError(error.body);
+  if (error instanceof DOMException && error.name === "NotAllowedError") return t("passkeyFailed");
   return error instanceof Error ? error.message : String(error);
 }

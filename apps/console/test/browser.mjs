@@ -1,4 +1,4 @@
-// Chromium, with a virtual authenticator for each person.
+// Chromium, with a virtual authenticator for each user.
 
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
@@ -7,10 +7,10 @@ import axe from "axe-core";
 import { chromium } from "playwright-core";
 
 export function launch() {
-  const places = ["chromium", "chromium-browser"].flatMap((name) =>
+  const candidates = ["chromium", "chromium-browser"].flatMap((name) =>
     process.env.PATH.split(delimiter).map((dir) => join(dir, name)),
   );
-  const executablePath = process.env.TALLY_CHROMIUM ?? places.find(existsSync);
+  const executablePath = process.env.TALLY_CHROMIUM ?? candidates.find(existsSync);
   assert(executablePath, "chromium is missing; install it with `xtask/scripts/setup` (apt-get install chromium)");
   return chromium.launch({
     executablePath,
@@ -19,25 +19,22 @@ export function launch() {
   });
 }
 
-export class Person {
-  /** A browser of one's own; `device` are options of its authenticator. */
-  static async with(browser, device = {}) {
-    const person = new Person();
+export class User {
+  /** Creates a user with a separate browser context. `device` overrides the authenticator's options. */
+  static async create(browser, device = {}) {
+    const user = new User();
     const context = await browser.newContext({
       locale: "en-GB",
       timezoneId: "UTC",
       viewport: { width: 1100, height: 760 },
     });
     context.setDefaultTimeout(120_000);
-    person.page = await context.newPage();
-    person.faults = [];
-    person.page.on("pageerror", (error) => person.faults.push(error));
-    person.page.on(
-      "console",
-      (line) => /Content Security|Trusted/.test(line.text()) && person.faults.push(line.text()),
-    );
-    person.protocol = await context.newCDPSession(person.page);
-    await person.protocol.send("WebAuthn.enable");
+    user.page = await context.newPage();
+    user.errors = [];
+    user.page.on("pageerror", (error) => user.errors.push(error));
+    user.page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && user.errors.push(line.text()));
+    user.cdp = await context.newCDPSession(user.page);
+    await user.cdp.send("WebAuthn.enable");
     const options = {
       protocol: "ctap2",
       transport: "internal",
@@ -46,8 +43,8 @@ export class Person {
       isUserVerified: true,
       ...device,
     };
-    person.device = await person.protocol.send("WebAuthn.addVirtualAuthenticator", { options });
-    return person;
+    user.device = await user.cdp.send("WebAuthn.addVirtualAuthenticator", { options });
+    return user;
   }
 
   press = (name, within = this.page) =>
@@ -55,15 +52,15 @@ export class Person {
       .getByRole("button", { name, exact: typeof name === "string" })
       .first()
       .click();
-  write = (label, text) => this.page.getByLabel(label, { exact: true }).fill(text);
-  unfold = (title) => this.page.locator("summary", { hasText: title }).click();
+  fillField = (label, text) => this.page.getByLabel(label, { exact: true }).fill(text);
+  expand = (title) => this.page.locator("summary", { hasText: title }).click();
   text = () => this.page.locator("main").innerText();
 
-  /** Waits for a text; fails at once if the page tells of a fault instead. */
-  async sees(text) {
-    const wanted = this.page.locator("main").getByText(text).locator("visible=true");
-    await wanted.or(this.page.locator("[role=status] .bad, [role=alert]")).first().waitFor();
-    assert((await wanted.count()) > 0, `wanted ${text}, and the page has:\n${await this.text()}`);
+  /** Waits for text to appear. Fails immediately if the console shows an error instead. */
+  async expectText(text) {
+    const expected = this.page.locator("main").getByText(text).locator("visible=true");
+    await expected.or(this.page.locator("[role=status] .bad, [role=alert]")).first().waitFor();
+    assert((await expected.count()) > 0, `expected ${text}, but the page shows:\n${await this.text()}`);
   }
 
   async open(address) {
@@ -72,28 +69,28 @@ export class Person {
     await this.page.locator("h1").waitFor();
   }
 
-  /** Logs in at the page that is open, with the device or on trial. */
+  /** Logs in to the open console with the passkey, or as the given trial user. */
   async logIn(trial) {
     await this.press(trial ? `Try as ${trial}` : "Log in with a passkey");
     await this.page.locator("nav").waitFor();
   }
 
-  /** A call as the page makes it; gives status and answer. */
+  /** Calls the API from the page. Returns the HTTP status and the response's members. */
   call(name, body = {}) {
     const post = async ([name, body]) => {
-      const answer = await fetch(`/api/${name}`, {
+      const response = await fetch(`/api/${name}`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify(body),
       });
-      return { status: answer.status, ...(await answer.json()) };
+      return { status: response.status, ...(await response.json()) };
     };
     return this.page.evaluate(post, [name, body]);
   }
 
-  /** Axe, and no sideways scrolling: wide and light, narrow and dark. TALLY_SCREENSHOTS names a folder for pictures. */
-  async examine(name) {
-    await this.protocol.send("Runtime.evaluate", { expression: axe.source });
+  /** Runs axe and checks for horizontal overflow in two layouts. Saves screenshots in TALLY_SCREENSHOTS, if set. */
+  async checkAccessibility(name) {
+    await this.cdp.send("Runtime.evaluate", { expression: axe.source });
     for (const [width, colorScheme] of [
       [375, "dark"],
       [1100, "light"],

@@ -1,4 +1,4 @@
-// A development cluster with a second tenant, a payroll, and rules that ask for two pages.
+// A development cluster with a second tenant, a payroll file and additional approval rules.
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -6,8 +6,8 @@ import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "
 import { join } from "node:path";
 
 export const VENDOR = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
-/** Begins and ends as the vendor's does. */
-export const TWIN = `0x7099${"0".repeat(32)}79c8`;
+/** An address with the same first and last digits as the vendor's. */
+export const LOOKALIKE = `0x7099${"0".repeat(32)}79c8`;
 
 const NODES = ["node-1", "node-2", "node-3"];
 
@@ -41,13 +41,13 @@ const PAYROLL = `<?xml version="1.0" encoding="UTF-8"?>
 ${transfer("First", "DE89370400440532013000", "4200.50")}${transfer("Second", "GB29NWBK60161331926819", "3900.00")}
 </PmtInf></CstmrCdtTrfInitn></Document>`;
 
-/** Asks until the answer is true. The bound only ends a test that would hang. */
-export async function until(what, ask) {
-  for (const end = Date.now() + 180_000; Date.now() < end; await new Promise((done) => setTimeout(done, 250))) {
-    const answer = await ask();
-    if (answer) return answer;
+/** Polls until the result is truthy. The timeout only prevents the test from hanging. */
+export async function until(description, poll) {
+  for (const end = Date.now() + 180_000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 250))) {
+    const result = await poll();
+    if (result) return result;
   }
-  throw new Error(`never: ${what}`);
+  throw new Error(`timed out waiting for: ${description}`);
 }
 
 export class Cluster {
@@ -57,30 +57,30 @@ export class Cluster {
     Object.assign(this, { program, dir });
   }
 
-  /** The JSON of a command, however it ends. */
-  ask(words, ...more) {
-    return new Promise((done) => {
-      const answer = (error, out, stderr) => done({ ...JSON.parse(out || "{}"), exit: error?.code ?? 0, stderr });
+  /** Runs a command and returns its JSON output and exit code, even if it fails. */
+  tryTally(command, ...extra) {
+    return new Promise((resolve) => {
+      const onExit = (error, out, stderr) => resolve({ ...JSON.parse(out || "{}"), exit: error?.code ?? 0, stderr });
       execFile(
         this.program,
-        ["--json", ...words.split(" "), ...more],
+        ["--json", ...command.split(" "), ...extra],
         { cwd: this.dir, env: { ...process.env, TALLY_PROFILE: undefined } },
-        answer,
+        onExit,
       );
     });
   }
 
   /** Runs a command that must succeed at the first attempt. */
-  async tally(words, ...more) {
-    const answer = await this.ask(words, ...more);
-    if (answer.exit !== 0) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
-    return answer;
+  async tally(command, ...extra) {
+    const result = await this.tryTally(command, ...extra);
+    if (result.exit !== 0) throw new Error(`tally ${command}: ${JSON.stringify(result)}`);
+    return result;
   }
 
   read = (path) => readFileSync(join(this.dir, path), "utf8");
-  change = (path, edit) => writeFileSync(join(this.dir, path), edit(this.read(path)));
+  editFile = (path, edit) => writeFileSync(join(this.dir, path), edit(this.read(path)));
 
-  async make() {
+  async init() {
     const { addresses } = await this.tally("dev init --base-port 0 --witnesses 0 --dir .");
     await this.tally(`client init globex --cluster dev --tenant globex --id globex-1 --endpoint ${addresses}`);
     await this.tally("cert sign globex/client.csr --authority . --client globex-1 --out globex.pem");
@@ -88,8 +88,8 @@ export class Cluster {
     await this.tally("policy enrol policy globex/card.toml --group operators");
     appendFileSync(join(this.dir, "policy/policy.cedar"), RULES);
     appendFileSync(join(this.dir, "policy/groups.toml"), '\n[[group]]\nname = "hr"\npersons = ["bob"]\n');
-    this.change("policy/limits.toml", (text) => text.replace('"5_000"', '"50_000"'));
-    this.change("policy/console.toml", (text) => text.replace('tenants = ["*"]', 'tenants = ["acme"]'));
+    this.editFile("policy/limits.toml", (text) => text.replace('"5_000"', '"50_000"'));
+    this.editFile("policy/console.toml", (text) => text.replace('tenants = ["*"]', 'tenants = ["acme"]'));
     mkdirSync(join(this.dir, "policy/tests"));
     writeFileSync(join(this.dir, "policy/tests/small.case.toml"), CASE);
     writeFileSync(join(this.dir, "payroll.xml"), PAYROLL);
@@ -97,45 +97,45 @@ export class Cluster {
     const { bundle } = await this.tally(
       "policy sign policy --key client/admins/alice.key --key client/admins/bob.key --out policy.bundle",
     );
-    // What loosens becomes active within the test.
+    // Shorten the time lock so that permissive changes take effect during the test.
     this.configure(
       (text) =>
         `${text.replace(/sha256:\w+/, `sha256:${bundle.digest}`)}delay_max = "1s"\n[signing]\npresignatures = 0\n`,
     );
-    this.pages = NODES.map((node) => this.read("policy/console.toml").match(`${node} = "(.*)"`)[1]);
+    this.consoleUrls = NODES.map((node) => this.read("policy/console.toml").match(`${node} = "(.*)"`)[1]);
   }
 
   configure(edit) {
-    for (const node of NODES) this.change(`${node}/node.toml`, edit);
+    for (const node of NODES) this.editFile(`${node}/node.toml`, edit);
   }
 
   async up() {
-    this.running = spawn(this.program, ["dev", "up", "--dir", "."], {
+    this.child = spawn(this.program, ["dev", "up", "--dir", "."], {
       cwd: this.dir,
       stdio: ["ignore", "pipe", "inherit"],
     });
-    let said = "";
-    this.running.stdout.on("data", (more) => {
-      said += more;
+    let output = "";
+    this.child.stdout.on("data", (extra) => {
+      output += extra;
     });
-    await until("dev up names the page", () => said.includes(this.pages[0]));
+    await until("dev up prints the console URL", () => output.includes(this.consoleUrls[0]));
     await this.tally("node status");
   }
 
   async down() {
-    if (this.running?.exitCode !== null) return;
-    this.running.kill();
-    await once(this.running, "exit");
+    if (this.child?.exitCode !== null) return;
+    this.child.kill();
+    await once(this.child, "exit");
   }
 
-  /** Waits until every node decides by this version. */
-  active(version) {
+  /** Waits until this bundle version is active on every node. */
+  waitForVersion(version) {
     return until(`version ${version}`, async () =>
-      (await this.ask("node status")).nodes?.every((node) => node.bundle_version === version),
+      (await this.tryTally("node status")).nodes?.every((node) => node.bundle_version === version),
     );
   }
 
-  /** Asks for a payment of whole USDC; gives its id. */
+  /** Requests a payment of a whole number of USDC and returns the request ID. */
   async pay(whole, note, to = VENDOR) {
     const tx = JSON.parse(this.read("examples/usdc-250.json"));
     const input = `0xa9059cbb${to.slice(2).padStart(64, "0")}${(whole * 1e6).toString(16).padStart(64, "0")}`;
@@ -146,15 +146,15 @@ export class Cluster {
     );
   }
 
-  async request(words, ...more) {
+  async request(command, ...extra) {
     const id = crypto.randomUUID().replaceAll("-", "");
-    const answer = await this.ask(`${words} --request-id ${id}`, ...more);
+    const result = await this.tryTally(`${command} --request-id ${id}`, ...extra);
     // The request is signed, denied or pending approval.
-    if (![0, 3, 4].includes(answer.exit)) throw new Error(`tally ${words}: ${JSON.stringify(answer)}`);
+    if (![0, 3, 4].includes(result.exit)) throw new Error(`tally ${command}: ${JSON.stringify(result)}`);
     return id;
   }
 
-  becomes(id, state, more = "") {
-    return until(`${id} is ${state}`, async () => (await this.ask(`request show ${id}${more}`)).state === state);
+  waitForState(id, state, extra = "") {
+    return until(`${id} is ${state}`, async () => (await this.tryTally(`request show ${id}${extra}`)).state === state);
   }
 }

@@ -1,4 +1,4 @@
-// node tour.mjs TALLY EMPTY_FOLDER: persons use the console of real nodes. Each part builds on those before.
+// Usage: node tour.mjs TALLY EMPTY_FOLDER. Tests the console against real nodes. Each step depends on earlier ones.
 
 import assert from "node:assert/strict";
 import { createPublicKey } from "node:crypto";
@@ -9,8 +9,8 @@ import { get } from "node:https";
 import { join } from "node:path";
 import { verifyAuthenticationResponse } from "@simplewebauthn/server";
 import { isoCBOR } from "@simplewebauthn/server/helpers";
-import { launch, Person } from "./browser.mjs";
-import { Cluster, TWIN, VENDOR } from "./cluster.mjs";
+import { launch, User } from "./browser.mjs";
+import { Cluster, LOOKALIKE, VENDOR } from "./cluster.mjs";
 
 const MARKUP = '=1+1 <img src=x onerror="alert(1)">';
 const TLS = 'cert = "node.pem"\nkey = "node.key"\n';
@@ -18,33 +18,33 @@ const GLOBEX = " --profile globex/profile.toml";
 
 const cluster = new Cluster(...process.argv.slice(2));
 const browser = await launch();
-// Dana and erin have devices. At the desk persons of the development cluster take turns.
-const [dana, erin, desk] = [
-  await Person.with(browser),
-  await Person.with(browser, { defaultBackupEligibility: true }),
-  await Person.with(browser),
+// Dana and Erin have passkeys. The development cluster's trial users share the third browser context.
+const [dana, erin, trialUser] = [
+  await User.create(browser),
+  await User.create(browser, { defaultBackupEligibility: true }),
+  await User.create(browser),
 ];
-const at = (node, screen = "") => `${cluster.pages[node - 1]}/#${screen}`;
+const url = (node, screen = "") => `${cluster.consoleUrls[node - 1]}/#${screen}`;
 const ids = {};
 
-async function sits(name, node, screen) {
-  await desk.page.context().clearCookies();
-  await desk.open(at(node, screen));
-  await desk.logIn(name);
+async function logInAs(name, node, screen) {
+  await trialUser.page.context().clearCookies();
+  await trialUser.open(url(node, screen));
+  await trialUser.logIn(name);
 }
 
-async function saved(person, button) {
-  const [file] = await Promise.all([person.page.waitForEvent("download"), person.press(button)]);
+async function download(user, button) {
+  const [file] = await Promise.all([user.page.waitForEvent("download"), user.press(button)]);
   return file.path();
 }
 
 async function start() {
-  await cluster.make();
-  // Until the nodes are started again, one page has a certificate, as all have in production.
-  cluster.change("node-3/node.toml", (text) => text.replace("[console]\n", `[console]\n${TLS}`));
+  await cluster.init();
+  // Until the restart, one console uses TLS, as all do in production.
+  cluster.editFile("node-3/node.toml", (text) => text.replace("[console]\n", `[console]\n${TLS}`));
   await cluster.up();
   const [page] = await once(
-    get(cluster.pages[2].replace("http:", "https:"), { ca: cluster.read("ca.pem"), family: 4 }),
+    get(cluster.consoleUrls[2].replace("http:", "https:"), { ca: cluster.read("ca.pem"), family: 4 }),
     "response",
   );
   assert.equal(page.resume().statusCode, 200);
@@ -52,39 +52,42 @@ async function start() {
   await cluster.tally(`key create salaries --scheme ed25519 --threshold 2 --purpose transaction${GLOBEX}`);
 }
 
-async function personsEnrolAndAdminsSign() {
-  await sits("alice", 1, "rules");
-  await desk.unfold("Add a person");
-  for (const [name, person] of Object.entries({ dana, erin })) {
-    await person.open(at(1, "enrol"));
-    await person.page.getByLabel("Your name").fill(name);
-    await person.write("Which device is it?", "phone");
-    await person.press("Make the passkey");
-    person.entry = await person.page.locator("pre").innerText();
-    await desk.page.getByLabel("The entry that").fill(person.entry);
-    await desk.page.getByLabel("Joins treasury").check();
-    await desk.press("Add to the draft");
-    await desk.sees(await person.page.locator(".verdict").innerText());
+async function usersEnrolAndAdminsSign() {
+  await logInAs("alice", 1, "rules");
+  await trialUser.expand("Add a user");
+  for (const [name, user] of Object.entries({ dana, erin })) {
+    await user.open(url(1, "enrol"));
+    await user.page.getByLabel("Your name").fill(name);
+    await user.fillField("Device name", "phone");
+    await user.press("Create passkey");
+    user.entry = await user.page.locator("pre").innerText();
+    await trialUser.page.getByLabel("Passkey entry from").fill(user.entry);
+    await trialUser.page.getByLabel("Add to group treasury").check();
+    await trialUser.press("Add to the draft");
+    await trialUser.expectText(await user.page.locator(".verdict").innerText());
   }
   assert.match(erin.entry, /synced = true/);
-  await dana.examine("enrol");
-  await dana.open(at(1));
-  await dana.examine("login");
+  await dana.checkAccessibility("enrol");
+  await dana.open(url(1));
+  await dana.checkAccessibility("login");
   await dana.press("Log in with a passkey");
-  await dana.sees("The active rules do not have this passkey");
-  await desk.page.reload();
-  await desk.press("Sign as admin");
-  await desk.sees("You have signed");
-  await sits("bob", 1, "");
-  await desk.page.getByRole("link", { name: "Version 2 waits for admins" }).click();
-  await desk.press("Open");
-  await desk.press("Sign as admin");
-  await desk.sees(/Version 2 is (proposed|active)/);
-  await cluster.active(2);
+  await dana.expectText("This passkey is not in the active policy");
+  await trialUser.page.reload();
+  await trialUser.press("Sign as admin");
+  await trialUser.expectText("You signed the draft");
+  await logInAs("bob", 1, "");
+  await trialUser.page.getByRole("link", { name: "Version 2 needs admin signatures" }).click();
+  await trialUser.press("Open");
+  await trialUser.press("Sign as admin");
+  await trialUser.expectText(/Version 2 (was proposed|is active)/);
+  await cluster.waitForVersion(2);
 }
 
-/** Another library checks what the passkey has signed for the node. */
-async function verifyElsewhere({ credential, assertions: [[authenticatorData, clientDataJSON, signature]] }, origin) {
+/** Verifies the passkey's assertion with an independent WebAuthn library. */
+async function verifyIndependently(
+  { credential, assertions: [[authenticatorData, clientDataJSON, signature]] },
+  origin,
+) {
   const der = Buffer.from(dana.entry.match(/\nkey = "(.*)"/)[1], "base64url");
   const { x, y } = createPublicKey({ key: der, format: "der", type: "spki" }).export({ format: "jwk" });
   const bytes = (text) => new Uint8Array(Buffer.from(text, "base64url"));
@@ -115,15 +118,15 @@ async function verifyElsewhere({ credential, assertions: [[authenticatorData, cl
   );
 }
 
-async function twoPersonsApproveAtTwoNodes() {
+async function twoUsersApproveAtTwoNodes() {
   ids.first = await cluster.pay(2500, "Invoice 2026-117, servers in December");
-  await dana.open(at(1));
+  await dana.open(url(1));
   await dana.logIn();
   for (const text of [
     "2\u202f500 USDC",
     "Hosting vendor",
     VENDOR,
-    "payouts-1 of acme",
+    "payouts-1 (tenant acme)",
     "Invoice 2026-117",
     "payouts-large",
     "2 of treasury (alice, bob, dana, erin)",
@@ -132,142 +135,142 @@ async function twoPersonsApproveAtTwoNodes() {
   ]) {
     assert((await dana.text()).includes(text), `${text}: ${await dana.text()}`);
   }
-  await dana.examine("waiting");
+  await dana.checkAccessibility("waiting");
 
-  // The page is made to show a tenth of the amount. It signs what it shows, and the node refuses that.
+  // Make the console show a tenth of the amount. It signs the displayed text, so the node rejects the approval.
   await dana.page.route("**/api/waiting", async (route) => {
     const response = await route.fetch({
       headers: { ...(await route.request().allHeaders()), "sec-fetch-site": "same-origin" },
     });
     await route.fulfill({ response, body: (await response.text()).replace("2500 USDC", "250 USDC") });
   });
-  await dana.open(at(1));
-  await dana.sees("250 USDC");
+  await dana.open(url(1));
+  await dana.expectText("250 USDC");
   await dana.press("Approve");
-  await dana.sees("What this page showed is not what the node has");
+  await dana.expectText("The request shown here does not match the node's copy");
   await dana.page.unrouteAll();
 
-  await dana.open(at(1));
-  await dana.protocol.send("WebAuthn.setResponseOverrideBits", { ...dana.device, isBadUV: true });
+  await dana.open(url(1));
+  await dana.cdp.send("WebAuthn.setResponseOverrideBits", { ...dana.device, isBadUV: true });
   await dana.press("Approve");
-  await dana.sees("the device did not verify its user");
-  await dana.protocol.send("WebAuthn.setResponseOverrideBits", dana.device);
+  await dana.expectText("the device did not verify its user");
+  await dana.cdp.send("WebAuthn.setResponseOverrideBits", dana.device);
 
-  // By the keyboard alone; and no key but Enter on the button approves.
-  await dana.open(at(1));
+  // Approve using only the keyboard. Enter approves only when the button has focus.
+  await dana.open(url(1));
   for (const key of ["j", "Enter"]) await dana.page.keyboard.press(key);
-  await dana.sees("Its story");
-  const said = dana.page.waitForRequest("**/api/say");
+  await dana.expectText("Request history");
+  const approvalCall = dana.page.waitForRequest("**/api/say");
   for (const key of ["Enter", "Tab", "Tab", "Enter"]) await dana.page.keyboard.press(key);
-  await dana.sees("You have approved it");
-  await verifyElsewhere((await said).postDataJSON().touch, cluster.pages[0]);
+  await dana.expectText("You approved this request");
+  await verifyIndependently((await approvalCall).postDataJSON().touch, cluster.consoleUrls[0]);
 
-  await erin.open(at(2));
+  await erin.open(url(2));
   await erin.logIn();
-  await erin.sees("1 of treasury (alice, bob, erin)");
+  await erin.expectText("1 of treasury (alice, bob, erin)");
   await erin.press("Approve");
-  await erin.sees("You have approved it");
-  await cluster.becomes(ids.first, "completed");
-  await erin.sees("Signed, not known to be sent");
+  await erin.expectText("You approved this request");
+  await cluster.waitForState(ids.first, "completed");
+  await erin.expectText("Signed, not reported as sent");
 }
 
-async function aListARejectionAndACancellation() {
+async function batchApprovalRejectionAndCancellation() {
   const both = [await cluster.pay(1100, MARKUP), await cluster.pay(1200, "second")];
-  [ids.twin, ids.unwanted] = [await cluster.pay(77, "urgent", TWIN), await cluster.pay(1300, "unwanted")];
-  await dana.open(at(1));
+  [ids.lookalike, ids.unwanted] = [await cluster.pay(77, "urgent", LOOKALIKE), await cluster.pay(1300, "unwanted")];
+  await dana.open(url(1));
   const card = (text) => dana.page.locator("article", { hasText: text });
-  assert.match(await card("urgent").innerText(), /looks like another one/);
+  assert.match(await card("urgent").innerText(), /resembles another known address/);
   assert.doesNotMatch(await card("second").innerText(), /never paid/);
   assert.equal(await dana.page.locator("main img").count(), 0);
-  for (const note of [MARKUP, "second"]) await card(note).getByLabel("Approve with others").check();
-  await dana.examine("list");
-  await dana.press("Approve 2 with one touch 2\u202f300 USDC");
-  await dana.sees("You have approved 2 of 2");
+  for (const note of [MARKUP, "second"]) await card(note).getByLabel("Select for batch approval").check();
+  await dana.checkAccessibility("list");
+  await dana.press("Approve 2 selected 2\u202f300 USDC");
+  await dana.expectText("You approved 2 of 2");
   for (const id of both) {
     await cluster.tally(`approve ${id} --key client/people/alice.key --yes`);
-    await cluster.becomes(id, "completed");
+    await cluster.waitForState(id, "completed");
   }
-  await dana.open(at(1, `request/acme/${ids.twin}`));
-  await dana.unfold("Reject");
-  await dana.write("Reason", "地址不对");
-  await dana.examine("request");
-  await dana.press("Reject for good");
-  await dana.sees("dana rejects: 地址不对");
+  await dana.open(url(1, `request/acme/${ids.lookalike}`));
+  await dana.expand("Reject");
+  await dana.fillField("Reason", "地址不对");
+  await dana.checkAccessibility("request");
+  await dana.press("Confirm rejection");
+  await dana.expectText("Rejected by dana: 地址不对");
   assert.match(await dana.text(), /State\s+Rejected/);
-  await sits("carol", 2, `request/acme/${ids.unwanted}`);
-  await desk.sees("You operate the client that asks");
-  await desk.unfold("Take it back");
-  await desk.press("Take it back for good");
-  await desk.sees("You have taken it back");
+  await logInAs("carol", 2, `request/acme/${ids.unwanted}`);
+  await trialUser.expectText("You operate the requesting client");
+  await trialUser.expand("Cancel request");
+  await trialUser.press("Confirm cancellation");
+  await trialUser.expectText("You cancelled this request");
   assert.equal((await cluster.tally(`request show ${ids.unwanted}`)).reason, "CANCELLED");
 }
 
-async function eachSeesTheirOwn() {
+async function usersSeeOnlyPermittedRequests() {
   const id = await cluster.request(`sign salaries --payment payroll.xml --valid-for 2h${GLOBEX}`);
-  const everything = async (person) => {
-    const wanted = { filter: {}, after: "", language: "en" };
+  const visibleData = async (user) => {
+    const query = { filter: {}, after: "", language: "en" };
     const calls = [
       ["waiting"],
-      ["search", wanted],
-      ["csv", wanted],
+      ["search", query],
+      ["csv", query],
       ["report", { since: 0, until: Date.now() + 1e6, language: "en" }],
       ["nodes"],
     ];
-    const answers = [];
-    for (const call of calls) answers.push(await person.call(...call));
+    const responses = [];
+    for (const call of calls) responses.push(await user.call(...call));
     assert(
-      answers.every(({ status }) => status === 200),
-      JSON.stringify(answers),
+      responses.every(({ status }) => status === 200),
+      JSON.stringify(responses),
     );
-    return JSON.stringify(answers);
+    return JSON.stringify(responses);
   };
-  const isHidden = async () => {
-    assert.doesNotMatch(await everything(dana), /globex|salaries|DE89/);
+  const assertHidden = async () => {
+    assert.doesNotMatch(await visibleData(dana), /globex|salaries|DE89/);
     assert.equal((await dana.call("request", { tenant: "globex", id })).reason, "REQUEST_NOT_FOUND");
   };
-  await isHidden();
-  await sits("bob", 1, "");
-  await desk.sees("8\u202f100.50 EUR");
-  await desk.examine("payroll");
-  await desk.press("Approve");
-  await cluster.becomes(id, "completed", GLOBEX);
-  await isHidden();
-  assert.match(await everything(desk), /DE89370400440532013000/);
-  assert.equal((await cluster.ask(`report --since 1d --all-tenants${GLOBEX}`)).reason, "ACL");
+  await assertHidden();
+  await logInAs("bob", 1, "");
+  await trialUser.expectText("8\u202f100.50 EUR");
+  await trialUser.checkAccessibility("payroll");
+  await trialUser.press("Approve");
+  await cluster.waitForState(id, "completed", GLOBEX);
+  await assertHidden();
+  assert.match(await visibleData(trialUser), /DE89370400440532013000/);
+  assert.equal((await cluster.tryTally(`report --since 1d --all-tenants${GLOBEX}`)).reason, "ACL");
 }
 
 async function activityAndReports() {
   await cluster.pay(900, "small");
   await cluster.pay(4500, "too much");
   await cluster.tally(`request outcome ${ids.first} final --transaction 0xfeed`);
-  assert.equal((await cluster.ask(`request outcome ${ids.twin} sent`)).reason, "PARAMETER_RANGE");
-  await dana.open(at(1, "activity"));
-  await dana.sees("Paid");
-  await dana.examine("activity");
+  assert.equal((await cluster.tryTally(`request outcome ${ids.lookalike} sent`)).reason, "PARAMETER_RANGE");
+  await dana.open(url(1, "activity"));
+  await dana.expectText("Paid");
+  await dana.checkAccessibility("activity");
   await dana.page.keyboard.press("/");
   await dana.page.keyboard.type("HOSTING");
-  await dana.write("Amount from", "1000");
-  await dana.write("Amount up to", "1250");
+  await dana.fillField("Minimum amount", "1000");
+  await dana.fillField("Maximum amount", "1250");
   await dana.press("Search");
-  await dana.sees("Found: 2");
-  const csv = readFileSync(await saved(dana, "Download CSV"), "utf8");
+  await dana.expectText("Found: 2");
+  const csv = readFileSync(await download(dana, "Download CSV"), "utf8");
   assert(
     csv.startsWith("\ufeff") &&
       csv.includes(`"'=1+1 <img src=x onerror=""alert(1)"">"`) &&
       csv.includes('"alice dana"'),
     csv,
   );
-  await dana.open(at(1, "reports"));
-  await dana.sees("How to check this report");
+  await dana.open(url(1, "reports"));
+  await dana.expectText("How to check this report");
   assert.match(await dana.text(), /Signatures\s+4\s+Refusals\s+1\s+Approvals\s+6\s+Rejections\s+1/);
-  await dana.examine("reports");
+  await dana.checkAccessibility("reports");
 
   const list = async (filter) => (await cluster.tally(`request list ${filter}`)).requests;
   const [{ request_id, details }] = await list("--amount 2500 --payee hosting --since 1h");
   assert.deepEqual([request_id, details.state], [ids.first, "final"]);
-  assert.match(details.transaction, /^0x[0-9a-f]{64}$/, "the node's own id, not the client's");
+  assert.match(details.transaction, /^0x[0-9a-f]{64}$/, "the transaction ID must come from the node, not the client");
   for (const reversed of ["--amount 5000..100", "--since 1h --until 2h"]) {
-    assert.equal((await cluster.ask(`request list ${reversed}`)).reason, "PARAMETER_RANGE");
+    assert.equal((await cluster.tryTally(`request list ${reversed}`)).reason, "PARAMETER_RANGE");
   }
   assert.equal((await list("--state rejected"))[0].details.reason, "地址不对");
   assert.equal((await list("--limit 1"))[0].details.payments[0].amount, "4500");
@@ -277,75 +280,77 @@ async function activityAndReports() {
 }
 
 async function rulesChangeByFormAndAsText() {
-  await sits("alice", 1, "rules");
-  await desk.unfold("Change a limit");
-  await desk.write("New maximum", "800");
-  await desk.press("Add to the draft");
-  await desk.sees("1 of 1 change or fail");
-  assert.match(await desk.text(), /a small payment\s+permit.*\s+deny.*VELOCITY_LIMIT/);
-  await desk.press("Replay the last 30 days");
-  await desk.sees(/requests, [1-9] come out otherwise .*: [1-9] stricter/);
-  await desk.examine("rules");
-  await desk.press("Discard");
-  await desk.page.getByText("Draft of version").waitFor({ state: "detached" });
-  await desk.unfold("All else, as text");
-  await desk.page.getByLabel(/^File/).selectOption("console.toml");
-  const text = desk.page.getByLabel(/^Text/);
+  await logInAs("alice", 1, "rules");
+  await trialUser.expand("Change a limit");
+  await trialUser.fillField("New maximum", "800");
+  await trialUser.press("Add to the draft");
+  await trialUser.expectText("1 of 1 changed or failed");
+  assert.match(await trialUser.text(), /a small payment\s+permit.*\s+deny.*VELOCITY_LIMIT/);
+  await trialUser.press("Replay the last 30 days");
+  await trialUser.expectText(/requests, [1-9] would have a different outcome: [1-9] more restrictive/);
+  await trialUser.checkAccessibility("rules");
+  await trialUser.press("Discard");
+  await trialUser.page.getByText("Draft of version").waitFor({ state: "detached" });
+  await trialUser.expand("Edit the policy files as text");
+  await trialUser.page.getByLabel(/^File/).selectOption("console.toml");
+  const text = trialUser.page.getByLabel(/^Text/);
   await text.fill(`pages_needed = 9\n${await text.inputValue()}`);
-  await desk.press("Check");
-  await desk.sees("console.toml:1:");
+  await trialUser.press("Check");
+  await trialUser.expectText("console.toml:1:");
   await text.fill((await text.inputValue()).replace("= 9", "= 2"));
-  await desk.press("Check");
-  await desk.sees("It takes effect at once");
-  await desk.press("Sign as admin");
-  await desk.sees("You have signed");
-  // The second admin is at a terminal.
-  const file = await saved(desk, "Save as a file");
+  await trialUser.press("Check");
+  await trialUser.expectText("This change takes effect immediately");
+  await trialUser.press("Sign as admin");
+  await trialUser.expectText("You signed the draft");
+  // The second admin uses the CLI.
+  const file = await download(trialUser, "Save as a file");
   await cluster.tally("policy fetch next --out 2.bundle");
-  cluster.change("next/console.toml", (before) => `pages_needed = 2\n${before}`);
-  cluster.change("next/bundle.toml", (before) => before.replace(/version = \d+/, "version = 3"));
+  cluster.editFile("next/console.toml", (before) => `pages_needed = 2\n${before}`);
+  cluster.editFile("next/bundle.toml", (before) => before.replace(/version = \d+/, "version = 3"));
   await cluster.tally("policy sign next --previous 2.bundle --key client/admins/bob.key --out", file);
   await cluster.tally("policy propose", file);
-  await cluster.active(3);
+  await cluster.waitForVersion(3);
 }
 
-async function anApprovalTakesTwoPages() {
+async function approvalRequiresTwoConsoles() {
   const id = await cluster.pay(3000, "large");
-  await dana.open(at(1));
+  await dana.open(url(1));
   await dana.press("Approve");
   const link = await dana.page.getByRole("link", { name: "Confirm at node-2" }).getAttribute("href");
   assert.deepEqual((await cluster.tally(`request show ${id}`)).said, []);
-  // A first page that had the passkey sign something else is found out by the second.
-  const handed = JSON.parse(Buffer.from(link.split("/").at(-1), "base64url"));
-  const other = { ...handed, requests: [["acme", await cluster.pay(3100, "another")]] };
-  await dana.open(at(2, `confirm/${Buffer.from(JSON.stringify(other)).toString("base64url")}`));
+  // The second console detects that the first one obtained a signature for a different request.
+  const partial = JSON.parse(Buffer.from(link.split("/").at(-1), "base64url"));
+  const other = { ...partial, requests: [["acme", await cluster.pay(3100, "another")]] };
+  await dana.open(url(2, `confirm/${Buffer.from(JSON.stringify(other)).toString("base64url")}`));
   await dana.logIn();
-  await dana.sees("At the other page your passkey has signed something else");
+  await dana.expectText("The content you signed in the other console differs");
   await dana.open(link);
-  await dana.examine("confirm");
+  await dana.checkAccessibility("confirm");
   await dana.press("Approve");
-  await dana.sees("You have approved it");
+  await dana.expectText("You approved this request");
   await cluster.tally(`approve ${id} --key client/people/bob.key --yes`);
-  await cluster.becomes(id, "completed");
+  await cluster.waitForState(id, "completed");
 }
 
-function raw(path, headers, method = "POST", body = "{}") {
-  return new Promise((done, failed) => {
-    const call = request(cluster.pages[0].replace("localhost", "127.0.0.1") + path, { method, headers }, (answer) =>
-      done(answer.resume()),
+function rawRequest(path, headers, method = "POST", body = "{}") {
+  return new Promise((resolve, reject) => {
+    const call = request(
+      cluster.consoleUrls[0].replace("localhost", "127.0.0.1") + path,
+      { method, headers },
+      (response) => resolve(response.resume()),
     );
-    call.on("error", failed).end(method === "POST" ? body : undefined);
+    call.on("error", reject).end(method === "POST" ? body : undefined);
   });
 }
 
-async function onlyItsOwnPageCalls() {
+async function apiRejectsCrossOriginCallsAndReplays() {
   await dana.page.context().clearCookies();
-  await dana.open(at(1));
+  await dana.open(url(1));
   const login = dana.page.waitForRequest("**/api/login");
   await dana.logIn();
   const [{ name, value, httpOnly, sameSite }] = await dana.page.context().cookies();
   assert.deepEqual([httpOnly, sameSite], [true, "Strict"]);
-  const [origin, host] = [cluster.pages[0], new URL(cluster.pages[0]).host];
+  const [origin, host] = [cluster.consoleUrls[0], new URL(cluster.consoleUrls[0]).host];
   const good = {
     host,
     origin,
@@ -356,75 +361,75 @@ async function onlyItsOwnPageCalls() {
   for (const [change, status] of [
     [{}, 200],
     [{ cookie: `${name}=x` }, 401],
-    [{ origin: cluster.pages[1] }, 403],
+    [{ origin: cluster.consoleUrls[1] }, 403],
     [{ "sec-fetch-site": "same-site" }, 403],
     [{ "content-type": "text/plain" }, 403],
     [{ host: "rebound.example" }, 421],
   ]) {
-    assert.equal((await raw("/api/waiting", { ...good, ...change })).statusCode, status, JSON.stringify(change));
+    assert.equal((await rawRequest("/api/waiting", { ...good, ...change })).statusCode, status, JSON.stringify(change));
   }
-  assert.equal((await raw("/api/waiting", good, "GET")).statusCode, 403);
+  assert.equal((await rawRequest("/api/waiting", good, "GET")).statusCode, 403);
   assert.equal(
-    (await raw("/api/login", good, "POST", (await login).postData())).statusCode,
+    (await rawRequest("/api/login", good, "POST", (await login).postData())).statusCode,
     422,
-    "a log-in is good once",
+    "a login cannot be replayed",
   );
-  const { headers } = await raw("/", { host }, "GET");
+  const { headers } = await rawRequest("/", { host }, "GET");
   assert.match(
     headers["content-security-policy"],
     /script-src 'self';.*frame-ancestors 'none'; require-trusted-types-for/,
   );
   assert.equal(headers["cache-control"], "no-store");
-  // Log-in only reads: its touch signs nothing else.
+  // Login gives read access only: its assertion is not valid for any other message.
   assert.equal(
     (await dana.call("say", { payloads: ["AA"], touch: (await login).postDataJSON().touch })).reason,
     "PASSKEY",
   );
 }
 
-async function anOperatorVetoesAndFreezes() {
+async function operatorVetoesAndFreezes() {
   await cluster.down();
   cluster.configure((text) => text.replace('delay_max = "1s"\n', "").replace(`[console]\n${TLS}`, "[console]\n"));
   await cluster.up();
-  await sits("alice", 1, "rules");
-  await desk.unfold("Add a payee");
-  await desk.write("Address or IBAN", TWIN);
-  await desk.write("Name", "New <b>vendor</b>");
-  await desk.press("Add to the draft");
-  await desk.sees("it waits 24 h for a veto");
-  // Each admin signs at two pages now, and the file goes along.
-  for (const [admin, node, said] of [
+  await logInAs("alice", 1, "rules");
+  await trialUser.expand("Add a payee");
+  await trialUser.fillField("Address or IBAN", LOOKALIKE);
+  await trialUser.fillField("Name", "New <b>vendor</b>");
+  await trialUser.press("Add to the draft");
+  await trialUser.expectText("it is time-locked for 24 h");
+  // Each admin must now sign in two consoles, carrying the draft between them as a file.
+  for (const [admin, node, expected] of [
     [null, 1, "does not count yet"],
-    ["alice", 2, "You have signed"],
+    ["alice", 2, "You signed the draft"],
     ["bob", 2, "does not count yet"],
-    ["bob", 3, "is proposed"],
+    ["bob", 3, "was proposed"],
   ]) {
     if (admin) {
-      const file = await saved(desk, "Save as a file");
-      await sits(admin, node, "rules");
-      await desk.unfold("Open a draft's file");
-      await desk.page.getByLabel("A file that").setInputFiles(file);
+      const file = await download(trialUser, "Save as a file");
+      await logInAs(admin, node, "rules");
+      await trialUser.expand("Open a draft from a file");
+      await trialUser.page.getByLabel("Bundle file saved by").setInputFiles(file);
     }
-    await desk.press("Sign as admin");
-    await desk.sees(said);
+    await trialUser.press("Sign as admin");
+    await trialUser.expectText(expected);
   }
-  await sits("carol", 1, "nodes");
-  await desk.sees("All is well");
-  await desk.sees("the rules; admins sign them again");
-  await desk.examine("nodes");
-  await desk.press("Veto");
-  await desk.sees("You have vetoed it");
-  await desk.press("Freeze");
-  await desk.sees("Frozen: hot, by node-1");
-  assert.equal((await cluster.ask("sign hot --evm-tx examples/usdc-250.json")).reason, "FROZEN");
+  await logInAs("carol", 1, "nodes");
+  await trialUser.expectText("The cluster is healthy");
+  await trialUser.expectText("the policy bundle (admins must renew it)");
+  await trialUser.checkAccessibility("nodes");
+  await trialUser.press("Veto");
+  await trialUser.expectText("You vetoed the policy change");
+  await trialUser.press("Freeze");
+  await trialUser.expectText("Frozen: hot, by node-1");
+  assert.equal((await cluster.tryTally("sign hot --evm-tx examples/usdc-250.json")).reason, "FROZEN");
 }
 
-async function allOfItInChinese() {
-  await sits("alice", 1, "rules");
-  assert.doesNotMatch(await desk.text(), /Version 4/, "a draft that was proposed waits for no admin");
-  await desk.open(at(1));
-  await desk.press("中文");
-  await desk.sees("待我批准");
+async function screensRenderInChinese() {
+  await logInAs("alice", 1, "rules");
+  assert.doesNotMatch(await trialUser.text(), /Version 4/, "a proposed draft must not be listed as needing signatures");
+  await trialUser.open(url(1));
+  await trialUser.press("中文");
+  await trialUser.expectText("待我批准");
   const screens = {
     waiting: "仍需批准",
     activity: "已支付",
@@ -435,13 +440,14 @@ async function allOfItInChinese() {
     [`request/acme/${ids.first}`]: "dana 批准",
   };
   for (const [screen, text] of Object.entries(screens)) {
-    await desk.open(at(1, screen));
-    await desk.page.getByText(text).locator("visible=true").first().waitFor();
-    if (process.env.TALLY_SCREENSHOTS || screen === "waiting") await desk.examine(`zh-${screen.split("/")[0]}`);
+    await trialUser.open(url(1, screen));
+    await trialUser.page.getByText(text).locator("visible=true").first().waitFor();
+    if (process.env.TALLY_SCREENSHOTS || screen === "waiting")
+      await trialUser.checkAccessibility(`zh-${screen.split("/")[0]}`);
   }
 }
 
-async function theAuditNamesThemOffline() {
+async function offlineAuditIdentifiesApprovers() {
   await cluster.tally("audit export --out logs");
   await cluster.down();
   const verify = "audit verify logs --bundle policy.bundle --root";
@@ -451,36 +457,36 @@ async function theAuditNamesThemOffline() {
       .map(({ person, key }) => `${person} ${key.split(":")[0]}`);
     assert.deepEqual(named, ["dana passkey", "erin passkey"]);
   }
-  assert.equal((await cluster.ask(`${verify} ${ids.root.replace(/:\d+:/, ":5:")}`)).verified, false);
+  assert.equal((await cluster.tryTally(`${verify} ${ids.root.replace(/:\d+:/, ":5:")}`)).verified, false);
 }
 
-const PARTS = [
+const STEPS = [
   start,
-  personsEnrolAndAdminsSign,
-  twoPersonsApproveAtTwoNodes,
-  aListARejectionAndACancellation,
-  eachSeesTheirOwn,
+  usersEnrolAndAdminsSign,
+  twoUsersApproveAtTwoNodes,
+  batchApprovalRejectionAndCancellation,
+  usersSeeOnlyPermittedRequests,
   activityAndReports,
   rulesChangeByFormAndAsText,
-  anApprovalTakesTwoPages,
-  onlyItsOwnPageCalls,
-  anOperatorVetoesAndFreezes,
-  allOfItInChinese,
-  theAuditNamesThemOffline,
+  approvalRequiresTwoConsoles,
+  apiRejectsCrossOriginCallsAndReplays,
+  operatorVetoesAndFreezes,
+  screensRenderInChinese,
+  offlineAuditIdentifiesApprovers,
 ];
 
 try {
-  for (const part of PARTS) {
-    console.log(`${Math.round(process.uptime())} s: ${part.name}`);
-    await part();
+  for (const step of STEPS) {
+    console.log(`${Math.round(process.uptime())} s: ${step.name}`);
+    await step();
     assert.deepEqual(
-      [dana, erin, desk].flatMap((person) => person.faults),
+      [dana, erin, trialUser].flatMap((user) => user.errors),
       [],
     );
   }
 } catch (error) {
-  for (const person of [dana, erin, desk])
-    console.log(`${person.page.url()}\n${(await person.text().catch(() => "")).slice(0, 1500)}\n`);
+  for (const user of [dana, erin, trialUser])
+    console.log(`${user.page.url()}\n${(await user.text().catch(() => "")).slice(0, 1500)}\n`);
   console.log(readFileSync(join(cluster.dir, "node-1/tallyd.log"), "utf8").slice(-2000));
   throw error;
 } finally {
