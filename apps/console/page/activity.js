@@ -1,9 +1,9 @@
 import { callWhenIndexed } from "./api.js";
 import { download, dropdown, field, fill, h, StatusArea, table, userText } from "./dom.js";
+import { formatTime, language, t } from "./i18n.js";
 import { payee } from "./payment.js";
 import { badge, requestTitle } from "./request.js";
 import { linkTo } from "./waiting.js";
-import { formatTime, language, t } from "./words.js";
 const STATES = [
     "waiting",
     "signed",

@@ -1,5 +1,5 @@
 import { ApiError } from "./api.js";
-import { formatError } from "./words.js";
+import { formatError } from "./i18n.js";
 function flatten(children) {
     return children.flatMap((child) => (Array.isArray(child) ? flatten(child) : child ? [child] : []));
 }

@@ -1,10 +1,10 @@
 import { call } from "./api.js";
 import { fromBase64 } from "./bytes.js";
 import { bulletList, collapsible, definitionList, download, dropdown, field, fill, h, pre, redraw, StatusArea, table, userText, } from "./dom.js";
+import { formatApiError, formatDuration, formatList, formatTime, t } from "./i18n.js";
 import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
-import { BUNDLE, bundle } from "./statements.js";
-import { formatApiError, formatDuration, formatList, formatTime, t } from "./words.js";
+import { BUNDLE, bundle } from "./payloads.js";
 function difference(before, after) {
     const parts = [...new Set([...Object.keys(before), ...Object.keys(after)])]
         .filter((path) => before[path] !== after[path])

@@ -1,8 +1,8 @@
 import { call } from "./api.js";
 import { bulletList, dropdown, field, h, redraw, StatusArea, table } from "./dom.js";
+import { formatList, formatTime, t, tryTranslate } from "./i18n.js";
 import { send, sign } from "./passkey.js";
-import { freeze, INTENT, veto } from "./statements.js";
-import { formatList, formatTime, t, tryTranslate } from "./words.js";
+import { freeze, INTENT, veto } from "./payloads.js";
 export const renderChanges = (all) => bulletList(all.map(({ looser, file, item, words }) => [
     h("span", `badge ${looser ? "warn" : "good"}`, t(looser ? "permissive" : "restrictive")),
     ` ${file} ${item}: ${words}`,

@@ -1,5 +1,5 @@
 import { code, collapsible, definitionList, h, pre, table, userText } from "./dom.js";
-import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "./words.js";
+import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "./i18n.js";
 const TABLE_ROWS_MAX = 200;
 const REQUESTER = /^client (\S+) asks to sign with key (\S+)$/;
 const NOTE = "note of the client: ";

@@ -1,6 +1,6 @@
 import { callWhenIndexed, now } from "./api.js";
 import { download, field, fill, h, StatusArea, table } from "./dom.js";
-import { language, t } from "./words.js";
+import { language, t } from "./i18n.js";
 const DAY_MS = 86_400_000;
 function svgElement(name, attributes, ...children) {
     const element = document.createElementNS("http://www.w3.org/2000/svg", name);

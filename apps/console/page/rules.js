@@ -2,9 +2,9 @@ import { call } from "./api.js";
 import { toBase64 } from "./bytes.js";
 import { bulletList, checkbox, checkboxField, code, collapsible, definitionList, dropdown, field, h, table, userText, } from "./dom.js";
 import { Draft } from "./draft.js";
+import { formatDuration, formatList, formatTime, formatUnits, groupDigits, t, tryTranslate, } from "./i18n.js";
 import { renderProposals } from "./nodes.js";
 import { payee, quorums } from "./payment.js";
-import { formatDuration, formatList, formatTime, formatUnits, groupDigits, t, tryTranslate, } from "./words.js";
 const CONDITIONS = [
     [/^context\.\w+\.amount\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "atMost"],
     [/^context\.tx\.fee\.lessThanOrEqual\(decimal\("([\d.]+)"\)\)$/, "feeAtMost"],

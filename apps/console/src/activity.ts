@@ -2,10 +2,10 @@
 
 import { type ActivityEntry, callWhenIndexed } from "./api.js";
 import { type Child, download, dropdown, field, fill, h, StatusArea, table, userText } from "./dom.js";
+import { formatTime, language, t } from "./i18n.js";
 import { payee } from "./payment.js";
 import { badge, requestTitle } from "./request.js";
 import { linkTo } from "./waiting.js";
-import { formatTime, language, t } from "./words.js";
 
 const STATES = [
   "waiting",

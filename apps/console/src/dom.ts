@@ -1,7 +1,7 @@
 // DOM helpers. Strings are only inserted as text nodes, so user input cannot become markup.
 
 import { ApiError } from "./api.js";
-import { formatError } from "./words.js";
+import { formatError } from "./i18n.js";
 
 export type Child = Node | string | false | null | undefined | Child[];
 

@@ -18,10 +18,10 @@ import {
   table,
   userText,
 } from "./dom.js";
+import { formatApiError, formatDuration, formatList, formatTime, t } from "./i18n.js";
 import { renderChanges } from "./nodes.js";
 import { sign } from "./passkey.js";
-import { BUNDLE, bundle, type Files, type Header } from "./statements.js";
-import { formatApiError, formatDuration, formatList, formatTime, t } from "./words.js";
+import { BUNDLE, bundle, type Files, type Header } from "./payloads.js";
 
 export interface ActiveBundle {
   digest: string;

@@ -3,13 +3,13 @@
 import { activity } from "./activity.js";
 import { call, fetchNodeInfo, type NodeInfo, type Session } from "./api.js";
 import { type Child, fill, h, redraw, StatusArea } from "./dom.js";
-import { enrol, login } from "./entrance.js";
+import { formatError, language, locale, t } from "./i18n.js";
+import { enrol, login } from "./login.js";
 import { nodes } from "./nodes.js";
 import { reports } from "./reports.js";
 import { request } from "./request.js";
 import { rules } from "./rules.js";
 import { confirm, waiting } from "./waiting.js";
-import { formatError, language, locale, t } from "./words.js";
 
 const SCREENS = ["waiting", "activity", "reports", "rules", "nodes", "request", "confirm", "enrol"] as const;
 

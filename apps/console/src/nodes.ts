@@ -3,9 +3,9 @@
 import { type Change, type Client, call, type Proposal, type Session } from "./api.js";
 import type { Bytes } from "./bytes.js";
 import { bulletList, type Child, dropdown, field, h, redraw, StatusArea, table } from "./dom.js";
+import { formatList, formatTime, t, tryTranslate } from "./i18n.js";
 import { send, sign } from "./passkey.js";
-import { freeze, INTENT, veto } from "./statements.js";
-import { formatList, formatTime, t, tryTranslate } from "./words.js";
+import { freeze, INTENT, veto } from "./payloads.js";
 
 interface Status {
   nodes: { name: string; role: string; state: string }[];

@@ -3,7 +3,7 @@
 
 import type { PendingRequest, Quorum } from "./api.js";
 import { type Child, code, collapsible, definitionList, h, pre, table, userText } from "./dom.js";
-import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "./words.js";
+import { formatList, formatTime, formatUnits, groupDigits, t, tryTranslate } from "./i18n.js";
 
 interface Payment {
   amount: string;

@@ -2,7 +2,7 @@
 
 import { callWhenIndexed, now } from "./api.js";
 import { type Child, download, field, fill, h, StatusArea, table } from "./dom.js";
-import { language, t } from "./words.js";
+import { language, t } from "./i18n.js";
 
 interface Table {
   title: string;

@@ -11,11 +11,11 @@ import {
 } from "./api.js";
 import { utf8 } from "./bytes.js";
 import { type Child, code, collapsible, definitionList, field, h, redraw, StatusArea, table, userText } from "./dom.js";
+import { formatTime, groupDigits, t, tryTranslate } from "./i18n.js";
 import { send, sign } from "./passkey.js";
+import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./payloads.js";
 import { payee, renderPending } from "./payment.js";
-import { APPROVAL, CANCELLATION, cancellation, encodeVerdict } from "./statements.js";
 import { approve } from "./waiting.js";
-import { formatTime, groupDigits, t, tryTranslate } from "./words.js";
 
 /** `REASON_MAX_BYTES` of libs/domain/src/approval.rs. */
 const REASON_MAX_BYTES = 256;

@@ -17,8 +17,6 @@ import {
   userText,
 } from "./dom.js";
 import { type ActiveBundle, Draft } from "./draft.js";
-import { renderProposals } from "./nodes.js";
-import { payee, quorums } from "./payment.js";
 import {
   formatDuration,
   formatList,
@@ -28,7 +26,9 @@ import {
   type MessageKey,
   t,
   tryTranslate,
-} from "./words.js";
+} from "./i18n.js";
+import { renderProposals } from "./nodes.js";
+import { payee, quorums } from "./payment.js";
 
 interface Rule {
   id: string;

@@ -1,9 +1,9 @@
 import { call, fetchNodeInfo } from "./api.js";
 import { contentDigest, utf8 } from "./bytes.js";
 import { checkbox, checkboxField, code, field, fill, h, pre, redraw, StatusArea } from "./dom.js";
+import { t } from "./i18n.js";
 import { create, getAssertion } from "./passkey.js";
-import { LOGIN } from "./statements.js";
-import { t } from "./words.js";
+import { LOGIN } from "./payloads.js";
 export function login(nodeInfo) {
     const statusArea = new StatusArea();
     const logIn = async (trial) => {
