@@ -30,7 +30,7 @@ function rule({ id, forbids, description, who, actions, keys, conditions, approv
     ];
 }
 function forms(summary, draft) {
-    const { statusArea: outcome } = draft;
+    const { statusArea } = draft;
     const [onList, address, name] = [
         dropdown(summary.lists.map((item) => [item.name, item.name])),
         h("input", { required: "" }),
@@ -45,8 +45,8 @@ function forms(summary, draft) {
         summary.groups.map((group) => [group, checkbox()]),
     ];
     const file = h("input", { type: "file" });
-    file.onchange = () => outcome.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
-    const form = (title, inputs, edit) => collapsible(t(title), outcome.form(inputs, t("addToDraft"), "", () => draft.edit(edit())));
+    file.onchange = () => statusArea.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
+    const form = (title, inputs, edit) => collapsible(t(title), statusArea.form(inputs, t("addToDraft"), "", () => draft.edit(edit())));
     return [
         form("addPayee", [field(t("list"), onList), field(t("address"), address), field(t("name"), name)], () => ({
             edit: "add_payee",

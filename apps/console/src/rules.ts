@@ -112,7 +112,7 @@ function rule({ id, forbids, description, who, actions, keys, conditions, approv
 }
 
 function forms(summary: PolicySummary, draft: Draft): Child {
-  const { statusArea: outcome } = draft;
+  const { statusArea } = draft;
   const [onList, address, name] = [
     dropdown(summary.lists.map((item) => [item.name, item.name])),
     h("input", { required: "" }),
@@ -128,11 +128,11 @@ function forms(summary: PolicySummary, draft: Draft): Child {
   ];
   const file = h("input", { type: "file" });
   file.onchange = () =>
-    outcome.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
+    statusArea.run(async () => file.files?.[0] && draft.open({ file: toBase64(await file.files[0].arrayBuffer()) }));
   const form = (title: MessageKey, inputs: Child[], edit: () => object) =>
     collapsible(
       t(title),
-      outcome.form(inputs, t("addToDraft"), "", () => draft.edit(edit())),
+      statusArea.form(inputs, t("addToDraft"), "", () => draft.edit(edit())),
     );
   return [
     form("addPayee", [field(t("list"), onList), field(t("address"), address), field(t("name"), name)], () => ({
