@@ -23,14 +23,14 @@ const DEADLINE: Duration = Duration::from_millis(200);
 const WORKERS: u32 = 4;
 
 /// The number of concurrent hung calls. It is too few for the adapter to treat the HSM as dead.
-const AT_ONCE: usize = 3;
+const CONCURRENT_CALLS: usize = 3;
 const ROUNDS: usize = 20;
 
 fn main() {
     let Some(dir) = std::env::var_os(DIR) else {
         let dir = tempfile::tempdir().unwrap();
         let token = SoftHsmToken::create(dir.path(), "bench").unwrap();
-        order(dir.path(), "");
+        set_faults(dir.path(), "");
         let measured = Command::new(std::env::current_exe().unwrap())
             .env(DIR, dir.path())
             .env(SERIAL, &token.serial)
@@ -43,44 +43,44 @@ fn main() {
     };
     let dir = PathBuf::from(dir);
     provision(config(&dir)).unwrap();
-    println!("deadline {} ms, {} hung calls; milliseconds beyond it", DEADLINE.as_millis(), AT_ONCE * ROUNDS);
+    println!("deadline {} ms, {} hung calls; milliseconds beyond it", DEADLINE.as_millis(), CONCURRENT_CALLS * ROUNDS);
     println!("| module in | p50 | p99 | most |");
     println!("|---|---:|---:|---:|");
     let process = RemoteHsm::connect(remote(&dir)).unwrap();
-    show("a process", &dir, &process);
+    measure("a process", &dir, &process);
     drop(process);
     let thread = Pkcs11Hsm::connect(config(&dir)).unwrap();
-    show("worker threads", &dir, &thread);
+    measure("worker threads", &dir, &thread);
     // SoftHSM crashes if the process exits during a call.
-    wait_until_well(&thread);
+    wait_until_healthy(&thread);
     thread.shutdown();
 }
 
-fn show(name: &str, dir: &Path, hsm: &dyn Hsm) {
-    let mut late = Vec::new();
+fn measure(name: &str, dir: &Path, hsm: &dyn Hsm) {
+    let mut overruns = Vec::new();
     for _ in 0..ROUNDS {
-        wait_until_well(hsm);
-        order(dir, "C_Sign hang");
-        let begun = Instant::now();
-        let calls: Vec<_> = (0..AT_ONCE).map(|_| hsm.sign_identity(vec![7; 32])).collect();
+        wait_until_healthy(hsm);
+        set_faults(dir, "C_Sign hang");
+        let started_at = Instant::now();
+        let calls: Vec<_> = (0..CONCURRENT_CALLS).map(|_| hsm.sign_identity(vec![7; 32])).collect();
         for call in calls {
             assert!(matches!(wait(call), Err(HsmError::Deadline { .. })));
-            late.push(begun.elapsed().saturating_sub(DEADLINE));
+            overruns.push(started_at.elapsed().saturating_sub(DEADLINE));
         }
-        order(dir, "");
+        set_faults(dir, "");
     }
-    late.sort_unstable();
-    let at = |percent: usize| late.get((late.len() - 1) * percent / 100).unwrap().as_micros() as f64 / 1_000.0;
+    overruns.sort_unstable();
+    let at = |percent: usize| overruns.get((overruns.len() - 1) * percent / 100).unwrap().as_micros() as f64 / 1_000.0;
     println!("| {name} | {:.1} | {:.1} | {:.1} |", at(50), at(99), at(100));
 }
 
-fn wait_until_well(hsm: &dyn Hsm) {
+fn wait_until_healthy(hsm: &dyn Hsm) {
     while wait(hsm.sign_identity(vec![7; 32])).is_err() {
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-fn order(dir: &Path, rules: &str) {
+fn set_faults(dir: &Path, rules: &str) {
     std::fs::write(dir.join("faults.next"), rules).unwrap();
     std::fs::rename(dir.join("faults.next"), dir.join("faults")).unwrap();
 }

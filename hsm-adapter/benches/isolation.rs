@@ -71,39 +71,39 @@ fn main() {
     wait(thread.create_sealing_key(KEY)).unwrap();
     wait(thread.create_vault_key(VaultKey::Index(INDEX))).unwrap();
     let process = RemoteHsm::connect(remote(&token)).unwrap();
-    let bare = Bare::beside(&token);
+    let baseline = Baseline::open(&token);
     let mut seals = [vec![], vec![], vec![]];
     let mut signs = [vec![], vec![], vec![]];
-    let mut prints = [vec![], vec![], vec![]];
+    let mut fingerprint_times = [vec![], vec![], vec![]];
     for _ in 0..ROUNDS {
         for _ in 0..CALLS {
-            seals[0].push(time(|| bare.seal()));
+            seals[0].push(time(|| baseline.seal()));
         }
         for (at, hsm) in [(1, &thread as &dyn Hsm), (2, &process)] {
             let plain = || SecretBytes::new(vec![7; 32]);
             (0..CALLS).for_each(|_| seals[at].push(time(|| wait(hsm.seal(KEY, AAD.to_vec(), plain())).unwrap())));
         }
         for _ in 0..CALLS {
-            signs[0].push(time(|| bare.sign()));
+            signs[0].push(time(|| baseline.sign()));
         }
         for (at, hsm) in [(1, &thread as &dyn Hsm), (2, &process)] {
             (0..CALLS).for_each(|_| signs[at].push(time(|| wait(hsm.sign_identity(vec![7; 32])).unwrap())));
         }
         for _ in 0..MESSAGES {
-            prints[0].push(time(|| (0..CARDS).for_each(|_| bare.fingerprint())));
+            fingerprint_times[0].push(time(|| (0..CARDS).for_each(|_| baseline.fingerprint())));
         }
         for (at, hsm) in [(1, &thread as &dyn VaultHsm), (2, &process)] {
             let cards = || (0..CARDS).map(|_| SecretBytes::new(vec![7; CARD_BYTES])).collect();
-            (0..MESSAGES).for_each(|_| prints[at].push(time(|| wait(hsm.fingerprints(INDEX, cards())).unwrap())));
+            (0..MESSAGES).for_each(|_| fingerprint_times[at].push(time(|| wait(hsm.fingerprints(INDEX, cards())).unwrap())));
         }
     }
     println!("{} calls of each, {} of the last, one caller; microseconds", ROUNDS * CALLS, ROUNDS * MESSAGES);
     println!("| operation | bare p50 | thread p50 | process p50 | bare p99 | thread p99 | process p99 |");
     println!("|---|---:|---:|---:|---:|---:|---:|");
-    let all = [("seal 32 bytes", seals), ("sign with the identity key", signs), ("256 fingerprints", prints)];
-    for (name, mut of) in all {
-        of.iter_mut().for_each(|samples| samples.sort_unstable());
-        let at = |percent: usize| of.iter().map(move |s| s[s.len() * percent / 100].as_nanos() as f64 / 1_000.0);
+    let all = [("seal 32 bytes", seals), ("sign with the identity key", signs), ("256 fingerprints", fingerprint_times)];
+    for (name, mut variants) in all {
+        variants.iter_mut().for_each(|samples| samples.sort_unstable());
+        let at = |percent: usize| variants.iter().map(move |s| s[s.len() * percent / 100].as_nanos() as f64 / 1_000.0);
         let cells: Vec<_> = at(50).chain(at(99)).map(|us| format!("{us:.1}")).collect();
         println!("| {name} | {} |", cells.join(" | "));
     }
@@ -129,15 +129,15 @@ fn remote(token: &SoftHsmToken) -> RemoteConfig {
 }
 
 /// The baseline: the adapter's PKCS#11 calls, made directly.
-struct Bare {
+struct Baseline {
     session: Session,
     sealing: ObjectHandle,
     identity: ObjectHandle,
     index: ObjectHandle,
 }
 
-impl Bare {
-    fn beside(token: &SoftHsmToken) -> Self {
+impl Baseline {
+    fn open(token: &SoftHsmToken) -> Self {
         let context = Pkcs11::new(&token.module).unwrap();
         let mut slots = context.get_slots_with_token().unwrap().into_iter();
         let slot = slots.find(|s| context.get_token_info(*s).unwrap().serial_number() == token.serial);
@@ -171,9 +171,9 @@ impl Bare {
 }
 
 fn time<T>(work: impl FnOnce() -> T) -> Duration {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     work();
-    begun.elapsed()
+    started_at.elapsed()
 }
 
 struct Unpark(Thread);

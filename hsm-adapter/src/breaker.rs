@@ -8,10 +8,10 @@ use tally_domain::ports::hsm::BreakerState;
 const FAILURES_MAX: u32 = 3;
 
 /// Initial delay before the HSM is probed. It doubles after each failed probe.
-const WAIT_FIRST: Duration = Duration::from_millis(100);
+const BACKOFF_INITIAL: Duration = Duration::from_millis(100);
 
 /// Maximum delay, kept short so that an operator who repairs an HSM sees it recover promptly.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// The circuit breaker of one HSM.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Breaker {
     }
 
     /// An operation has found the device working.
-    pub fn worked(&mut self) {
+    pub fn record_success(&mut self) {
         if let Self::Closed { failures } = self {
             *failures = 0;
         }
@@ -61,39 +61,39 @@ impl Breaker {
 
     /// Records a device failure, and returns whether it opened the breaker. `jitter` (0 to 1) keeps nodes from probing
     /// in lockstep.
-    pub fn failed(&mut self, now: Instant, jitter: f64) -> bool {
+    pub fn record_failure(&mut self, now: Instant, jitter: f64) -> bool {
         let Self::Closed { failures } = self else { return false };
         *failures += 1;
         let opens = *failures >= FAILURES_MAX;
         if opens {
-            *self = Self::Open { until: now + spread(WAIT_FIRST, jitter), wait: WAIT_FIRST };
+            *self = Self::Open { until: now + with_jitter(BACKOFF_INITIAL, jitter), wait: BACKOFF_INITIAL };
         }
         opens
     }
 
-    /// Returns whether to probe the HSM now. If so, the probe times out after `within`.
-    pub fn begin_try(&mut self, now: Instant, within: Duration) -> bool {
+    /// Returns whether to probe the HSM now. If so, the probe times out after `timeout`.
+    pub fn begin_probe(&mut self, now: Instant, timeout: Duration) -> bool {
         let (Self::Open { until, wait } | Self::HalfOpen { until, wait }) = *self else { return false };
         if now < until {
             return false;
         }
-        *self = Self::HalfOpen { until: now + within, wait };
+        *self = Self::HalfOpen { until: now + timeout, wait };
         true
     }
 
     /// Records the outcome of a probe.
-    pub fn tried(&mut self, works: bool, now: Instant, jitter: f64) {
-        if let (Self::Open { wait, .. } | Self::HalfOpen { wait, .. }, false) = (&*self, works) {
-            let wait = (*wait * 2).min(WAIT_MAX);
-            *self = Self::Open { until: now + spread(wait, jitter), wait };
-        } else if works {
+    pub fn record_probe(&mut self, succeeded: bool, now: Instant, jitter: f64) {
+        if let (Self::Open { wait, .. } | Self::HalfOpen { wait, .. }, false) = (&*self, succeeded) {
+            let wait = (*wait * 2).min(BACKOFF_MAX);
+            *self = Self::Open { until: now + with_jitter(wait, jitter), wait };
+        } else if succeeded {
             *self = Self::new();
         }
     }
 }
 
 /// `wait` with jitter: at least half of it, at most all of it.
-pub fn spread(wait: Duration, jitter: f64) -> Duration {
+pub fn with_jitter(wait: Duration, jitter: f64) -> Duration {
     wait.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
@@ -105,45 +105,45 @@ mod tests {
     fn breaker_opens_after_three_consecutive_failures_and_success_resets_the_count() {
         let (mut breaker, now) = (Breaker::new(), Instant::now());
         for _ in 0..5 {
-            assert!(!breaker.failed(now, 0.0) && !breaker.failed(now, 0.0));
-            breaker.worked();
+            assert!(!breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0));
+            breaker.record_success();
         }
-        assert!(!breaker.failed(now, 0.0) && !breaker.failed(now, 0.0) && breaker.failed(now, 0.0));
+        assert!(!breaker.record_failure(now, 0.0) && !breaker.record_failure(now, 0.0) && breaker.record_failure(now, 0.0));
         assert_eq!(breaker.state(), BreakerState::Open);
         // Operations that were under way when the breaker opened neither close it nor open it anew.
-        breaker.worked();
-        assert!(!breaker.failed(now, 0.0));
+        breaker.record_success();
+        assert!(!breaker.record_failure(now, 0.0));
         assert_eq!(breaker.state(), BreakerState::Open);
     }
 
     #[test]
     fn open_breaker_allows_one_probe_at_a_time_with_capped_exponential_backoff() {
         let (mut breaker, mut now) = (Breaker::new(), Instant::now());
-        (0..FAILURES_MAX).for_each(|_| assert!(breaker.failed(now, 1.0) == (breaker.state() == BreakerState::Open)));
-        let mut wait = WAIT_FIRST;
+        (0..FAILURES_MAX).for_each(|_| assert!(breaker.record_failure(now, 1.0) == (breaker.state() == BreakerState::Open)));
+        let mut wait = BACKOFF_INITIAL;
         for _ in 0..10 {
-            assert!(!breaker.begin_try(now + wait.mul_f64(0.99), WAIT_MAX));
+            assert!(!breaker.begin_probe(now + wait.mul_f64(0.99), BACKOFF_MAX));
             now += wait;
-            assert!(breaker.begin_try(now, WAIT_MAX));
-            assert!(!breaker.begin_try(now, WAIT_MAX), "a second try beside the first");
+            assert!(breaker.begin_probe(now, BACKOFF_MAX));
+            assert!(!breaker.begin_probe(now, BACKOFF_MAX), "a second try beside the first");
             assert_eq!(breaker.state(), BreakerState::HalfOpen);
-            breaker.tried(false, now, 1.0);
-            wait = (wait * 2).min(WAIT_MAX);
+            breaker.record_probe(false, now, 1.0);
+            wait = (wait * 2).min(BACKOFF_MAX);
         }
-        assert_eq!(wait, WAIT_MAX);
+        assert_eq!(wait, BACKOFF_MAX);
         now += wait;
-        assert!(breaker.begin_try(now, WAIT_MAX));
+        assert!(breaker.begin_probe(now, BACKOFF_MAX));
         // A probe that never returns does not prevent the next one.
-        now += WAIT_MAX;
-        assert!(breaker.begin_try(now, WAIT_MAX));
-        breaker.tried(true, now, 1.0);
+        now += BACKOFF_MAX;
+        assert!(breaker.begin_probe(now, BACKOFF_MAX));
+        breaker.record_probe(true, now, 1.0);
         assert_eq!(breaker.state(), BreakerState::Closed);
-        assert!(!breaker.begin_try(now + WAIT_MAX, WAIT_MAX));
+        assert!(!breaker.begin_probe(now + BACKOFF_MAX, BACKOFF_MAX));
     }
 
     #[test]
     fn breaker_delay_is_jittered() {
-        assert_eq!(spread(WAIT_MAX, 0.0), WAIT_MAX / 2);
-        assert_eq!(spread(WAIT_MAX, 1.0), WAIT_MAX);
+        assert_eq!(with_jitter(BACKOFF_MAX, 0.0), BACKOFF_MAX / 2);
+        assert_eq!(with_jitter(BACKOFF_MAX, 1.0), BACKOFF_MAX);
     }
 }

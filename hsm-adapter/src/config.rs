@@ -65,12 +65,12 @@ impl Config {
         if (1..=WORKERS_MAX).contains(&workers) && !deadline.is_zero() {
             Ok(())
         } else {
-            Err(configuration(format!("the HSM needs 1 to {WORKERS_MAX} workers and a deadline above zero")))
+            Err(config_error(format!("the HSM needs 1 to {WORKERS_MAX} workers and a deadline above zero")))
         }
     }
 }
 
 /// An error that an operator must fix.
-pub(crate) fn configuration(what: String) -> HsmError {
-    HsmError::Configuration { what }
+pub(crate) fn config_error(what: String) -> HsmError {
+    HsmError::Configuration { detail: what }
 }

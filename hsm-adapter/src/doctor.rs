@@ -5,7 +5,7 @@
 //! objects or, if requested, persistent objects with a dedicated label.
 //!
 //! The module runs in a child process, so that a crash or hang can be reported as a finding. [`mod@examine`] starts
-//! that process, and [`attend`] is its main function.
+//! that process, and [`run_checks`] is its main function.
 
 mod attributes;
 mod capability;
@@ -22,16 +22,16 @@ pub(crate) mod unlisted;
 mod wrap;
 
 use crate::fault::{Class, Fault};
-use patient::Patient;
+use patient::Target;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-pub use examine::{attend, examine};
+pub use examine::{run_checks, examine};
 
 /// The parameters of an examination: the HSM and the extent of the checks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct DoctorParams {
     /// The PKCS#11 library.
     pub module: PathBuf,
     /// The PKCS#11 token label.
@@ -99,7 +99,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    fn is_bad(self) -> bool {
+    fn is_failure(self) -> bool {
         !matches!(self, Self::Ok | Self::Differs | Self::Planned)
     }
 }
@@ -107,56 +107,56 @@ impl Verdict {
 struct Check {
     name: &'static str,
     /// The objects that it makes and removes again.
-    makes: &'static str,
+    creates: &'static str,
     /// Whether a node needs what is checked.
     needed: bool,
     /// Whether the check creates persistent objects in the HSM.
-    stores: bool,
-    run: fn(&Patient<'_>) -> Result<Vec<Finding>, Fault>,
+    persistent: bool,
+    run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>,
 }
 
 const NOTHING: &str = "nothing";
 
-const fn check(name: &'static str, makes: &'static str, run: fn(&Patient<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
-    Check { name, makes, needed: true, stores: false, run }
+const fn check(name: &'static str, creates: &'static str, run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
+    Check { name, creates, needed: true, persistent: false, run }
 }
 
 /// A check of a feature that is wholly or partly optional for a node.
-const fn extra(name: &'static str, makes: &'static str, run: fn(&Patient<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
-    Check { name, makes, needed: false, stores: false, run }
+const fn optional_check(name: &'static str, creates: &'static str, run: fn(&Target<'_>) -> Result<Vec<Finding>, Fault>) -> Check {
+    Check { name, creates, needed: false, persistent: false, run }
 }
 
 const CHECKS: &[Check] = &[
     check("info", NOTHING, token::info),
-    extra("mechanisms", NOTHING, token::mechanisms),
+    optional_check("mechanisms", NOTHING, token::mechanisms),
     check("random numbers", NOTHING, random::numbers),
     check("templates", "key pairs", attributes::templates),
     check("AES keys", "an AES key", attributes::sealing_template),
-    extra("AES defaults", "an AES key", attributes::defaults),
-    check("AES-GCM IV", "an AES key", gcm::who_makes_the_iv),
+    optional_check("AES defaults", "an AES key", attributes::defaults),
+    check("AES-GCM IV", "an AES key", gcm::iv_source),
     check("AES-GCM vector", "an AES key with a published value", gcm::vector),
     check("AES-GCM size", "AES keys", gcm::size),
-    extra("AES-GCM wrong tag", "an AES key", gcm::wrong_tag),
-    extra("AES-GCM empty IV", "an AES key", gcm::empty_iv),
-    extra("AES-KW lengths", "two AES keys", wrap::value_len),
-    extra("AES-KW vector", "AES keys with published values", wrap::vector),
-    extra("AES-KW odd length", "an AES key and a secret", wrap::odd_length),
-    extra("AES-KWP number", "keys with published values", wrap::kwp),
-    extra("HMAC-SHA-256", "secrets with published values", hash::hmac),
+    optional_check("AES-GCM wrong tag", "an AES key", gcm::wrong_tag),
+    optional_check("AES-GCM empty IV", "an AES key", gcm::empty_iv),
+    optional_check("AES-KW lengths", "two AES keys", wrap::value_len),
+    optional_check("AES-KW vector", "AES keys with published values", wrap::vector),
+    optional_check("AES-KW odd length", "an AES key and a secret", wrap::odd_length),
+    optional_check("AES-KWP number", "keys with published values", wrap::kwp),
+    optional_check("HMAC-SHA-256", "secrets with published values", hash::hmac),
     check("identity", "key pairs", signing::identity),
-    extra("Ed25519", "a key pair", signing::ed25519),
-    extra("ECDSA P-256", "a key pair", signing::p256),
-    extra("ECDSA secp256k1", "a key pair", signing::secp256k1),
-    extra("RSA-PSS 3072", "a key pair", signing::rsa),
+    optional_check("Ed25519", "a key pair", signing::ed25519),
+    optional_check("ECDSA P-256", "a key pair", signing::p256),
+    optional_check("ECDSA secp256k1", "a key pair", signing::secp256k1),
+    optional_check("RSA-PSS 3072", "a key pair", signing::rsa),
     check("EXTRACTABLE", "an AES key", attributes::extractable),
     check("MODIFIABLE", "an AES key", attributes::modifiable),
-    extra("mechanism kept", "an AES key", attributes::allowed_mechanisms),
-    extra("equal ids", "two AES keys", attributes::equal_ids),
+    optional_check("mechanism kept", "an AES key", attributes::allowed_mechanisms),
+    optional_check("equal ids", "two AES keys", attributes::equal_ids),
     check("sessions", NOTHING, limits::sessions),
-    extra("handles", "two AES keys", limits::handles),
-    extra("timing", "an AES key and a key pair", limits::timing),
-    Check { stores: true, ..check("stored keys", "a persistent AES key", stored::keys) },
-    extra("start anew", NOTHING, token::restart),
+    optional_check("handles", "two AES keys", limits::handles),
+    optional_check("timing", "an AES key and a key pair", limits::timing),
+    Check { persistent: true, ..check("stored keys", "a persistent AES key", stored::keys) },
+    optional_check("start anew", NOTHING, token::restart),
 ];
 
 impl Check {
@@ -178,12 +178,12 @@ impl Check {
 }
 
 /// Creates a finding for a check that ran to completion. The check's caller fills in `check` and `needed`.
-fn found(verdict: Verdict, what: impl Into<String>) -> Finding {
+fn new_finding(verdict: Verdict, what: impl Into<String>) -> Finding {
     Finding { check: String::new(), verdict, needed: true, what: what.into(), todo: None }
 }
 
 impl Finding {
-    fn so(self, todo: &str) -> Self {
+    fn with_advice(self, todo: &str) -> Self {
         Self { todo: Some(todo.into()), ..self }
     }
 

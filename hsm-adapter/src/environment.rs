@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 /// Variables that any program may need: to find libraries and the user's files, for time zone and language, and for
 /// network proxies. `CREDENTIALS_DIRECTORY` is where systemd has put the PIN.
-const USUAL: [&str; 17] = [
+const COMMON_VARIABLES: [&str; 17] = [
     "CREDENTIALS_DIRECTORY",
     "HOME",
     "HTTPS_PROXY",
@@ -29,7 +29,7 @@ const USUAL: [&str; 17] = [
 
 /// Prefixes of the variables that vendors document: the loader and locales; Entrust nShield; Thales Luna and
 /// ProtectServer; Utimaco; IBM openCryptoki; Kryoptic; OpenSC; Google Cloud, whose module signs in as its library does.
-const STARTS: [&str; 13] = [
+const VENDOR_PREFIXES: [&str; 13] = [
     "LD_",
     "LC_",
     "CKNFAST_",
@@ -47,18 +47,18 @@ const STARTS: [&str; 13] = [
 
 /// Substrings that mark HSM variables of any vendor, such as `SOFTHSM2_CONF`, `YUBIHSM_PKCS11_CONF`,
 /// `P11NETHSM_CONFIG_FILE`, `TPM2_PKCS11_STORE` and `OPENCRYPTOKI_TRACE_LEVEL`.
-const PARTS: [&str; 4] = ["PKCS11", "P11", "HSM", "CRYPTOKI"];
+const HSM_SUBSTRINGS: [&str; 4] = ["PKCS11", "P11", "HSM", "CRYPTOKI"];
 
 fn is_needed(name: &OsStr) -> bool {
     let Some(name) = name.to_str() else { return false };
-    USUAL.contains(&name)
-        || STARTS.iter().any(|start| name.starts_with(start))
-        || PARTS.iter().any(|part| name.to_ascii_uppercase().contains(part))
+    COMMON_VARIABLES.contains(&name)
+        || VENDOR_PREFIXES.iter().any(|start| name.starts_with(start))
+        || HSM_SUBSTRINGS.iter().any(|part| name.to_ascii_uppercase().contains(part))
 }
 
 /// Builds the environment of a module's process from the `inherited` variables that it needs and the `configured` ones.
 /// Configured values take precedence.
-pub fn of_module(
+pub fn for_module(
     inherited: impl Iterator<Item = (OsString, OsString)>,
     configured: &BTreeMap<String, PathBuf>,
 ) -> BTreeMap<OsString, OsString> {
@@ -82,7 +82,7 @@ mod tests {
             ("AWS_SECRET_ACCESS_KEY", "secret"),
         ];
         let configured = BTreeMap::from([("SOFTHSM2_CONF".to_owned(), PathBuf::from("/configured"))]);
-        let given = of_module(inherited.into_iter().map(|(name, value)| (name.into(), value.into())), &configured);
+        let given = for_module(inherited.into_iter().map(|(name, value)| (name.into(), value.into())), &configured);
         let names: Vec<_> = given.keys().filter_map(|name| name.to_str()).collect();
         let wanted =
             ["CKNFAST_LOADSHARING", "ChrystokiConfigurationPath", "HOME", "SOFTHSM2_CONF", "YUBIHSM_PKCS11_CONF"];

@@ -1,6 +1,6 @@
 //! Classifies PKCS#11 errors by return code and function. One table serves all modules.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use cryptoki::context::Function;
 use cryptoki::error::{Error, RvError};
 use cryptoki_sys::CKR_AEAD_DECRYPT_FAILED;
@@ -20,9 +20,9 @@ pub enum Class {
     /// The HSM works but rejects the operation. An operator must investigate.
     Refused,
     /// The operation ran out of time, or the HSM was too busy to accept it.
-    Late,
+    Timeout,
     /// Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2).
-    Doubt,
+    DataOrDevice,
     /// Either the session or the HSM is at fault. A signature on a new session determines which.
     Unknown,
 }
@@ -41,7 +41,7 @@ impl Fault {
     }
 
     /// An incorrect result from the HSM for `function`.
-    pub fn broken(function: &'static str, what: &str) -> Self {
+    pub fn bad_result(function: &'static str, what: &str) -> Self {
         Self { class: Class::Device, error: HsmError::Device { operation: function, code: what.into() } }
     }
 }
@@ -51,7 +51,7 @@ impl From<HsmError> for Fault {
         let class = match &error {
             HsmError::Device { .. } | HsmError::Down { .. } => Class::Device,
             HsmError::PinRefused => Class::Auth,
-            HsmError::Deadline { .. } | HsmError::Busy => Class::Late,
+            HsmError::Deadline { .. } | HsmError::Busy => Class::Timeout,
             HsmError::Configuration { .. } => Class::Refused,
             _ => Class::Input,
         };
@@ -68,20 +68,20 @@ impl From<Error> for Fault {
         };
         let (class, operation, code) = (class(function, rv), name(function), code_name(rv));
         let error = match class {
-            Class::Auth if rv == RvError::PinLocked => configuration(
+            Class::Auth if rv == RvError::PinLocked => config_error(
                 "the HSM is locked after too many wrong PINs: its security officer must reset the user PIN"
                     .into(),
             ),
-            _ if rv == RvError::PinExpired => configuration(
+            _ if rv == RvError::PinExpired => config_error(
                 "the HSM must have its PIN changed before use, as is usual for new devices: change it with \
                  the vendor's tool (Thales Luna: `role changepw` in lunacm), then store the new PIN in the \
                  configured location"
                     .into(),
             ),
             Class::Auth => HsmError::PinRefused,
-            Class::Refused => configuration(format!("the HSM rejected {operation} with {code}")),
+            Class::Refused => config_error(format!("the HSM rejected {operation} with {code}")),
             Class::Input => HsmError::Integrity,
-            Class::Session | Class::Device | Class::Late | Class::Doubt | Class::Unknown => {
+            Class::Session | Class::Device | Class::Timeout | Class::DataOrDevice | Class::Unknown => {
                 HsmError::Device { operation, code }
             }
         };
@@ -106,7 +106,7 @@ fn class(function: Function, rv: RvError) -> Class {
         ) => Class::Input,
         // SoftHSM 2.6 reports a wrong tag this way (its issue 690), but any module may report a broken HSM the same
         // way.
-        (F::Decrypt, R::GeneralError | R::FunctionFailed | R::DataInvalid | R::DataLenRange) => Class::Doubt,
+        (F::Decrypt, R::GeneralError | R::FunctionFailed | R::DataInvalid | R::DataLenRange) => Class::DataOrDevice,
 
         (F::UnwrapKey, R::WrappedKeyInvalid | R::WrappedKeyLenRange) => Class::Input,
         // SoftHSM 2.6 and Kryoptic (`CKR_DEVICE_ERROR`) report a modified blob this way, but any module may report a
@@ -114,14 +114,14 @@ fn class(function: Function, rv: RvError) -> Class {
         (
             F::UnwrapKey,
             R::GeneralError | R::FunctionFailed | R::DeviceError | R::EncryptedDataInvalid | R::EncryptedDataLenRange,
-        ) => Class::Doubt,
+        ) => Class::DataOrDevice,
 
-        _ => class_from_any(rv),
+        _ => default_class(rv),
     }
 }
 
 /// Classifies a return code regardless of the function.
-fn class_from_any(rv: RvError) -> Class {
+fn default_class(rv: RvError) -> Class {
     use RvError as R;
     match rv {
         R::SessionHandleInvalid
@@ -248,19 +248,19 @@ mod tests {
         for function in [Function::Login, Function::GenerateKeyPair] {
             let expired = of(function, RvError::PinExpired).error;
             assert!(
-                matches!(&expired, HsmError::Configuration { what } if what.contains("PIN changed")),
+                matches!(&expired, HsmError::Configuration { detail: what } if what.contains("PIN changed")),
                 "{expired:?}"
             );
         }
         assert_eq!(of(Function::Decrypt, RvError::UnknownErrorCode(0x42)).error, HsmError::Integrity);
         assert_eq!(of(Function::Decrypt, RvError::DeviceError).class, Class::Device);
-        assert_eq!(of(Function::Decrypt, RvError::GeneralError).class, Class::Doubt);
+        assert_eq!(of(Function::Decrypt, RvError::GeneralError).class, Class::DataOrDevice);
         assert_eq!(of(Function::DecryptInit, RvError::GeneralError).class, Class::Unknown);
-        assert_eq!(of(Function::UnwrapKey, RvError::DeviceError).class, Class::Doubt);
+        assert_eq!(of(Function::UnwrapKey, RvError::DeviceError).class, Class::DataOrDevice);
         assert_eq!(of(Function::WrapKey, RvError::DeviceError).class, Class::Device);
         assert!(matches!(
             of(Function::SignInit, RvError::MechanismInvalid).error,
-            HsmError::Configuration { what } if what.contains("C_SignInit with CKR_MECHANISM_INVALID")
+            HsmError::Configuration { detail: what } if what.contains("C_SignInit with CKR_MECHANISM_INVALID")
         ));
     }
 }

@@ -9,43 +9,43 @@ use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::{BreakerState, HsmError, Latency, PinState};
 
 /// The interval between checks of a healthy HSM, about as often as an operator would look at it.
-const CHECK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The delay before a check after a failure. It is short, so that a lasting fault opens the breaker before many
 /// operations fail.
-const CHECK_SOON: Duration = Duration::from_millis(100);
+const RECHECK_DELAY: Duration = Duration::from_millis(100);
 
 /// The number of failed checks before the module is reinitialized.
-const TRIES_BEFORE_RESTART: u32 = 2;
+const PROBES_BEFORE_RESTART: u32 = 2;
 
 /// Durations that are kept for each operation: enough for a 99th percentile.
 const SAMPLES_MAX: usize = 256;
 
 /// Timeout for generating a key pair. An HSM takes a second on average to find RSA primes, and occasionally several.
-const PAIR_MAX: Duration = Duration::from_secs(15);
+const KEY_PAIR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// An HSM operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Sign,
-    MakeKey,
-    MakePair,
+    CreateKey,
+    CreateKeyPair,
     Seal,
     Open,
     DestroyKey,
-    MakeDataKey,
+    CreateDataKey,
     Wrap,
     Unwrap,
     Rewrap,
-    MakeKek,
-    TakeKek,
+    CreateKek,
+    ImportKek,
     DestroyKek,
-    MakeVaultKey,
+    CreateVaultKey,
     DestroyVaultKey,
     Fingerprint,
     SealRows,
     OpenRows,
-    MakeRecoverable,
+    CreateRecoverable,
     RestoreKey,
     Check,
 }
@@ -53,24 +53,24 @@ pub enum Operation {
 impl Operation {
     const ALL: [Self; 21] = [
         Self::Sign,
-        Self::MakeKey,
-        Self::MakePair,
+        Self::CreateKey,
+        Self::CreateKeyPair,
         Self::Seal,
         Self::Open,
         Self::DestroyKey,
-        Self::MakeDataKey,
+        Self::CreateDataKey,
         Self::Wrap,
         Self::Unwrap,
         Self::Rewrap,
-        Self::MakeKek,
-        Self::TakeKek,
+        Self::CreateKek,
+        Self::ImportKek,
         Self::DestroyKek,
-        Self::MakeVaultKey,
+        Self::CreateVaultKey,
         Self::DestroyVaultKey,
         Self::Fingerprint,
         Self::SealRows,
         Self::OpenRows,
-        Self::MakeRecoverable,
+        Self::CreateRecoverable,
         Self::RestoreKey,
         Self::Check,
     ];
@@ -79,33 +79,33 @@ impl Operation {
     pub fn name(self) -> &'static str {
         match self {
             Self::Sign => "signing",
-            Self::MakeKey => "making a key",
-            Self::MakePair => "making a signing key",
+            Self::CreateKey => "making a key",
+            Self::CreateKeyPair => "making a signing key",
             Self::Seal => "sealing",
             Self::Open => "opening",
             Self::DestroyKey => "destroying a key",
-            Self::MakeDataKey => "making a data key",
+            Self::CreateDataKey => "making a data key",
             Self::Wrap => "wrapping",
             Self::Unwrap => "unwrapping",
             Self::Rewrap => "rewrapping",
-            Self::MakeKek => "making a KEK",
-            Self::TakeKek => "taking a KEK over",
+            Self::CreateKek => "making a KEK",
+            Self::ImportKek => "taking a KEK over",
             Self::DestroyKek => "destroying a KEK",
-            Self::MakeVaultKey => "making a key of a token domain",
+            Self::CreateVaultKey => "making a key of a token domain",
             Self::DestroyVaultKey => "destroying keys of a token domain",
             Self::Fingerprint => "making fingerprints",
             Self::SealRows => "sealing card numbers",
             Self::OpenRows => "opening card numbers",
-            Self::MakeRecoverable => "making a key with a backup",
+            Self::CreateRecoverable => "making a key with a backup",
             Self::RestoreKey => "restoring a key",
             Self::Check => "a health check",
         }
     }
 
     /// Returns the operation's timeout, given the default `deadline`.
-    pub fn time(self, deadline: Duration) -> Duration {
+    pub fn timeout(self, deadline: Duration) -> Duration {
         match self {
-            Self::MakePair | Self::MakeRecoverable | Self::RestoreKey => deadline.max(PAIR_MAX),
+            Self::CreateKeyPair | Self::CreateRecoverable | Self::RestoreKey => deadline.max(KEY_PAIR_TIMEOUT),
             _ => deadline,
         }
     }
@@ -113,20 +113,20 @@ impl Operation {
     pub fn priority(self) -> Priority {
         match self {
             Self::Sign => Priority::Sign,
-            Self::MakeKey | Self::MakePair | Self::Seal | Self::Open | Self::DestroyKey => Priority::Seal,
-            Self::MakeDataKey
+            Self::CreateKey | Self::CreateKeyPair | Self::Seal | Self::Open | Self::DestroyKey => Priority::Seal,
+            Self::CreateDataKey
             | Self::Wrap
             | Self::Unwrap
             | Self::Rewrap
             | Self::Fingerprint
             | Self::SealRows
             | Self::OpenRows => Priority::Wrap,
-            Self::MakeKek
-            | Self::TakeKek
+            Self::CreateKek
+            | Self::ImportKek
             | Self::DestroyKek
-            | Self::MakeVaultKey
+            | Self::CreateVaultKey
             | Self::DestroyVaultKey
-            | Self::MakeRecoverable
+            | Self::CreateRecoverable
             | Self::RestoreKey
             | Self::Check => Priority::Maintenance,
         }
@@ -137,7 +137,7 @@ impl Operation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Check {
     /// Begin with a new session: the breaker is open, and this check may close it.
-    pub anew: bool,
+    pub new_session: bool,
     /// The module may be reinitialized if the check fails.
     pub restart: bool,
 }
@@ -153,8 +153,8 @@ struct State {
     /// Why the breaker opened.
     why: String,
     next_check: Instant,
-    tries_failed: u32,
-    proven: Option<Instant>,
+    failed_probes: u32,
+    last_success: Option<Instant>,
     pin: PinState,
     samples: [Samples; Operation::ALL.len()],
 }
@@ -166,10 +166,10 @@ struct Samples {
 }
 
 /// A health snapshot for operators.
-pub struct Shown {
+pub struct HealthSnapshot {
     pub breaker: BreakerState,
     pub pin: PinState,
-    pub proven: Option<Instant>,
+    pub last_success: Option<Instant>,
     pub latencies: Vec<Latency>,
 }
 
@@ -180,9 +180,9 @@ impl Health {
         let state = State {
             breaker: Breaker::new(),
             why: String::new(),
-            next_check: now + CHECK_EVERY,
-            tries_failed: 0,
-            proven: Some(now),
+            next_check: now + CHECK_INTERVAL,
+            failed_probes: 0,
+            last_success: Some(now),
             pin,
             samples: Default::default(),
         };
@@ -194,53 +194,53 @@ impl Health {
         let state = self.state();
         match state.breaker {
             Breaker::Closed { .. } => Ok(()),
-            Breaker::Open { .. } | Breaker::HalfOpen { .. } => Err(HsmError::Down { why: state.why.clone() }),
+            Breaker::Open { .. } | Breaker::HalfOpen { .. } => Err(HsmError::Down { detail: state.why.clone() }),
         }
     }
 
     /// Records how an operation ended.
-    pub fn note<T>(&self, operation: Operation, took: Duration, outcome: &Result<T, Fault>) {
+    pub fn record<T>(&self, operation: Operation, elapsed: Duration, outcome: &Result<T, Fault>) {
         match outcome {
             Ok(_) => {
                 let mut state = self.state();
-                state.breaker.worked();
+                state.breaker.record_success();
                 if let Some(samples) = state.samples.get_mut(operation as usize) {
-                    samples.add(took);
+                    samples.add(elapsed);
                 }
             }
-            Err(fault) if fault.class == Class::Device => self.failed(fault.error.to_string()),
+            Err(fault) if fault.class == Class::Device => self.record_failure(fault.error.to_string()),
             Err(_) => {}
         }
     }
 
     /// Records an HSM failure: an error or a timeout.
-    pub fn failed(&self, why: String) {
+    pub fn record_failure(&self, why: String) {
         let (now, jitter) = (Instant::now(), self.jitter());
         let mut state = self.state();
-        state.next_check = state.next_check.min(now + CHECK_SOON);
-        if state.breaker.failed(now, jitter) {
+        state.next_check = state.next_check.min(now + RECHECK_DELAY);
+        if state.breaker.record_failure(now, jitter) {
             tracing::error!(why, "the HSM is down; retrying in the background");
-            (state.why, state.tries_failed) = (why, 0);
+            (state.why, state.failed_probes) = (why, 0);
         }
     }
 
-    /// Returns the check that is due now, if any. `within` is its timeout.
-    pub fn due(&self, within: Duration) -> Option<Check> {
+    /// Returns the check that is due now, if any. `timeout` is its timeout.
+    pub fn due_check(&self, timeout: Duration) -> Option<Check> {
         let now = Instant::now();
         let mut state = self.state();
-        if state.breaker.begin_try(now, within) {
-            return Some(Check { anew: true, restart: state.tries_failed >= TRIES_BEFORE_RESTART });
+        if state.breaker.begin_probe(now, timeout) {
+            return Some(Check { new_session: true, restart: state.failed_probes >= PROBES_BEFORE_RESTART });
         }
         let closed = matches!(state.breaker, Breaker::Closed { .. });
         if !closed || now < state.next_check {
             return None;
         }
-        state.next_check = now + CHECK_EVERY;
-        Some(Check { anew: false, restart: false })
+        state.next_check = now + CHECK_INTERVAL;
+        Some(Check { new_session: false, restart: false })
     }
 
     /// Records how a check ended: with the state of the PIN, or with a fault.
-    pub fn checked(&self, outcome: &Result<PinState, Fault>) {
+    pub fn record_check(&self, outcome: &Result<PinState, Fault>) {
         let (now, jitter) = (Instant::now(), self.jitter());
         let mut state = self.state();
         match outcome {
@@ -248,15 +248,15 @@ impl Health {
                 if *pin != PinState::Good && *pin != state.pin {
                     tracing::warn!(pin = %pin, "the HSM reports a PIN warning");
                 }
-                (state.pin, state.proven, state.tries_failed) = (*pin, Some(now), 0);
+                (state.pin, state.last_success, state.failed_probes) = (*pin, Some(now), 0);
                 if !matches!(state.breaker, Breaker::Closed { .. }) {
                     tracing::info!("the HSM has recovered");
-                    state.breaker.tried(true, now, jitter);
+                    state.breaker.record_probe(true, now, jitter);
                 }
             }
             Err(fault) => {
-                state.tries_failed += 1;
-                state.breaker.tried(false, now, jitter);
+                state.failed_probes += 1;
+                state.breaker.record_probe(false, now, jitter);
                 if !matches!(state.breaker, Breaker::Closed { .. }) {
                     state.why = fault.error.to_string();
                 }
@@ -265,10 +265,10 @@ impl Health {
     }
 
     /// Returns a health snapshot for the operator.
-    pub fn show(&self) -> Shown {
+    pub fn snapshot(&self) -> HealthSnapshot {
         let state = self.state();
         let latencies = Operation::ALL.iter().zip(&state.samples).filter_map(|(o, s)| s.latency(o.name()));
-        Shown { breaker: state.breaker.state(), pin: state.pin, proven: state.proven, latencies: latencies.collect() }
+        HealthSnapshot { breaker: state.breaker.state(), pin: state.pin, last_success: state.last_success, latencies: latencies.collect() }
     }
 
     /// A random number from 0 to 1. Not a secret.
@@ -282,11 +282,11 @@ impl Health {
 }
 
 impl Samples {
-    fn add(&mut self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let place = usize::try_from(self.count % SAMPLES_MAX as u64).unwrap_or(0);
+    fn add(&mut self, elapsed: Duration) {
+        let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
+        let index = usize::try_from(self.count % SAMPLES_MAX as u64).unwrap_or(0);
         self.count += 1;
-        match self.micros.get_mut(place) {
+        match self.micros.get_mut(index) {
             Some(oldest) => *oldest = micros,
             None => self.micros.push(micros),
         }
@@ -309,15 +309,15 @@ mod tests {
         let mut samples = Samples::default();
         assert_eq!(samples.latency("x"), None);
         (0..1_000).for_each(|n| samples.add(Duration::from_micros(n)));
-        let shown = samples.latency("x").unwrap();
-        assert_eq!(shown, Latency { operation: "x", count: 1_000, p50_us: 872, p99_us: 997 });
+        let latency = samples.latency("x").unwrap();
+        assert_eq!(latency, Latency { operation: "x", count: 1_000, p50_us: 872, p99_us: 997 });
     }
 
     #[test]
     fn priority_order_is_signing_then_wrapping_then_kek_management() {
-        let order = [Operation::Sign, Operation::Seal, Operation::Wrap, Operation::MakeKek].map(|o| o.priority() as u8);
+        let order = [Operation::Sign, Operation::Seal, Operation::Wrap, Operation::CreateKek].map(|o| o.priority() as u8);
         assert!(order.is_sorted_by(|a, b| a < b), "{order:?}");
-        let same = [Operation::Unwrap, Operation::Rewrap, Operation::MakeDataKey].map(|o| o.priority() as u8);
+        let same = [Operation::Unwrap, Operation::Rewrap, Operation::CreateDataKey].map(|o| o.priority() as u8);
         assert_eq!(same, [Operation::Wrap.priority() as u8; 3]);
     }
 
@@ -325,11 +325,11 @@ mod tests {
     fn only_device_faults_mark_the_hsm_as_down() {
         let health = Health::new(PinState::Good);
         let fault = |class| Err::<(), _>(Fault { class, error: HsmError::Integrity });
-        for class in [Class::Input, Class::Session, Class::Refused, Class::Late, Class::Auth, Class::Unknown] {
-            (0..10).for_each(|_| health.note(Operation::Open, Duration::ZERO, &fault(class)));
+        for class in [Class::Input, Class::Session, Class::Refused, Class::Timeout, Class::Auth, Class::Unknown] {
+            (0..10).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(class)));
             assert!(health.admit().is_ok(), "{class:?}");
         }
-        (0..3).for_each(|_| health.note(Operation::Open, Duration::ZERO, &fault(Class::Device)));
+        (0..3).for_each(|_| health.record(Operation::Open, Duration::ZERO, &fault(Class::Device)));
         assert!(matches!(health.admit(), Err(HsmError::Down { .. })));
     }
 }

@@ -7,17 +7,17 @@ use crate::config::Config;
 use crate::fault::{Class, Fault};
 use crate::gate::WorkerId;
 use crate::health::{Check, Health, Operation};
-use crate::iv::Ivs;
+use crate::iv::IvGenerator;
 use crate::keys::{Key, inspect};
-use crate::module::{Module, not_initialised};
+use crate::module::{Module, connect_timeout_error};
 use crate::owner_process::OwnerProcess;
 use crate::pool::{Pool, PoolCallbacks, WorkQueue};
 use crate::probe::capabilities;
 use crate::profile::Profile;
 use crate::seal;
-use crate::token::LoggedIn;
-use crate::turn::Turn;
-use crate::worker_session::{SharedState, Try, WorkerSession};
+use crate::token::LoginGuard;
+use crate::turn::OpDeadline;
+use crate::worker_session::{SharedState, Attempt, WorkerSession};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
@@ -25,16 +25,16 @@ use std::time::{Duration, Instant};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, KekMade, KeyCheckValue, ObjectId, PinState, Seal, SealingKeyId,
+    DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, GeneratedKek, KeyCheckValue, ObjectId, PinState, SealParams, SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// Timeout for loading a module, logging in and inspecting the HSM. A network HSM takes seconds, so anything slower is
 /// treated as hung.
-pub const CONNECT_MAX: Duration = Duration::from_secs(30);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sessions needed in addition to the workers': one holds the login, and one tests new keys.
-const SESSIONS_BESIDE: u64 = 2;
+const EXTRA_SESSIONS: u64 = 2;
 
 /// The worker that connects. Those of the pool are counted from 1.
 pub const FIRST_WORKER: WorkerId = WorkerId(0);
@@ -48,7 +48,7 @@ pub struct Pkcs11Hsm {
     shared: Arc<SharedState>,
     identity: VerifyingKey,
     owner: OwnerProcess,
-    _login: LoggedIn,
+    _login: LoginGuard,
 }
 
 /// Generates the identity key if the HSM has none, and returns its public key. Blocks.
@@ -56,9 +56,9 @@ pub struct Pkcs11Hsm {
 /// # Errors
 /// [`HsmError`].
 pub fn provision(config: Config) -> Result<VerifyingKey, HsmError> {
-    within(CONNECT_MAX, "provisioning", move |turn| {
-        let (shared, login) = log_in(config, turn)?;
-        let identity = WorkerSession::new(FIRST_WORKER, shared).run(turn, |worker, _| {
+    with_timeout(CONNECT_TIMEOUT, "provisioning", move |op_deadline| {
+        let (shared, login) = log_in(config, op_deadline)?;
+        let identity = WorkerSession::new(FIRST_WORKER, shared).run(op_deadline, |worker, _| {
             worker.ensure_identity()?;
             worker.identity()
         });
@@ -77,24 +77,24 @@ impl Pkcs11Hsm {
     /// # Errors
     /// [`HsmError`]; [`HsmError::KeyNotFound`] if the HSM has no identity key.
     pub fn connect(config: Config) -> Result<Self, HsmError> {
-        within(CONNECT_MAX, "connecting", move |turn| Self::establish(config, turn))
+        with_timeout(CONNECT_TIMEOUT, "connecting", move |op_deadline| Self::establish(config, op_deadline))
     }
 
-    fn establish(config: Config, turn: &Turn) -> Result<Self, Fault> {
+    fn establish(config: Config, op_deadline: &OpDeadline) -> Result<Self, Fault> {
         let (workers, deadline) = (config.workers, config.deadline);
-        let (shared, login) = log_in(config, turn)?;
+        let (shared, login) = log_in(config, op_deadline)?;
         let mut worker = WorkerSession::new(FIRST_WORKER, Arc::clone(&shared));
-        let (identity, capabilities, pin) = worker.run(turn, |worker, _| {
+        let (identity, capabilities, pin) = worker.run(op_deadline, |worker, _| {
             let identity = worker.identity()?;
             {
-                let _changing = worker.changing()?;
+                let _changing = worker.lock_exclusive()?;
                 inspect(worker.session()?, worker.rules())?;
-                worker.must_be_paired()?;
+                worker.require_paired()?;
             }
             Ok((identity, capabilities(worker)?, pin_state(worker)?))
         })?;
         drop(worker);
-        let allowed = capabilities.probed.sessions_max.map(|max| max.saturating_sub(SESSIONS_BESIDE).max(1));
+        let allowed = capabilities.probed.sessions_max.map(|max| max.saturating_sub(EXTRA_SESSIONS).max(1));
         let allowed = allowed.and_then(|n| u32::try_from(n).ok()).filter(|n| *n < workers);
         if let Some(allowed) = allowed {
             tracing::warn!(workers, allowed, "the HSM allows fewer sessions than workers are configured");
@@ -129,21 +129,21 @@ impl Pkcs11Hsm {
     }
 
     /// Submits an operation to the workers, unless the HSM is known to be down.
-    fn ask<T: Send + 'static>(
+    fn submit<T: Send + 'static>(
         &self,
         operation: Operation,
-        work: impl Fn(&WorkerSession, Try) -> Result<T, Fault> + Send + 'static,
+        work: impl Fn(&WorkerSession, Attempt) -> Result<T, Fault> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
         if let Err(down) = self.owner.check().and_then(|()| self.health.admit()) {
             return Box::pin(std::future::ready(Err(down)));
         }
         let health = Arc::clone(&self.health);
         let work_queue = self.pool.work_queue();
-        let turn = Turn::new(operation.name(), operation.time(work_queue.deadline()));
-        work_queue.submit(operation.priority(), turn, move |worker, turn| {
-            let begun = Instant::now();
-            let outcome = worker.run(turn, work);
-            health.note(operation, begun.elapsed(), &outcome);
+        let op_deadline = OpDeadline::new(operation.name(), operation.timeout(work_queue.deadline()));
+        work_queue.submit(operation.priority(), op_deadline, move |worker, op_deadline| {
+            let started_at = Instant::now();
+            let outcome = worker.run(op_deadline, work);
+            health.record(operation, started_at.elapsed(), &outcome);
             outcome.map_err(|fault| fault.error)
         })
     }
@@ -156,79 +156,79 @@ impl Hsm for Pkcs11Hsm {
 
     fn sign_identity(&self, message: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         let identity = self.identity.clone();
-        self.ask(Operation::Sign, move |worker, _| worker.sign(&identity, &message))
+        self.submit(Operation::Sign, move |worker, _| worker.sign(&identity, &message))
     }
 
     fn create_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::MakeKey, move |worker, attempt| worker.make(Key::Sealing(id), attempt))
+        self.submit(Operation::CreateKey, move |worker, attempt| worker.create_key(Key::Sealing(id), attempt))
     }
 
     fn seal(&self, id: SealingKeyId, aad: Vec<u8>, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Seal, move |worker, _| seal::seal(worker, Key::Sealing(id), &aad, plaintext.expose()))
+        self.submit(Operation::Seal, move |worker, _| seal::seal(worker, Key::Sealing(id), &aad, plaintext.expose()))
     }
 
-    fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.ask(Operation::Open, move |worker, _| seal::open(worker, Key::Sealing(id), &aad, &sealed))
+    fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.submit(Operation::Open, move |worker, _| seal::open(worker, Key::Sealing(id), &aad, &sealed))
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKey, move |worker, attempt| worker.destroy(Key::Sealing(id), attempt))
+        self.submit(Operation::DestroyKey, move |worker, attempt| worker.destroy(Key::Sealing(id), attempt))
     }
 
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
-        self.ask(Operation::MakePair, move |worker, _| worker.ensure_signing(id, scheme))
+        self.submit(Operation::CreateKeyPair, move |worker, _| worker.ensure_signing(id, scheme))
     }
 
     fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKey, move |worker, _| worker.destroy_signing(id, scheme))
+        self.submit(Operation::DestroyKey, move |worker, _| worker.destroy_signing(id, scheme))
     }
 
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Sign, move |worker, _| worker.sign_with(id, scheme, &to_sign))
+        self.submit(Operation::Sign, move |worker, _| worker.sign_with(id, scheme, &to_sign))
     }
 
-    fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>> {
+    fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {
         let transfer = OnceLock::new();
-        self.ask(Operation::MakeKek, move |worker, attempt| worker.make_kek(id, attempt, &transfer))
+        self.submit(Operation::CreateKek, move |worker, attempt| worker.create_kek(id, attempt, &transfer))
     }
 
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
-        self.ask(Operation::TakeKek, move |worker, _| worker.take_kek(id, &transfer))
+        self.submit(Operation::ImportKek, move |worker, _| worker.import_kek(id, &transfer))
     }
 
-    fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>> {
-        self.ask(Operation::MakeDataKey, move |worker, _| worker.make_data_key(bytes, &under))
+    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
+        self.submit(Operation::CreateDataKey, move |worker, _| worker.create_data_key(bytes, &under))
     }
 
-    fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Wrap, move |worker, _| worker.wrap(&under, &plaintext))
+    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.submit(Operation::Wrap, move |worker, _| worker.wrap(&under, &plaintext))
     }
 
-    fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.ask(Operation::Unwrap, move |worker, _| worker.unwrap(&under, &sealed))
+    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.submit(Operation::Unwrap, move |worker, _| worker.unwrap(&under, &sealed))
     }
 
-    fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Rewrap, move |worker, _| worker.wrap(&to, &worker.unwrap(&from, &sealed)?))
+    fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.submit(Operation::Rewrap, move |worker, _| worker.wrap(&to, &worker.unwrap(&from, &sealed)?))
     }
 
     fn destroy_kek(&self, id: KekId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKek, move |worker, _| worker.destroy(Key::Kek(id), Try::Again))
+        self.submit(Operation::DestroyKek, move |worker, _| worker.destroy(Key::Kek(id), Attempt::Retry))
     }
 
     fn status(&self) -> Pending<HsmStatus> {
-        let tried = self.ask(Operation::Check, |worker, _| {
+        let probe_result = self.submit(Operation::Check, |worker, _| {
             worker.probe()?;
             pin_state(worker)
         });
         let (shared, health, work_queue) =
             (Arc::clone(&self.shared), Arc::clone(&self.health), Arc::clone(self.pool.work_queue()));
         Box::pin(async move {
-            let tried = tried.await;
-            if let Ok(pin) = &tried {
-                health.checked(&Ok(*pin));
+            let probe_result = probe_result.await;
+            if let Ok(pin) = &probe_result {
+                health.record_check(&Ok(*pin));
             }
-            let (shown, token) = (health.show(), shared.token);
+            let (snapshot, token) = (health.snapshot(), shared.token);
             let number = |n| u32::try_from(n).unwrap_or(u32::MAX);
             let since = |at: Instant| u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
             HsmStatus {
@@ -246,11 +246,11 @@ impl Hsm for Pkcs11Hsm {
                 sessions: number(work_queue.live()),
                 hung: number(work_queue.hung()),
                 queued: number(work_queue.queued()),
-                breaker: shown.breaker,
-                pin: if token.has_refused() { PinState::Refused } else { shown.pin },
-                fault: tried.err(),
-                proven_ms_ago: shown.proven.map(since),
-                latencies: shown.latencies,
+                breaker: snapshot.breaker,
+                pin: if token.is_pin_refused() { PinState::Refused } else { snapshot.pin },
+                fault: probe_result.err(),
+                last_signed_ms_ago: snapshot.last_success.map(since),
+                latencies: snapshot.latencies,
                 standby: None,
             }
         })
@@ -265,39 +265,39 @@ fn callbacks(shared: &Arc<SharedState>, health: &Arc<Health>, deadline: Duration
         open: Box::new(move |id| WorkerSession::new(id, Arc::clone(&opening))),
         hung: Box::new(move |id| {
             hanging.token.module.gate.abandon(id);
-            failing.failed("a call into the PKCS#11 module is hung".into());
+            failing.record_failure("a call into the PKCS#11 module is hung".into());
         }),
         tick: Box::new(move |work_queue| {
-            if let Some(check) = checking.due(deadline) {
-                begin(work_queue, &checking, check);
+            if let Some(check) = checking.due_check(deadline) {
+                queue_health_check(work_queue, &checking, check);
             }
         }),
     }
 }
 
 /// Queues a health check. The next one is still scheduled if this one never returns.
-fn begin(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<Health>, check: Check) {
+fn queue_health_check(work_queue: &Arc<WorkQueue<WorkerSession>>, health: &Arc<Health>, check: Check) {
     let health = Arc::clone(health);
     let operation = Operation::Check;
-    let turn = Turn::new(operation.name(), work_queue.deadline());
-    drop(work_queue.submit(operation.priority(), turn, move |worker, turn| {
-        let begun = Instant::now();
-        let mut outcome = tried(worker, turn, check.anew);
+    let op_deadline = OpDeadline::new(operation.name(), work_queue.deadline());
+    drop(work_queue.submit(operation.priority(), op_deadline, move |worker, op_deadline| {
+        let started_at = Instant::now();
+        let mut outcome = probe_health(worker, op_deadline, check.new_session);
         let broken = outcome.as_ref().is_err_and(|fault| fault.class == Class::Device);
-        if check.restart && broken && worker.restart(turn).is_ok_and(|done| done) {
-            outcome = tried(worker, turn, false);
+        if check.restart && broken && worker.restart(op_deadline).is_ok_and(|done| done) {
+            outcome = probe_health(worker, op_deadline, false);
         }
-        health.note(operation, begun.elapsed(), &outcome);
-        health.checked(&outcome);
+        health.record(operation, started_at.elapsed(), &outcome);
+        health.record_check(&outcome);
         outcome.map_err(|fault| fault.error)
     }));
 }
 
-fn tried(worker: &mut WorkerSession, turn: &Turn, anew: bool) -> Result<PinState, Fault> {
-    if anew {
-        worker.begin_anew(turn)?;
+fn probe_health(worker: &mut WorkerSession, op_deadline: &OpDeadline, new_session: bool) -> Result<PinState, Fault> {
+    if new_session {
+        worker.reset_session(op_deadline)?;
     }
-    worker.run(turn, |worker, _| {
+    worker.run(op_deadline, |worker, _| {
         worker.probe()?;
         pin_state(worker)
     })
@@ -309,17 +309,17 @@ fn pin_state(worker: &WorkerSession) -> Result<PinState, Fault> {
 }
 
 /// Loads the module, finds the HSM and logs in.
-pub fn log_in(config: Config, turn: &Turn) -> Result<(Arc<SharedState>, LoggedIn), Fault> {
+pub fn log_in(config: Config, op_deadline: &OpDeadline) -> Result<(Arc<SharedState>, LoginGuard), Fault> {
     config.check()?;
     let module = Module::load(&config.module, config.mode)?;
-    let inside = module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
-    let token = module.token(&config, &inside)?;
-    let login = token.log_in(&config.pin, turn, &inside)?;
+    let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+    let token = module.find_token(&config, &inside)?;
+    let login = token.log_in(&config.pin, op_deadline, &inside)?;
     let pin = config.pin;
     let profile = config.profile.map_or_else(|| Profile::of(&token.manufacturer, &token.model), Ok)?;
     let (identity, capabilities) = (OnceLock::new(), OnceLock::new());
-    let (role, ivs) = (config.role, Ivs::default());
-    let forgotten = AtomicU64::new(0);
+    let (role, ivs) = (config.role, IvGenerator::default());
+    let discard_count = AtomicU64::new(0);
     let shared = SharedState {
         token,
         pin,
@@ -329,28 +329,28 @@ pub fn log_in(config: Config, turn: &Turn) -> Result<(Arc<SharedState>, LoggedIn
         identity,
         capabilities,
         ivs,
-        forgotten,
+        discard_count,
     };
     Ok((Arc::new(shared), login))
 }
 
-/// Runs `work`, which may hang, on a thread of its own, and waits for it no longer than `time`.
-pub fn within<T: Send + 'static>(
-    time: Duration,
+/// Runs `work`, which may hang, on a thread of its own, and waits for it no longer than `timeout`.
+pub fn with_timeout<T: Send + 'static>(
+    timeout: Duration,
     operation: &'static str,
-    work: impl FnOnce(&Turn) -> Result<T, Fault> + Send + 'static,
+    work: impl FnOnce(&OpDeadline) -> Result<T, Fault> + Send + 'static,
 ) -> Result<T, HsmError> {
-    let (answer, answered) = sync_channel(1);
-    let turn = Turn::new(operation, time);
+    let (sender, receiver) = sync_channel(1);
+    let op_deadline = OpDeadline::new(operation, timeout);
     let failed = |code: String| HsmError::Device { operation, code };
     std::thread::Builder::new()
         .name("tally-hsm-connect".into())
         // If the caller has given up, the result is dropped, which logs out.
-        .spawn(move || drop(answer.send(work(&turn))))
+        .spawn(move || drop(sender.send(work(&op_deadline))))
         .map_err(|e| failed(e.to_string()))?;
-    match answered.recv_timeout(time) {
+    match receiver.recv_timeout(timeout) {
         Ok(outcome) => outcome.map_err(|fault| fault.error),
-        Err(RecvTimeoutError::Timeout) => Err(not_initialised(operation)),
+        Err(RecvTimeoutError::Timeout) => Err(connect_timeout_error(operation)),
         Err(RecvTimeoutError::Disconnected) => Err(failed("its thread has died".into())),
     }
 }

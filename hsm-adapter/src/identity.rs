@@ -1,7 +1,7 @@
 //! A node's identity key. It is Ed25519, or ECDSA on P-256 if the HSM lacks Ed25519, as in the FIPS modes of Thales
 //! Luna 7 and AWS CloudHSM. Callers hold the module's lock for changing objects, except when signing.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use crate::fault::{Class, Fault};
 use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key};
 use crate::profile::EcPoint;
@@ -15,7 +15,7 @@ use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
 /// forbid a listed mechanism.
-pub fn scheme_for(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
+pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
     match resident::try_signing(session, HsmScheme::Ed25519, templates) {
         // Some HSMs reject Ed25519 with a vendor-specific code. If P-256 works, the HSM is not broken.
         Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => {}
@@ -23,45 +23,45 @@ pub fn scheme_for(session: &Session, templates: Templates) -> Result<HsmScheme, 
     }
     match resident::try_signing(session, HsmScheme::EcdsaP256, templates) {
         Err(fault) if fault.class == Class::Refused => Err(match Templates::probe(session)? {
-            Some(seen) if seen != templates && seen != Templates::STANDARD => unfit(seen),
+            Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
             _ => fault,
         }),
         outcome => outcome.map(|()| HsmScheme::EcdsaP256),
     }
 }
 
-fn unfit(seen: Templates) -> Fault {
+fn profile_mismatch(probed: Templates) -> Fault {
     let what = format!(
         "the HSM refuses {} in templates, and its profile does not say so: run `tally hsm doctor --out FILE`, and \
          set `profile` under [hsm] to that file",
-        seen.refused()
+        probed.rejected_attributes()
     );
-    configuration(what).into()
+    config_error(what).into()
 }
 
 /// Generates the key pair, and returns the private key's handle.
 pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle, Fault> {
-    let scheme = scheme_for(session, templates)?;
+    let scheme = choose_scheme(session, templates)?;
     let (mechanism, public) = resident::public_template(IDENTITY_LABEL, ObjectId(IDENTITY_ID), scheme);
-    let private = templates.fit(Key::Identity.attributes_with(scheme));
-    Ok(session.generate_key_pair(&mechanism, &templates.fit(public), &private)?.1)
+    let private = templates.adapt(Key::Identity.attributes_with(scheme));
+    Ok(session.generate_key_pair(&mechanism, &templates.adapt(public), &private)?.1)
 }
 
 /// Returns the public key, and the encoding that the HSM uses for its point.
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
-    let found = resident::public_halves(session, ObjectId(IDENTITY_ID))?;
+    let found = resident::find_public_keys(session, ObjectId(IDENTITY_ID))?;
     let [only] = found.as_slice() else {
-        return Err(configuration(format!("the HSM has {} public key objects for the identity key, instead of one", found.len())).into());
+        return Err(config_error(format!("the HSM has {} public key objects for the identity key, instead of one", found.len())).into());
     };
     let point = session.get_attributes(*only, &[AttributeType::EcPoint])?;
     let [Attribute::EcPoint(point)] = point.as_slice() else {
-        return Err(configuration("the identity key has no public point".into()).into());
+        return Err(config_error("the identity key has no public point".into()).into());
     };
-    let bare = resident::bare(point);
+    let bare = resident::raw_point(point);
     let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &bare) {
         Ok(PublicKey::P256(key)) => VerifyingKey::P256(key),
         _ => VerifyingKey::ed25519(&bare)
-            .map_err(|_| configuration("the identity key is neither an Ed25519 nor a P-256 key".into()))?,
+            .map_err(|_| config_error("the identity key is neither an Ed25519 nor a P-256 key".into()))?,
     };
     Ok((key, if bare == *point { EcPoint::Raw } else { EcPoint::Der }))
 }
@@ -73,7 +73,7 @@ pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message
         VerifyingKey::Ed25519(_) => resident::sign(session, key, HsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
             let signature = resident::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
-            spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::broken("C_Sign", "a malformed ECDSA signature"))
+            spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
         }
     }
 }

@@ -14,29 +14,29 @@ pub const IV_BYTES: usize = 12;
 const PREFIX_BYTES: usize = 8;
 
 /// Random bytes for one series: a prefix, and a second value that is compared with it to detect a stuck generator.
-pub type Drawn = [[u8; PREFIX_BYTES]; 2];
+pub type RandomPrefixes = [[u8; PREFIX_BYTES]; 2];
 
 /// A generator of unique IVs.
 #[derive(Default)]
-pub struct Ivs(Mutex<Series>);
+pub struct IvGenerator(Mutex<Series>);
 
 /// The IVs that share one prefix. The initial series is empty.
 #[derive(Default)]
 struct Series {
     prefix: [u8; PREFIX_BYTES],
     /// The number of IVs left, which also serves as the counter.
-    left: u64,
+    remaining: u64,
 }
 
-impl Ivs {
+impl IvGenerator {
     /// Returns the next IV. `draw` supplies random bytes if a new series is needed.
-    pub fn next(&self, draw: impl Fn(&mut Drawn) -> Result<(), Fault>) -> Result<[u8; IV_BYTES], Fault> {
+    pub fn next(&self, draw: impl Fn(&mut RandomPrefixes) -> Result<(), Fault>) -> Result<[u8; IV_BYTES], Fault> {
         loop {
             if let Some(iv) = self.series().next() {
                 return Ok(iv);
             }
             // Not under the lock: the call may hang, and must not hold up others.
-            let mut random = Drawn::default();
+            let mut random = RandomPrefixes::default();
             draw(&mut random)?;
             self.series().renew(random)?;
         }
@@ -52,24 +52,24 @@ impl Series {
     const LENGTH: u64 = 1 << 32;
 
     fn next(&mut self) -> Option<[u8; IV_BYTES]> {
-        self.left = self.left.checked_sub(1)?;
-        let counter = u32::try_from(self.left).ok()?;
+        self.remaining = self.remaining.checked_sub(1)?;
+        let counter = u32::try_from(self.remaining).ok()?;
         let mut iv = [0; IV_BYTES];
         iv.iter_mut().zip(self.prefix.into_iter().chain(counter.to_be_bytes())).for_each(|(to, from)| *to = from);
         Some(iv)
     }
 
     /// Starts a series with a new prefix, unless another thread already has.
-    fn renew(&mut self, [one, other]: Drawn) -> Result<(), Fault> {
-        if self.left > 0 {
+    fn renew(&mut self, [one, other]: RandomPrefixes) -> Result<(), Fault> {
+        if self.remaining > 0 {
             return Ok(());
         }
         let prefix = if one == [0; PREFIX_BYTES] { other } else { one };
         // This happens by chance once in 2^63 draws, but always if the generator is stuck.
         if one == other || prefix == self.prefix {
-            return Err(Fault::broken("C_GenerateRandom", "repeated random bytes"));
+            return Err(Fault::bad_result("C_GenerateRandom", "repeated random bytes"));
         }
-        (self.prefix, self.left) = (prefix, Self::LENGTH);
+        (self.prefix, self.remaining) = (prefix, Self::LENGTH);
         Ok(())
     }
 }
@@ -83,45 +83,45 @@ mod tests {
     const THREADS: u64 = 8;
 
     /// Some bytes that differ from call to call.
-    fn drawn(calls: &AtomicU64, random: &mut Drawn) -> Result<(), Fault> {
+    fn fake_random(calls: &AtomicU64, random: &mut RandomPrefixes) -> Result<(), Fault> {
         let n = calls.fetch_add(1, Ordering::Relaxed) + 1;
         *random = [n.to_be_bytes(), (!n).to_be_bytes()];
         Ok(())
     }
 
-    fn about_to_end(left: u64) -> Ivs {
-        Ivs(Mutex::new(Series { prefix: [9; 8], left }))
+    fn with_remaining(remaining: u64) -> IvGenerator {
+        IvGenerator(Mutex::new(Series { prefix: [9; 8], remaining }))
     }
 
     #[test]
     fn s_4_3_ivs_are_unique_across_threads_and_series() {
         const EACH: u64 = 2_000;
-        let (ivs, calls) = (about_to_end(THREADS * EACH / 2), AtomicU64::new(0));
+        let (ivs, calls) = (with_remaining(THREADS * EACH / 2), AtomicU64::new(0));
         let all: Vec<_> = std::thread::scope(|scope| {
-            let one = || (0..EACH).map(|_| ivs.next(|to| drawn(&calls, to)).unwrap()).collect::<Vec<_>>();
+            let one = || (0..EACH).map(|_| ivs.next(|to| fake_random(&calls, to)).unwrap()).collect::<Vec<_>>();
             let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(one)).collect();
             threads.into_iter().flat_map(|t| t.join().unwrap()).collect()
         });
         assert_eq!(all.iter().collect::<HashSet<_>>().len() as u64, THREADS * EACH);
         let prefixes: HashSet<_> = all.iter().map(|iv| &iv[..8]).collect();
         assert_eq!(prefixes.len(), 2, "one series was used up, and one begun");
-        assert!(ivs.series().left > Series::LENGTH - THREADS * EACH, "what is left of a series was thrown away");
+        assert!(ivs.series().remaining > Series::LENGTH - THREADS * EACH, "what is left of a series was thrown away");
     }
 
     #[test]
     fn s_4_3_iv_series_uses_each_counter_value_once() {
-        let ivs = about_to_end(0);
-        let first = ivs.next(|to| drawn(&AtomicU64::new(0), to)).unwrap();
+        let ivs = with_remaining(0);
+        let first = ivs.next(|to| fake_random(&AtomicU64::new(0), to)).unwrap();
         assert_eq!(first, [0, 0, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff]);
-        ivs.series().left = 1;
-        let unused = |_: &mut Drawn| panic!("the series is not used up");
+        ivs.series().remaining = 1;
+        let unused = |_: &mut RandomPrefixes| panic!("the series is not used up");
         assert_eq!(ivs.next(unused).unwrap(), [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0]);
     }
 
     #[test]
     fn s_4_3_no_iv_begins_with_zeros_and_a_stuck_generator_is_noticed() {
         let given = |one: u64, other: u64| {
-            about_to_end(0).next(|to| {
+            with_remaining(0).next(|to| {
                 *to = [one.to_be_bytes(), other.to_be_bytes()];
                 Ok(())
             })

@@ -1,7 +1,7 @@
 //! The keys that a node stores in its HSM: their templates, their lookup, and the check of their attributes (S-4.4).
 //! Callers hold the module's lock for changing objects.
 
-use crate::config::{Role, configuration};
+use crate::config::{Role, config_error};
 use crate::fault::Fault;
 use crate::identity;
 use crate::resident;
@@ -30,7 +30,7 @@ pub const SECRET_KEY_BYTES: u64 = 32;
 
 /// The settings that determine the attributes of keys in one HSM.
 #[derive(Clone, Copy)]
-pub struct Rules {
+pub struct KeyRules {
     pub role: Role,
     /// Whether the node has a recovery key.
     pub recoverable: bool,
@@ -96,16 +96,16 @@ impl Key {
     pub fn attributes_with(self, identity: HsmScheme) -> Vec<Attribute> {
         let (label, key_type, mechanism, usage) = match self {
             Self::Identity => {
-                let (_, key_type, mechanism, usage) = resident::private_half(identity);
+                let (_, key_type, mechanism, usage) = resident::private_key_spec(identity);
                 (IDENTITY_LABEL, key_type, mechanism, usage)
             }
-            Self::Sealing(_) => (SEALING_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypts()),
-            Self::Kek(_) => (KEK_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypts()),
-            Self::Transfer => (TRANSFER_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wraps()),
-            Self::Signing(_, scheme) => resident::private_half(scheme),
-            Self::Vault(VaultKey::Wrapping(_)) => (WRAPPING_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wraps()),
+            Self::Sealing(_) => (SEALING_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypt_usage()),
+            Self::Kek(_) => (KEK_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypt_usage()),
+            Self::Transfer => (TRANSFER_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
+            Self::Signing(_, scheme) => resident::private_key_spec(scheme),
+            Self::Vault(VaultKey::Wrapping(_)) => (WRAPPING_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
             Self::Vault(VaultKey::Index(_)) => {
-                (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, authenticates())
+                (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, hmac_usage())
             }
         };
         let unwraps = matches!(self, Self::Transfer | Self::Vault(VaultKey::Wrapping(_)));
@@ -129,34 +129,34 @@ impl Key {
 }
 
 /// Returns a key's handle, if the HSM has the key, after checking its attributes.
-pub fn find(session: &Session, key: Key, rules: Rules) -> Result<Option<ObjectHandle>, Fault> {
+pub fn find(session: &Session, key: Key, rules: KeyRules) -> Result<Option<ObjectHandle>, Fault> {
     let found = session.find_objects(&[Attribute::Class(key.class()), key.id()])?;
     match found.as_slice() {
         [] => Ok(None),
         [only] => check(session, key, *only, rules).map(|()| Some(*only)),
-        _ => Err(configuration(format!("the HSM has more than one {}: remove the one that this node did not create", key.name())).into()),
+        _ => Err(config_error(format!("the HSM has more than one {}: remove the one that this node did not create", key.name())).into()),
     }
 }
 
 /// Generates a key that does not yet exist in the HSM.
-pub fn generate(session: &Session, key: Key, rules: Rules) -> Result<(), Fault> {
+pub fn generate(session: &Session, key: Key, rules: KeyRules) -> Result<(), Fault> {
     if key.class() == ObjectClass::PRIVATE_KEY {
         // An earlier attempt may have destroyed a private key with wrong attributes and left its public key, which
         // would conflict with the new one.
-        for left in session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), key.id()])? {
-            session.destroy_object(left)?;
+        for leftover in session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), key.id()])? {
+            session.destroy_object(leftover)?;
         }
     }
-    let made = match key {
+    let created = match key {
         Key::Identity => identity::generate(session, rules.templates)?,
         Key::Signing(id, scheme) => resident::generate(session, id, scheme, rules.templates)?,
         Key::Sealing(_) | Key::Kek(_) => {
-            let mut template = rules.templates.fit(key.attributes());
+            let mut template = rules.templates.adapt(key.attributes());
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
             session.generate_key(&Mechanism::AesKeyGen, &template)?
         }
         Key::Vault(which) => {
-            let mut template = rules.templates.fit(key.attributes());
+            let mut template = rules.templates.adapt(key.attributes());
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
             let mechanism = match which {
                 VaultKey::Wrapping(_) => Mechanism::AesKeyGen,
@@ -165,40 +165,40 @@ pub fn generate(session: &Session, key: Key, rules: Rules) -> Result<(), Fault> 
             session.generate_key(&mechanism, &template)?
         }
         // A transfer key is never generated in place: see `worker_session::transfer`.
-        Key::Transfer => return Err(Fault::broken("C_GenerateKey", "a transfer key")),
+        Key::Transfer => return Err(Fault::bad_result("C_GenerateKey", "a transfer key")),
     };
-    keep(session, key, made, rules)
+    verify_or_destroy(session, key, created, rules)
 }
 
 /// The number of retries, and the pause between them, when looking up a new key. Together they fit in half of the
 /// default operation timeout.
-const LOOKS_AGAIN: usize = 10;
-const LOOK_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+const LOOKUP_RETRIES: usize = 10;
+const LOOKUP_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Looks for a key that was just made. In a cluster of HSMs the call may reach one that does not have it yet ("Key
 /// synchronization" in the AWS CloudHSM user guide).
-pub fn until_found<T>(mut look: impl FnMut() -> Result<Option<T>, Fault>) -> Result<Option<T>, Fault> {
-    for _ in 0..LOOKS_AGAIN {
-        if let Some(found) = look()? {
+pub fn retry_lookup<T>(mut lookup: impl FnMut() -> Result<Option<T>, Fault>) -> Result<Option<T>, Fault> {
+    for _ in 0..LOOKUP_RETRIES {
+        if let Some(found) = lookup()? {
             return Ok(Some(found));
         }
-        std::thread::sleep(LOOK_PAUSE);
+        std::thread::sleep(LOOKUP_DELAY);
     }
-    look()
+    lookup()
 }
 
 /// Checks the attributes of a key that was just made, and destroys the key if they are wrong.
-pub fn keep(session: &Session, key: Key, made: ObjectHandle, rules: Rules) -> Result<(), Fault> {
-    match until_found(|| find(session, key, rules)) {
+pub fn verify_or_destroy(session: &Session, key: Key, created: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
+    match retry_lookup(|| find(session, key, rules)) {
         Ok(Some(_)) => Ok(()),
-        Ok(None) => Err(Fault::broken("C_GenerateKey", "a new key that cannot be found")),
+        Ok(None) => Err(Fault::bad_result("C_GenerateKey", "a new key that cannot be found")),
         Err(fault) => {
             // Check class and id before destroying: the handle alone might mean another key.
             let (class, id) = (Attribute::Class(key.class()), key.id());
             let types = [class.attribute_type(), id.attribute_type()];
-            if session.get_attributes(made, &types).is_ok_and(|is| is.contains(&class) && is.contains(&id)) {
+            if session.get_attributes(created, &types).is_ok_and(|actual| actual.contains(&class) && actual.contains(&id)) {
                 let _kept =
-                    session.destroy_object(made).inspect_err(|e| tracing::error!(error = %e, "C_DestroyObject"));
+                    session.destroy_object(created).inspect_err(|e| tracing::error!(error = %e, "C_DestroyObject"));
             }
             Err(fault)
         }
@@ -206,21 +206,21 @@ pub fn keep(session: &Session, key: Key, made: ObjectHandle, rules: Rules) -> Re
 }
 
 /// Rejects an HSM that holds a private or secret key that is not ours, or that has the wrong attributes (S-4.4).
-pub fn inspect(session: &Session, rules: Rules) -> Result<(), Fault> {
+pub fn inspect(session: &Session, rules: KeyRules) -> Result<(), Fault> {
     for class in [ObjectClass::PRIVATE_KEY, ObjectClass::SECRET_KEY] {
         for handle in session.find_objects(&[Attribute::Class(class), Attribute::Token(true)])? {
             let types = [AttributeType::Id, AttributeType::Label, AttributeType::KeyType];
-            let named = session.get_attributes(handle, &types)?;
-            let id = named.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None });
+            let attributes = session.get_attributes(handle, &types)?;
+            let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None });
             let key = match id {
                 Some(id) if class == ObjectClass::PRIVATE_KEY && *id == IDENTITY_ID => Some(Key::Identity),
-                Some(_) if class == ObjectClass::PRIVATE_KEY => resident::recognize(&named),
-                Some(id) if class == ObjectClass::SECRET_KEY => recognize(id, &named),
+                Some(_) if class == ObjectClass::PRIVATE_KEY => resident::recognize(&attributes),
+                Some(id) if class == ObjectClass::SECRET_KEY => recognize(id, &attributes),
                 _ => None,
             };
             let Some(key) = key else {
-                let what = format!("the HSM has a key that this node did not create ({named:?}): remove it, or use another HSM");
-                return Err(configuration(what).into());
+                let what = format!("the HSM has a key that this node did not create ({attributes:?}): remove it, or use another HSM");
+                return Err(config_error(what).into());
             };
             check(session, key, handle, rules)?;
         }
@@ -229,9 +229,9 @@ pub fn inspect(session: &Session, rules: Rules) -> Result<(), Fault> {
 }
 
 /// Identifies one of our secret keys by its label.
-fn recognize(id: &[u8], named: &[Attribute]) -> Option<Key> {
+fn recognize(id: &[u8], attributes: &[Attribute]) -> Option<Key> {
     let id = id.try_into().ok()?;
-    named.iter().find_map(|attribute| match attribute {
+    attributes.iter().find_map(|attribute| match attribute {
         Attribute::Label(label) if label == SEALING_LABEL.as_bytes() => Some(Key::Sealing(SealingKeyId(id))),
         Attribute::Label(label) if label == KEK_LABEL.as_bytes() => Some(Key::Kek(KekId(id))),
         Attribute::Label(label) if label == WRAPPING_LABEL.as_bytes() => {
@@ -245,40 +245,40 @@ fn recognize(id: &[u8], named: &[Attribute]) -> Option<Key> {
 
 /// Checks that a key's attributes match its template. Also checks that it was generated in the HSM and never left it,
 /// except for keys that a node's two HSMs share or that are backed up under the recovery key.
-fn check(session: &Session, key: Key, handle: ObjectHandle, rules: Rules) -> Result<(), Fault> {
-    let born_here = [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
+fn check(session: &Session, key: Key, handle: ObjectHandle, rules: KeyRules) -> Result<(), Fault> {
+    let generated_locally = [Attribute::Local(true), Attribute::AlwaysSensitive(true), Attribute::NeverExtractable(true)];
     let may_be_shared = matches!(key, Key::Kek(_) | Key::Transfer | Key::Vault(_));
     let may_have_copy = matches!(key, Key::Kek(_) | Key::Vault(_) | Key::Signing(..));
     let may_be_unwrapped = (may_be_shared && rules.role != Role::Only) || (may_have_copy && rules.recoverable);
-    let origin: &[Attribute] = if may_be_unwrapped { &[] } else { &born_here };
-    let wanted = |identity| [rules.templates.fit(key.attributes_with(identity)).as_slice(), origin].concat();
-    let types: Vec<_> = wanted(HsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
-    let given = session.get_attributes(handle, &types)?;
+    let origin: &[Attribute] = if may_be_unwrapped { &[] } else { &generated_locally };
+    let expected = |identity| [rules.templates.adapt(key.attributes_with(identity)).as_slice(), origin].concat();
+    let types: Vec<_> = expected(HsmScheme::Ed25519).iter().map(Attribute::attribute_type).collect();
+    let actual = session.get_attributes(handle, &types)?;
     // Identity keys of both schemes have the same attribute types, with different values.
-    let is_ecdsa = given.contains(&Attribute::KeyType(KeyType::EC));
-    let wanted = wanted(if is_ecdsa { HsmScheme::EcdsaP256 } else { HsmScheme::Ed25519 });
-    match wanted.iter().find(|w| !given.contains(w)) {
+    let is_ecdsa = actual.contains(&Attribute::KeyType(KeyType::EC));
+    let expected = expected(if is_ecdsa { HsmScheme::EcdsaP256 } else { HsmScheme::Ed25519 });
+    match expected.iter().find(|w| !actual.contains(w)) {
         None => Ok(()),
-        Some(missing) if may_be_shared && born_here.contains(missing) => {
+        Some(missing) if may_be_shared && generated_locally.contains(missing) => {
             let what = format!(
                 "the HSM shares its {} with another HSM, but no second HSM is configured: add `[hsm.standby]`, \
                  or `[recovery]` if the key was made with a backup",
                 key.name()
             );
-            Err(HsmError::Configuration { what }.into())
+            Err(HsmError::Configuration { detail: what }.into())
         }
         Some(missing) => {
-            let is_unwrapped = may_have_copy && born_here.contains(missing);
+            let is_unwrapped = may_have_copy && generated_locally.contains(missing);
             let hint = if is_unwrapped { "; if it was made with a backup, restore the `[recovery]` section" } else { "" };
             let what = format!("the HSM's {} has the wrong attributes: it should have {missing:?}{hint}", key.name());
-            Err(HsmError::Configuration { what }.into())
+            Err(HsmError::Configuration { detail: what }.into())
         }
     }
 }
 
 /// Usage attributes for keys that only wrap and unwrap. A key that could also decrypt would expose the keys that it
 /// wraps.
-fn wraps() -> Vec<Attribute> {
+fn wrap_usage() -> Vec<Attribute> {
     vec![
         Attribute::Wrap(true),
         Attribute::Encrypt(false),
@@ -289,7 +289,7 @@ fn wraps() -> Vec<Attribute> {
 }
 
 /// For keys that make HMACs, and do nothing else.
-fn authenticates() -> Vec<Attribute> {
+fn hmac_usage() -> Vec<Attribute> {
     vec![
         Attribute::Sign(true),
         Attribute::Verify(false),
@@ -300,7 +300,7 @@ fn authenticates() -> Vec<Attribute> {
 }
 
 /// For keys that encrypt and decrypt, and do nothing else.
-fn encrypts() -> Vec<Attribute> {
+fn encrypt_usage() -> Vec<Attribute> {
     vec![
         Attribute::Encrypt(true),
         Attribute::Decrypt(true),
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn a_new_key_that_one_hsm_of_a_cluster_lacks_is_found_at_another() {
-        let mut answers = [None, None, Some(7)].into_iter();
-        assert!(matches!(until_found(|| Ok(answers.next().flatten())), Ok(Some(7))));
+        let mut results = [None, None, Some(7)].into_iter();
+        assert!(matches!(retry_lookup(|| Ok(results.next().flatten())), Ok(Some(7))));
     }
 }

@@ -12,7 +12,7 @@
 //! while a thread is inside it (which crashes), or retries a rejected PIN. The caller verifies signatures made with
 //! client keys, because it has the key record.
 //!
-//! A node's two HSMs ([`TokenPair`]) hold the same KEKs. The primary generates them, and they are copied to the standby
+//! A node's two HSMs ([`HsmPair`]) hold the same KEKs. The primary generates them, and they are copied to the standby
 //! under a transfer key. [`provision_pair`] installs that key in both HSMs, and neither exports it. While the primary
 //! is unavailable, the standby wraps and serves token domains. Nothing else fails over.
 //!
@@ -85,10 +85,10 @@ pub mod testing;
 
 pub use config::{Config, Mode, Role, WORKERS_MAX};
 pub use hsm::{Pkcs11Hsm, provision};
-pub use offline::OfflineToken;
-pub use pair::TokenPair;
+pub use offline::OfflineHsm;
+pub use pair::HsmPair;
 pub use pairing::provision_pair;
 pub use pin::{PinSource, read_pin_file};
 pub use profile::Profile;
-pub use remote::{RemoteConfig, RemoteHsm, beside_this_program, provision_pair_remote, provision_remote};
+pub use remote::{RemoteConfig, RemoteHsm, hsmd_path, provision_pair_remote, provision_remote};
 pub use serve::serve;

@@ -16,7 +16,7 @@ pub fn lock_all() -> bool {
     // Lock pages on first use, because locking whole thread stacks would take gigabytes.
     let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
     let mut locked = mlockall(all).is_ok();
-    if locked && !maximum.is_none_or(takes_more_than) {
+    if locked && !maximum.is_none_or(can_exceed_limit) {
         let _ = munlockall();
         locked = false;
     }
@@ -31,7 +31,7 @@ pub fn is_locked() -> bool {
 
 /// Whether this process may map more locked memory than its `limit`, as one with `CAP_IPC_LOCK` may.
 #[expect(unsafe_code, reason = "creates and removes an unused mapping")]
-fn takes_more_than(limit: u64) -> bool {
+fn can_exceed_limit(limit: u64) -> bool {
     let Ok(length) = usize::try_from(limit.saturating_add(1)) else { return false };
     // SAFETY: the kernel chooses the address, so no existing memory is affected, and no other code knows of the
     // mapping.

@@ -1,13 +1,13 @@
 //! PKCS#11 modules: each is loaded once in a process and never unloaded.
 
-use crate::config::{Config, Mode, configuration};
+use crate::config::{Config, Mode, config_error};
 use crate::fault::{Fault, code_name};
-use crate::gate::{Gate, Inside};
+use crate::gate::{Gate, ModuleGuard};
 use crate::owner_process::OwnerProcess;
 use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
-use crate::token::Token;
-use crate::turn::Turn;
+use crate::token::Pkcs11Token;
+use crate::turn::OpDeadline;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::TokenInfo;
@@ -34,35 +34,35 @@ pub struct Module {
     pub cryptoki: String,
     /// The number of times the module has been initialized. Sessions from an earlier initialization must not be used,
     /// because their handles are reassigned.
-    starts: AtomicU64,
+    init_count: AtomicU64,
     /// Logins that depend on it.
     users: AtomicU32,
-    tokens: Mutex<Vec<&'static Token>>,
+    tokens: Mutex<Vec<&'static Pkcs11Token>>,
 }
 
 impl Module {
     /// Returns the module at `path`, loading it if necessary. It lives as long as the process, because unloading a
     /// module while another thread is inside it crashes.
     pub fn load(path: &Path, mode: Mode) -> Result<&'static Self, HsmError> {
-        let shown = path.display();
-        let real = path.canonicalize().map_err(|e| configuration(format!("the PKCS#11 module `{shown}`: {e}")))?;
+        let path_text = path.display();
+        let real = path.canonicalize().map_err(|e| config_error(format!("the PKCS#11 module `{path_text}`: {e}")))?;
         // Check before loading, because loading a library already runs its code.
-        if mode == Mode::Production && (spy::is_named(path) || spy::is_named(&real) || spy::is_inside(&real)) {
+        if mode == Mode::Production && (spy::has_spy_name(path) || spy::has_spy_name(&real) || spy::has_spy_marker(&real)) {
             return Err(spy::refused(path));
         }
         let mut modules = MODULES.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = modules.get(&real) {
+        if let Some(existing) = modules.get(&real) {
             let forked =
-                || configuration(format!("`{shown}` was in use before this process was forked: use a new process"));
-            return if known.owner.is_current() { Ok(known) } else { Err(forked()) };
+                || config_error(format!("`{path_text}` was in use before this process was forked: use a new process"));
+            return if existing.owner.is_current() { Ok(existing) } else { Err(forked()) };
         }
         let _starting = Starting::begin(path);
         let context = Pkcs11::new(&real)
-            .map_err(|e| configuration(format!("`{shown}` cannot be loaded as a PKCS#11 module: {e}")))?;
+            .map_err(|e| config_error(format!("`{path_text}` cannot be loaded as a PKCS#11 module: {e}")))?;
         let directory = TokenDirectory::of(&real);
-        initialize(&context, &directory).map_err(|e| not_ready(path, &e))?;
-        let info = context.get_library_info().map_err(|e| not_ready(path, &e))?;
-        if mode == Mode::Production && spy::says_so(info.manufacturer_id(), info.library_description()) {
+        initialize(&context, &directory).map_err(|e| init_error(path, &e))?;
+        let info = context.get_library_info().map_err(|e| init_error(path, &e))?;
+        if mode == Mode::Production && spy::reports_as_spy(info.manufacturer_id(), info.library_description()) {
             return Err(spy::refused(path));
         }
         let module: &'static Self = Box::leak(Box::new(Self {
@@ -72,7 +72,7 @@ impl Module {
             gate: Gate::default(),
             directory,
             owner: OwnerProcess::current(),
-            starts: AtomicU64::new(1),
+            init_count: AtomicU64::new(1),
             users: AtomicU32::new(0),
             tokens: Mutex::default(),
         }));
@@ -81,30 +81,30 @@ impl Module {
     }
 
     /// The number of the module's current initialization.
-    pub fn start(&self) -> u64 {
-        self.starts.load(Ordering::SeqCst)
+    pub fn init_generation(&self) -> u64 {
+        self.init_count.load(Ordering::SeqCst)
     }
 
     /// Counts a login that depends on the module.
-    pub fn settle(&self) {
+    pub fn add_user(&self) {
         self.users.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Removes a login from the count.
-    pub fn leave(&self) {
+    pub fn remove_user(&self) {
         self.users.fetch_sub(1, Ordering::SeqCst);
     }
 
     /// Finalizes and reinitializes the module so that it finds a lost HSM again, which destroys all sessions. Does
     /// nothing while another login or operation uses the module, because that would crash. Returns whether it restarted
     /// the module.
-    pub fn restart(&self, token: &Token, inside: &Inside, turn: &Turn) -> Result<bool, Fault> {
+    pub fn restart(&self, token: &Pkcs11Token, inside: &ModuleGuard, op_deadline: &OpDeadline) -> Result<bool, Fault> {
         // Another login may be using a different, healthy HSM of this module.
-        let Some(_alone) = (self.users.load(Ordering::SeqCst) == 1).then(|| inside.alone(turn.due)).flatten() else {
+        let Some(_alone) = (self.users.load(Ordering::SeqCst) == 1).then(|| inside.exclusive(op_deadline.due)).flatten() else {
             return Ok(false);
         };
         tracing::warn!(module = %self.path.display(), "reinitializing the PKCS#11 module");
-        self.starts.fetch_add(1, Ordering::SeqCst);
+        self.init_count.fetch_add(1, Ordering::SeqCst);
         match self.context.clone().finalize() {
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiNotInitialized, _)) => {}
             Err(e) => return Err(e.into()),
@@ -112,33 +112,33 @@ impl Module {
         initialize(&self.context, &self.directory)?;
         let _locked = self.directory.read();
         let mut slots = self.context.get_slots_with_token()?.into_iter();
-        let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.is(&info)));
-        token.moved_to(slot.ok_or_else(|| Fault::broken("C_GetSlotList", "no such HSM"))?);
+        let slot = slots.find(|slot| self.context.get_token_info(*slot).is_ok_and(|info| token.matches(&info)));
+        token.set_slot(slot.ok_or_else(|| Fault::bad_result("C_GetSlotList", "no such HSM"))?);
         Ok(true)
     }
 
     /// Finds the single HSM with the configured label and serial number.
-    pub fn token(&'static self, config: &Config, _inside: &Inside) -> Result<&'static Token, Fault> {
+    pub fn find_token(&'static self, config: &Config, _inside: &ModuleGuard) -> Result<&'static Pkcs11Token, Fault> {
         let _locked = self.directory.read();
         let slots = self.context.get_slots_with_token()?;
         // One slot that does not answer must not hide the others.
-        let seen = slots.into_iter().filter_map(|slot| Some((slot, self.context.get_token_info(slot).ok()?)));
-        let seen: Vec<_> = seen.filter(|(_, info)| info.token_initialized()).collect();
+        let available = slots.into_iter().filter_map(|slot| Some((slot, self.context.get_token_info(slot).ok()?)));
+        let available: Vec<_> = available.filter(|(_, info)| info.token_initialized()).collect();
         let is_wanted = |info: &TokenInfo| {
             let serial = config.token_serial.as_deref().is_none_or(|s| s == info.serial_number());
             serial && info.label() == config.token_label
         };
-        let mut matching = seen.iter().filter(|(_, info)| is_wanted(info));
+        let mut matching = available.iter().filter(|(_, info)| is_wanted(info));
         let (slot, info) = match (matching.next(), matching.next()) {
             (Some((slot, info)), None) => (*slot, info),
-            (first, _) => return Err(not_one(config, first.is_some(), seen.iter().map(|(_, info)| info)).into()),
+            (first, _) => return Err(token_match_error(config, first.is_some(), available.iter().map(|(_, info)| info)).into()),
         };
         let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = tokens.iter().find(|t| t.is(info)) {
-            known.moved_to(slot);
-            return Ok(known);
+        if let Some(existing) = tokens.iter().find(|t| t.matches(info)) {
+            existing.set_slot(slot);
+            return Ok(existing);
         }
-        let token: &'static Token = Box::leak(Box::new(Token::new(self, slot, info)));
+        let token: &'static Pkcs11Token = Box::leak(Box::new(Pkcs11Token::new(self, slot, info)));
         tokens.push(token);
         Ok(token)
     }
@@ -161,9 +161,9 @@ impl Drop for Starting {
 }
 
 /// The error for a connection timeout. It names the module if that is still initializing.
-pub fn not_initialised(operation: &'static str) -> HsmError {
+pub fn connect_timeout_error(operation: &'static str) -> HsmError {
     match &*STARTING.lock().unwrap_or_else(PoisonError::into_inner) {
-        Some(path) => configuration(format!(
+        Some(path) => config_error(format!(
             "the PKCS#11 module `{}` did not initialise: C_Initialize has not returned; check the module's \
              configuration, and that the device or service it connects to is reachable",
             path.display()
@@ -173,20 +173,20 @@ pub fn not_initialised(operation: &'static str) -> HsmError {
 }
 
 /// The error when no HSM matches the configuration, or `several` do. It lists the HSMs that were found.
-fn not_one<'a>(config: &Config, several: bool, seen: impl Iterator<Item = &'a TokenInfo>) -> HsmError {
+fn token_match_error<'a>(config: &Config, several: bool, available: impl Iterator<Item = &'a TokenInfo>) -> HsmError {
     let (label, module) = (&config.token_label, config.module.display());
     let serial = config.token_serial.as_deref().map(|s| format!(" and serial `{s}`")).unwrap_or_default();
     let wanted = format!("label `{label}`{serial} at the module `{module}`");
     if several {
-        let serials: Vec<_> = seen.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
-        return configuration(format!(
+        let serials: Vec<_> = available.filter(|i| i.label() == label).map(|i| format!("`{}`", i.serial_number())).collect();
+        return config_error(format!(
             "more than one HSM has {wanted}: also specify the serial number, one of {}",
             serials.join(", ")
         ));
     }
-    let others: Vec<_> = seen.map(|i| format!("`{}` (serial `{}`)", i.label(), i.serial_number())).collect();
+    let others: Vec<_> = available.map(|i| format!("`{}` (serial `{}`)", i.label(), i.serial_number())).collect();
     let others = if others.is_empty() { "no initialized HSM".into() } else { others.join(", ") };
-    configuration(format!("there is no HSM with {wanted}; found {others}"))
+    config_error(format!("there is no HSM with {wanted}; found {others}"))
 }
 
 /// Without OS locking SoftHSM turns all its mutexes off and crashes under threads.
@@ -196,17 +196,17 @@ fn initialize(context: &Pkcs11, directory: &TokenDirectory) -> Result<(), Error>
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }
 
-fn not_ready(path: &Path, e: &Error) -> HsmError {
-    let shown = path.display();
-    configuration(match e {
+fn init_error(path: &Path, e: &Error) -> HsmError {
+    let path_text = path.display();
+    config_error(match e {
         Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _) => {
-            format!("something else in this process already uses the PKCS#11 module `{shown}`")
+            format!("something else in this process already uses the PKCS#11 module `{path_text}`")
         }
         Error::Pkcs11(rv, _) => format!(
-            "the PKCS#11 module `{shown}` failed to initialize ({}): check its configuration and the storage that is named in \
+            "the PKCS#11 module `{path_text}` failed to initialize ({}): check its configuration and the storage that is named in \
              it (SoftHSM: SOFTHSM2_CONF; Kryoptic: KRYOPTIC_CONF)",
             code_name(*rv)
         ),
-        other => format!("the PKCS#11 module `{shown}` failed to initialize: {other}"),
+        other => format!("the PKCS#11 module `{path_text}` failed to initialize: {other}"),
     })
 }

@@ -1,11 +1,11 @@
 //! An HSM that holds a recovery key, on a machine without a node. It is used interactively, so it needs no workers or
 //! deadlines.
 
-use crate::config::{Config, Mode, Role, configuration};
+use crate::config::{Config, Mode, Role, config_error};
 use crate::fault::Fault;
 use crate::module::Module;
-use crate::token::LoggedIn;
-use crate::turn::Turn;
+use crate::token::LoginGuard;
+use crate::turn::OpDeadline;
 use crate::worker_session::oaep;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
@@ -16,17 +16,17 @@ use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::HsmError;
 
 /// Longest wait for the module's locks, which nobody else holds here.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 const LABEL: &[u8] = b"tally-recovery";
 
 /// A session on an offline HSM, whose RSA keys only decrypt.
-pub struct OfflineToken {
+pub struct OfflineHsm {
     session: Session,
-    _login: LoggedIn,
+    _login: LoginGuard,
 }
 
-impl OfflineToken {
+impl OfflineHsm {
     /// The public exponent of its keys, 65537.
     pub const EXPONENT: [u8; 3] = [1, 0, 1];
 
@@ -42,15 +42,15 @@ impl OfflineToken {
             token_serial: None,
             pin,
             workers: 1,
-            deadline: PATIENCE,
+            deadline: LOCK_TIMEOUT,
             role: Role::Only,
             mode: Mode::Production,
             profile: None,
         };
-        let (module, turn) = (Module::load(module, config.mode)?, Turn::new("logging in", PATIENCE));
-        let inside = module.gate.enter(turn.due).ok_or_else(|| error(turn.late()))?;
-        let token = module.token(&config, &inside).map_err(error)?;
-        let login = token.log_in(&config.pin, &turn, &inside).map_err(error)?;
+        let (module, op_deadline) = (Module::load(module, config.mode)?, OpDeadline::new("logging in", LOCK_TIMEOUT));
+        let inside = module.gate.enter(op_deadline.due).ok_or_else(|| error(op_deadline.timeout_fault()))?;
+        let token = module.find_token(&config, &inside).map_err(error)?;
+        let login = token.log_in(&config.pin, &op_deadline, &inside).map_err(error)?;
         Ok(Self { session: module.context.open_rw_session(token.slot()).map_err(error)?, _login: login })
     }
 
@@ -78,7 +78,7 @@ impl OfflineToken {
         let pair = self.session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private).map_err(error)?;
         match self.session.get_attributes(pair.0, &[AttributeType::Modulus]).map_err(error)?.as_slice() {
             [Attribute::Modulus(modulus)] => Ok(modulus.clone()),
-            _ => Err(error(Fault::broken("C_GetAttributeValue", "an RSA key without a modulus"))),
+            _ => Err(error(Fault::bad_result("C_GetAttributeValue", "an RSA key without a modulus"))),
         }
     }
 
@@ -86,7 +86,7 @@ impl OfflineToken {
     ///
     /// # Errors
     /// If the HSM fails.
-    pub fn has(&self, modulus: &[u8]) -> Result<bool, HsmError> {
+    pub fn has_key(&self, modulus: &[u8]) -> Result<bool, HsmError> {
         Ok(self.find(modulus)?.is_some())
     }
 
@@ -96,7 +96,7 @@ impl OfflineToken {
     /// If the HSM has no such key, or rejects the ciphertext.
     pub fn decrypt(&self, modulus: &[u8], ciphertext: &[u8]) -> Result<SecretBytes, HsmError> {
         let key =
-            self.find(modulus)?.ok_or_else(|| configuration("the HSM does not contain the key".into()))?;
+            self.find(modulus)?.ok_or_else(|| config_error("the HSM does not contain the key".into()))?;
         self.session.decrypt(&Mechanism::RsaPkcsOaep(oaep()), key, ciphertext).map(SecretBytes::new).map_err(error)
     }
 

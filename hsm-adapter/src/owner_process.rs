@@ -24,7 +24,7 @@ impl OwnerProcess {
         if self.is_current() {
             Ok(())
         } else {
-            Err(HsmError::Down { why: "the connection was opened before this process was forked".into() })
+            Err(HsmError::Down { detail: "the connection was opened before this process was forked".into() })
         }
     }
 }

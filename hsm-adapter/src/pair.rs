@@ -9,7 +9,7 @@ mod vault;
 
 use crate::config::{Config, Role};
 use crate::hsm::Pkcs11Hsm;
-use crate::pairing::{must_be_a_pair, must_differ};
+use crate::pairing::{ensure_paired, ensure_distinct};
 use crate::remote::{RemoteConfig, RemoteHsm, compare_pair_remote};
 use crate::seal::NO_CHECK_VALUE;
 use std::path::Path;
@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    BreakerState, DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, KekMade, KeyCheckValue, ObjectId, PinState,
-    Seal, SealingKeyId,
+    BreakerState, DataKey, Hsm, HsmError, HsmStatus, Isolation, KekId, GeneratedKek, KeyCheckValue, ObjectId, PinState,
+    SealParams, SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
@@ -27,7 +27,7 @@ use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 const SAME_KEK: &[u8] = b"tally/v1/same-kek";
 
 /// A primary HSM and its standby.
-pub struct TokenPair {
+pub struct HsmPair {
     primary: Arc<dyn Hsm>,
     standby: Standby,
     /// Whether the standby served the last operation, so that each failover and recovery is logged once.
@@ -37,12 +37,12 @@ pub struct TokenPair {
 /// The standby's connection state.
 #[derive(Clone)]
 enum Standby {
-    Here(Arc<dyn Hsm>),
+    Connected(Arc<dyn Hsm>),
     /// The connection failed. It is retried when the node restarts.
-    Away(Box<HsmStatus>, HsmError),
+    Unreachable(Box<HsmStatus>, HsmError),
 }
 
-impl TokenPair {
+impl HsmPair {
     /// Connects to both HSMs. A node can start with only the primary: a standby error is logged and reported in the
     /// status. Blocks.
     ///
@@ -50,84 +50,84 @@ impl TokenPair {
     /// As [`Pkcs11Hsm::connect`] for the primary; [`HsmError::Configuration`] if both are the same HSM.
     pub fn connect(primary: Config, standby: Config) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
-        let away = unreached(&standby.module, &standby.token_label, serial, Isolation::Thread);
+        let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Thread);
         let primary = Pkcs11Hsm::connect(Config { role: Role::Primary, ..primary })?;
         let other = Pkcs11Hsm::connect(Config { role: Role::Standby, ..standby });
         if let Ok(other) = &other {
-            must_differ(primary.shared().token.names(), other.shared().token.names())?;
+            ensure_distinct(primary.shared().token.names(), other.shared().token.names())?;
         }
-        let other = other.and_then(|other| must_be_a_pair(primary.shared(), other.shared()).map(|()| other));
-        Ok(Self::with(Arc::new(primary), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), away))
+        let other = other.and_then(|other| ensure_paired(primary.shared(), other.shared()).map(|()| other));
+        Ok(Self::from_connections(Arc::new(primary), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), fallback_status))
     }
 
-    /// Like [`TokenPair::connect`], but each HSM's module runs in its own process.
+    /// Like [`HsmPair::connect`], but each HSM's module runs in its own process.
     ///
     /// # Errors
     /// As [`RemoteHsm::connect`] for the primary; [`HsmError::Configuration`] if both are the same HSM.
     pub fn connect_remote(primary: RemoteConfig, standby: RemoteConfig) -> Result<Self, HsmError> {
         let serial = standby.token_serial.as_deref();
-        let away = unreached(&standby.module, &standby.token_label, serial, Isolation::Process);
+        let fallback_status = unreachable_status(&standby.module, &standby.token_label, serial, Isolation::Process);
         let one = RemoteHsm::connect(RemoteConfig { role: Role::Primary, ..primary.clone() })?;
         let other = RemoteHsm::connect(RemoteConfig { role: Role::Standby, ..standby.clone() });
         if other.as_ref().is_ok_and(|other| other.identity() == one.identity()) {
             let what = format!("`{}` is configured as primary and as standby", primary.token_label);
-            return Err(HsmError::Configuration { what });
+            return Err(HsmError::Configuration { detail: what });
         }
         let other = other.and_then(|other| compare_pair_remote(&primary, &standby).map(|()| other));
-        Ok(Self::with(Arc::new(one), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), away))
+        Ok(Self::from_connections(Arc::new(one), other.map(|other| Arc::new(other) as Arc<dyn Hsm>), fallback_status))
     }
 
-    fn with(primary: Arc<dyn Hsm>, standby: Result<Arc<dyn Hsm>, HsmError>, away: HsmStatus) -> Self {
+    fn from_connections(primary: Arc<dyn Hsm>, standby: Result<Arc<dyn Hsm>, HsmError>, fallback_status: HsmStatus) -> Self {
         match standby {
             Ok(standby) => Self::new(primary, standby),
             Err(error) => {
-                tracing::error!(token = away.label, %error, "the standby HSM will not be used until the node restarts");
-                Self::of(primary, Standby::Away(Box::new(away), error))
+                tracing::error!(token = fallback_status.label, %error, "the standby HSM will not be used until the node restarts");
+                Self::from_parts(primary, Standby::Unreachable(Box::new(fallback_status), error))
             }
         }
     }
 
     /// Fails with the reason if the standby is not used.
-    pub fn standby_away(&self) -> Result<(), HsmError> {
+    pub fn check_standby(&self) -> Result<(), HsmError> {
         match &self.standby {
-            Standby::Here(_) => Ok(()),
-            Standby::Away(_, error) => Err(error.clone()),
+            Standby::Connected(_) => Ok(()),
+            Standby::Unreachable(_, error) => Err(error.clone()),
         }
     }
 
     /// Creates a pair from two connected HSMs, each configured with its [`Role`].
     pub fn new(primary: Arc<dyn Hsm>, standby: Arc<dyn Hsm>) -> Self {
-        Self::of(primary, Standby::Here(standby))
+        Self::from_parts(primary, Standby::Connected(standby))
     }
 
-    fn of(primary: Arc<dyn Hsm>, standby: Standby) -> Self {
+    fn from_parts(primary: Arc<dyn Hsm>, standby: Standby) -> Self {
         Self { primary, standby, failed_over: Arc::default() }
     }
 
     /// Runs an operation on the primary, and fails over to the standby if the primary is unavailable.
-    fn either<T: Send + 'static>(
+    fn with_failover<T: Send + 'static>(
         &self,
-        ask: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
+        call: impl Fn(&dyn Hsm) -> Pending<Result<T, HsmError>> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
-        let first = ask(&*self.primary);
+        let first = call(&*self.primary);
         let (standby, failed_over) = (self.standby.clone(), Arc::clone(&self.failed_over));
         Box::pin(async move {
             let error = match first.await {
-                Err(error) if does_not_work(&error) => error,
-                answer => {
-                    if answer.is_ok() && failed_over.swap(false, Ordering::Relaxed) {
+                Err(error) if should_fail_over(&error) => error,
+                result => {
+                    if result.is_ok() && failed_over.swap(false, Ordering::Relaxed) {
                         tracing::info!("the primary HSM has recovered");
                     }
-                    return answer;
+                    return result;
                 }
             };
-            let Standby::Here(standby) = standby else { return Err(error) };
-            match ask(&*standby).await {
-                Ok(done) => {
+            let Standby::Connected(standby) = standby else { return Err(error) };
+            match call(&*standby).await {
+                Ok(value) => {
                     if !failed_over.swap(true, Ordering::Relaxed) {
                         tracing::warn!(%error, "failed over to the standby HSM");
                     }
-                    Ok(done)
+                    Ok(value)
                 }
                 Err(HsmError::Integrity) => Err(HsmError::Integrity),
                 // If both fail, the primary's error is the more useful one.
@@ -136,18 +136,18 @@ impl TokenPair {
         })
     }
 
-    fn ask_standby<T: Send + 'static>(
+    fn on_standby<T: Send + 'static>(
         &self,
-        ask: impl FnOnce(&dyn Hsm) -> Pending<Result<T, HsmError>>,
+        call: impl FnOnce(&dyn Hsm) -> Pending<Result<T, HsmError>>,
     ) -> Pending<Result<T, HsmError>> {
         match &self.standby {
-            Standby::Here(standby) => ask(&**standby),
-            Standby::Away(_, error) => Box::pin(std::future::ready(Err(error.clone()))),
+            Standby::Connected(standby) => call(&**standby),
+            Standby::Unreachable(_, error) => Box::pin(std::future::ready(Err(error.clone()))),
         }
     }
 }
 
-impl Hsm for TokenPair {
+impl Hsm for HsmPair {
     fn identity(&self) -> VerifyingKey {
         self.primary.identity()
     }
@@ -164,8 +164,8 @@ impl Hsm for TokenPair {
         self.primary.seal(id, aad, plaintext)
     }
 
-    fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.primary.open(id, aad, sealed)
+    fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.primary.unseal(id, aad, sealed)
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
@@ -184,18 +184,18 @@ impl Hsm for TokenPair {
         self.primary.sign(id, scheme, to_sign)
     }
 
-    fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>> {
+    fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {
         self.primary.create_kek(id)
     }
 
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
-        let taken = self.ask_standby(|standby| standby.replicate_kek(id, transfer));
+        let imported = self.on_standby(|standby| standby.replicate_kek(id, transfer));
         let (primary, standby) = (Arc::clone(&self.primary), self.standby.clone());
         Box::pin(async move {
-            let check_value = taken.await?;
+            let check_value = imported.await?;
             // Without key check values, compare the keys by decrypting on one HSM what the other encrypted.
-            if let (NO_CHECK_VALUE, Standby::Here(standby)) = (check_value, standby) {
-                let under = Seal { kek: id, aad: SAME_KEK.to_vec() };
+            if let (NO_CHECK_VALUE, Standby::Connected(standby)) = (check_value, standby) {
+                let under = SealParams { kek: id, aad: SAME_KEK.to_vec() };
                 let sealed = primary.wrap(under.clone(), SecretBytes::new(SAME_KEK.to_vec())).await?;
                 standby.unwrap(under, sealed).await?;
             }
@@ -203,33 +203,33 @@ impl Hsm for TokenPair {
         })
     }
 
-    fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>> {
-        self.either(move |hsm| hsm.generate_data_key(bytes, under.clone()))
+    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
+        self.with_failover(move |hsm| hsm.generate_data_key(bytes, under.clone()))
     }
 
-    fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
         let copy = move || SecretBytes::new(plaintext.expose().to_vec());
-        self.either(move |hsm| hsm.wrap(under.clone(), copy()))
+        self.with_failover(move |hsm| hsm.wrap(under.clone(), copy()))
     }
 
-    fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.either(move |hsm| hsm.unwrap(under.clone(), sealed.clone()))
+    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.with_failover(move |hsm| hsm.unwrap(under.clone(), sealed.clone()))
     }
 
-    fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.either(move |hsm| hsm.rewrap(from.clone(), sealed.clone(), to.clone()))
+    fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.with_failover(move |hsm| hsm.rewrap(from.clone(), sealed.clone(), to.clone()))
     }
 
     fn destroy_kek(&self, id: KekId) -> Pending<Result<(), HsmError>> {
-        self.both(move |hsm| hsm.destroy_kek(id))
+        self.on_both(move |hsm| hsm.destroy_kek(id))
     }
 
     fn status(&self) -> Pending<HsmStatus> {
         let (primary, standby) = (self.primary.status(), self.standby.clone());
         Box::pin(async move {
             let other = match standby {
-                Standby::Here(standby) => Box::new(standby.status().await),
-                Standby::Away(status, error) => Box::new(HsmStatus { fault: Some(error), ..*status }),
+                Standby::Connected(standby) => Box::new(standby.status().await),
+                Standby::Unreachable(status, error) => Box::new(HsmStatus { fault: Some(error), ..*status }),
             };
             HsmStatus { standby: Some(other), ..primary.await }
         })
@@ -238,7 +238,7 @@ impl Hsm for TokenPair {
 
 /// Whether to fail over: the HSM rather than the request is at fault, and no operation is still running. If a started
 /// operation times out, the caller has already waited a full deadline and receives the error.
-fn does_not_work(error: &HsmError) -> bool {
+fn should_fail_over(error: &HsmError) -> bool {
     match error {
         HsmError::Down { .. } | HsmError::Device { .. } | HsmError::PinRefused | HsmError::Busy => true,
         HsmError::Deadline { started, .. } => !started,
@@ -247,7 +247,7 @@ fn does_not_work(error: &HsmError) -> bool {
 }
 
 /// The status of an HSM that was never reached.
-pub(crate) fn unreached(module: &Path, label: &str, serial: Option<&str>, isolation: Isolation) -> HsmStatus {
+pub(crate) fn unreachable_status(module: &Path, label: &str, serial: Option<&str>, isolation: Isolation) -> HsmStatus {
     HsmStatus {
         module: module.display().to_string(),
         model: String::new(),
@@ -266,7 +266,7 @@ pub(crate) fn unreached(module: &Path, label: &str, serial: Option<&str>, isolat
         breaker: BreakerState::Open,
         pin: PinState::Good,
         fault: None,
-        proven_ms_ago: None,
+        last_signed_ms_ago: None,
         latencies: Vec::new(),
         standby: None,
     }

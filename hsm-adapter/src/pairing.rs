@@ -9,8 +9,8 @@
 
 mod local;
 
-use crate::config::{Config, Role, configuration};
-use crate::hsm::{CONNECT_MAX, within};
+use crate::config::{Config, Role, config_error};
+use crate::hsm::{CONNECT_TIMEOUT, with_timeout};
 use crate::worker_session::{Proof, SharedState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use tally_domain::ports::hsm::HsmError;
 pub use local::LocalPartner;
 
 /// Timeout for pairing two HSMs, each of which must generate an RSA key.
-pub const PAIR_MAX: Duration = Duration::from_secs(60);
+pub const PAIRING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The name of the operation, for errors.
 pub const PAIRING: &str = "pairing two HSMs";
 
 /// The description of an HSM that is being paired.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Met {
+pub struct PartnerInfo {
     /// The PKCS#11 token label.
     pub label: String,
     /// The PKCS#11 token's serial number.
@@ -40,7 +40,7 @@ pub struct Met {
     pub is_paired: bool,
 }
 
-impl Met {
+impl PartnerInfo {
     fn names(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
     }
@@ -48,18 +48,18 @@ impl Met {
 
 /// One of the two HSMs, wherever its module runs.
 pub trait Partner {
-    /// Generates an RSA key for [`Partner::take`], and returns its modulus.
-    fn transport(&mut self) -> Result<Vec<u8>, HsmError>;
+    /// Generates an RSA key for [`Partner::import_transfer_key`], and returns its modulus.
+    fn generate_transport_key(&mut self) -> Result<Vec<u8>, HsmError>;
     /// Makes the transfer key and wraps it for both RSA keys.
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError>;
     /// Stores the transfer key that was wrapped for the last RSA key.
-    fn take(&mut self, wrapped: &[u8]) -> Result<(), HsmError>;
+    fn import_transfer_key(&mut self, wrapped: &[u8]) -> Result<(), HsmError>;
     /// Removes the transfer key.
-    fn forget(&mut self) -> Result<(), HsmError>;
+    fn destroy_transfer_key(&mut self) -> Result<(), HsmError>;
     /// Creates a proof that only an HSM with the same transfer key can verify.
-    fn prove(&mut self) -> Result<Proof, HsmError>;
+    fn create_proof(&mut self) -> Result<Proof, HsmError>;
     /// Verifies a proof from the other HSM.
-    fn must_open(&mut self, proof: &Proof) -> Result<(), HsmError>;
+    fn verify_proof(&mut self, proof: &Proof) -> Result<(), HsmError>;
 }
 
 /// Generates any missing identity keys in the two HSMs, and a transfer key if neither has one. Returns the primary's
@@ -70,75 +70,75 @@ pub trait Partner {
 /// # Errors
 /// [`HsmError`]; [`HsmError::Configuration`] if both are the same HSM, or they belong to different pairs.
 pub fn provision_pair(primary: Config, standby: Config) -> Result<VerifyingKey, HsmError> {
-    within(PAIR_MAX, PAIRING, move |turn| {
-        let (mut primary, one) = LocalPartner::open(Config { role: Role::Primary, ..primary }, *turn)?;
-        let (mut standby, other) = LocalPartner::open(Config { role: Role::Standby, ..standby }, *turn)?;
-        Ok(join((&mut primary, &one), (&mut standby, &other))?)
+    with_timeout(PAIRING_TIMEOUT, PAIRING, move |op_deadline| {
+        let (mut primary, one) = LocalPartner::open(Config { role: Role::Primary, ..primary }, *op_deadline)?;
+        let (mut standby, other) = LocalPartner::open(Config { role: Role::Standby, ..standby }, *op_deadline)?;
+        Ok(pair_up((&mut primary, &one), (&mut standby, &other))?)
     })
 }
 
 /// Pairs two HSMs unless they are already paired, and returns the primary's identity key.
-pub fn join<P: Partner>(primary: (&mut P, &Met), standby: (&mut P, &Met)) -> Result<VerifyingKey, HsmError> {
+pub fn pair_up<P: Partner>(primary: (&mut P, &PartnerInfo), standby: (&mut P, &PartnerInfo)) -> Result<VerifyingKey, HsmError> {
     let ((primary, one), (standby, other)) = (primary, standby);
-    must_differ(one.names(), other.names())?;
+    ensure_distinct(one.names(), other.names())?;
     match (one.is_paired, other.is_paired) {
         (true, true) => {}
         (false, false) => create_transfer_key(primary, standby)?,
-        (true, false) => return Err(half(one)),
-        (false, true) => return Err(half(other)),
+        (true, false) => return Err(half_paired_error(one)),
+        (false, true) => return Err(half_paired_error(other)),
     }
     let compared = compare(primary, standby);
     if !one.is_paired && matches!(compared, Err(HsmError::Configuration { .. })) {
         // These HSMs cannot be paired. Remove the transfer key, or the primary would also be rejected when used alone.
-        primary.forget()?;
-        standby.forget()?;
+        primary.destroy_transfer_key()?;
+        standby.destroy_transfer_key()?;
     }
     compared.map(|()| one.identity.clone())
 }
 
 /// Fails unless both HSMs have the same transfer key. Blocks.
-pub fn must_be_a_pair(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
+pub fn ensure_paired(primary: &Arc<SharedState>, standby: &Arc<SharedState>) -> Result<(), HsmError> {
     let (primary, standby) = (Arc::clone(primary), Arc::clone(standby));
-    within(CONNECT_MAX, "comparing two HSMs", move |turn| {
-        Ok(compare(&mut LocalPartner::at(primary, *turn), &mut LocalPartner::at(standby, *turn))?)
+    with_timeout(CONNECT_TIMEOUT, "comparing two HSMs", move |op_deadline| {
+        Ok(compare(&mut LocalPartner::from_shared(primary, *op_deadline), &mut LocalPartner::from_shared(standby, *op_deadline))?)
     })
 }
 
 /// Fails if one HSM is configured in both roles. HSMs are identified by label, serial number and manufacturer.
-pub fn must_differ(one: [&str; 3], other: [&str; 3]) -> Result<(), HsmError> {
+pub fn ensure_distinct(one: [&str; 3], other: [&str; 3]) -> Result<(), HsmError> {
     if one == other {
         let [label, ..] = one;
-        return Err(configuration(format!("`{label}` is configured as primary and as standby")));
+        return Err(config_error(format!("`{label}` is configured as primary and as standby")));
     }
     Ok(())
 }
 
 fn create_transfer_key<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
-    let to_standby = standby.transport()?;
-    let to_primary = primary.transport()?;
+    let to_standby = standby.generate_transport_key()?;
+    let to_primary = primary.generate_transport_key()?;
     let [for_standby, for_primary] = primary.generate_transfer_key([&to_standby, &to_primary])?;
-    standby.take(&for_standby)?;
-    let kept = primary.take(&for_primary);
-    if kept.is_err() {
+    standby.import_transfer_key(&for_standby)?;
+    let imported = primary.import_transfer_key(&for_primary);
+    if imported.is_err() {
         // A transfer key in only one HSM would block the next attempt.
-        standby.forget()?;
+        standby.destroy_transfer_key()?;
     }
-    kept
+    imported
 }
 
 /// Fails unless both HSMs have the same transfer key.
 pub fn compare<P: Partner>(primary: &mut P, standby: &mut P) -> Result<(), HsmError> {
-    let proof = primary.prove()?;
-    standby.must_open(&proof)
+    let proof = primary.create_proof()?;
+    standby.verify_proof(&proof)
 }
 
 /// The error when only one HSM has a transfer key. That key is not destroyed here, because KEKs wrapped under it may
 /// still await replication to their standby.
-fn half(with: &Met) -> HsmError {
-    let label = &with.label;
+fn half_paired_error(paired_hsm: &PartnerInfo) -> HsmError {
+    let label = &paired_hsm.label;
     let what = format!(
         "only the HSM `{label}` has a transfer key: it was paired with another HSM, or pairing was interrupted. Remove \
          its key `tally-transfer` and pair again; KEKs that have not been replicated to a standby by then can no longer be replicated"
     );
-    configuration(what)
+    config_error(what)
 }

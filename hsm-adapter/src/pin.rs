@@ -1,7 +1,7 @@
 //! PIN sources (S-4.5): a private file, an open descriptor or a systemd credential. The PIN never comes from an
 //! argument or an environment variable, which other processes on the machine may see.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, Metadata};
 use std::io::Read as _;
@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::HsmError;
-use tally_domain::secret::is_handed_over;
+use tally_domain::secret::is_managed_credential;
 
 /// Longest PIN. PKCS#11 PINs are far shorter; this keeps a wrong path from being read whole.
 const PIN_MAX_BYTES: usize = 256;
@@ -55,15 +55,15 @@ impl PinSource {
 impl PinSource {
     /// Refuses a descriptor that can be read only once: if the module's process has to be started again, it reads the
     /// PIN again.
-    pub(crate) fn must_be_readable_again(&self) -> Result<(), HsmError> {
+    pub(crate) fn ensure_rereadable(&self) -> Result<(), HsmError> {
         let Self::Descriptor(number) = self else { return Ok(()) };
-        let what = format!("the PIN's descriptor {number}");
-        let metadata = std::fs::metadata(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&what, &e))?;
+        let source = format!("the PIN's descriptor {number}");
+        let metadata = std::fs::metadata(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&source, &e))?;
         if metadata.is_file() {
             return Ok(());
         }
-        Err(refuse(
-            &what,
+        Err(pin_error(
+            &source,
             "is not a regular file, so it can be read only once: use a file, because the module's process reads the PIN again when it restarts (or set `isolation = \"thread\"` under [hsm])",
         ))
     }
@@ -74,65 +74,65 @@ impl PinSource {
 /// # Errors
 /// [`HsmError::Configuration`] when the file's mode is not 0400 or 0600, or it is not exactly one line.
 pub fn read_pin_file(path: &Path) -> Result<SecretBytes, HsmError> {
-    let what = format!("the PIN file `{}`", path.display());
-    private_line(path, &what, &PRIVATE)
+    let source = format!("the PIN file `{}`", path.display());
+    read_private_line(path, &source, &PRIVATE)
 }
 
 fn descriptor(number: u32) -> Result<SecretBytes, HsmError> {
-    let what = format!("the PIN's descriptor {number}");
+    let source = format!("the PIN's descriptor {number}");
     if number < DESCRIPTOR_MIN {
-        return Err(refuse(&what, "is standard input, output or error: use another descriptor"));
+        return Err(pin_error(&source, "is standard input, output or error: use another descriptor"));
     }
-    let file = File::open(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&what, &e))?;
-    line(file, &what)
+    let file = File::open(format!("/proc/self/fd/{number}")).map_err(|e| unreadable(&source, &e))?;
+    line(file, &source)
 }
 
 fn credential(directory: Option<PathBuf>, name: &str) -> Result<SecretBytes, HsmError> {
-    let what = format!("the PIN's credential `{name}`");
+    let source = format!("the PIN's credential `{name}`");
     let plain = !matches!(name, "" | "." | "..") && !name.contains('/');
     if !plain {
-        return Err(refuse(&what, "is not the name of a credential"));
+        return Err(pin_error(&source, "is not the name of a credential"));
     }
     let Some(directory) = directory.filter(|d| d.is_absolute()) else {
-        return Err(refuse(&what, "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)"));
+        return Err(pin_error(&source, "cannot be found: CREDENTIALS_DIRECTORY is not set (systemd sets it for units that load credentials)"));
     };
-    private_line(&directory.join(name), &what, &CREDENTIAL)
+    read_private_line(&directory.join(name), &source, &CREDENTIAL)
 }
 
-fn private_line(path: &Path, what: &str, modes: &[u32]) -> Result<SecretBytes, HsmError> {
-    let file = File::open(path).map_err(|e| unreadable(what, &e))?;
-    let metadata: Metadata = file.metadata().map_err(|e| unreadable(what, &e))?;
+fn read_private_line(path: &Path, source: &str, modes: &[u32]) -> Result<SecretBytes, HsmError> {
+    let file = File::open(path).map_err(|e| unreadable(source, &e))?;
+    let metadata: Metadata = file.metadata().map_err(|e| unreadable(source, &e))?;
     let mode = metadata.mode() & 0o777;
-    if !metadata.is_file() || !(modes.contains(&mode) || is_handed_over(mode, metadata.uid())) {
-        return Err(refuse(what, &format!("has mode {mode:04o}: make it a file of mode 0400 or 0600")));
+    if !metadata.is_file() || !(modes.contains(&mode) || is_managed_credential(mode, metadata.uid())) {
+        return Err(pin_error(source, &format!("has mode {mode:04o}: make it a file of mode 0400 or 0600")));
     }
-    line(file, what)
+    line(file, source)
 }
 
-fn line(file: File, what: &str) -> Result<SecretBytes, HsmError> {
+fn line(file: File, source: &str) -> Result<SecretBytes, HsmError> {
     // Allocate the full capacity up front, because a growing vector leaves copies in freed memory.
     let mut bytes = Vec::with_capacity(2 * PIN_MAX_BYTES);
     let read = file.take(PIN_MAX_BYTES as u64 + 1).read_to_end(&mut bytes);
     let bytes = SecretBytes::new(bytes);
-    read.map_err(|e| unreadable(what, &e))?;
+    read.map_err(|e| unreadable(source, &e))?;
     let line = bytes.expose().strip_suffix(b"\n").unwrap_or(bytes.expose());
     if bytes.len() > PIN_MAX_BYTES {
-        Err(refuse(what, "is too long for a PIN"))
+        Err(pin_error(source, "is too long for a PIN"))
     } else if line.is_empty() {
-        Err(refuse(what, "is empty"))
+        Err(pin_error(source, "is empty"))
     } else if line.iter().any(u8::is_ascii_control) {
-        Err(refuse(what, "has more than one line"))
+        Err(pin_error(source, "has more than one line"))
     } else {
         Ok(SecretBytes::new(line.to_vec()))
     }
 }
 
-fn refuse(what: &str, why: &str) -> HsmError {
-    configuration(format!("{what} {why}"))
+fn pin_error(source: &str, why: &str) -> HsmError {
+    config_error(format!("{source} {why}"))
 }
 
-fn unreadable(what: &str, e: &std::io::Error) -> HsmError {
-    refuse(what, &format!("cannot be read: {e}"))
+fn unreadable(source: &str, e: &std::io::Error) -> HsmError {
+    pin_error(source, &format!("cannot be read: {e}"))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use crate::gate::WorkerId;
 use crate::owner_process::OwnerProcess;
-use crate::turn::Turn;
+use crate::turn::OpDeadline;
 use futures_channel::oneshot;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use tally_domain::ports::hsm::HsmError;
 pub const QUEUE_MAX: usize = 256;
 
 /// The watchdog's polling interval. It is short compared with any reasonable HSM deadline.
-const WATCH_EVERY: Duration = Duration::from_millis(20);
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Threads per worker: its own, and one replacement while that one hangs. More would only pile up on an unreachable
 /// HSM.
@@ -84,12 +84,12 @@ struct State<D> {
 }
 
 struct Busy {
-    answer: Arc<dyn Answer>,
+    responder: Arc<dyn Responder>,
     hung: bool,
 }
 
 struct Job<D> {
-    answer: Arc<dyn Answer>,
+    responder: Arc<dyn Responder>,
     run: Work<D>,
 }
 
@@ -115,25 +115,25 @@ impl<D> Pool<D> {
 }
 
 impl<D> WorkQueue<D> {
-    /// Queues `work` immediately. The future returns its result, or [`HsmError::Deadline`] when `turn` expires. An
+    /// Queues `work` immediately. The future returns its result, or [`HsmError::Deadline`] when `op_deadline` expires. An
     /// operation that has started by then keeps running, and its outcome is unknown. One that has not started never
     /// will.
     pub fn submit<T: Send + 'static>(
         &self,
         priority: Priority,
-        turn: Turn,
-        work: impl FnOnce(&mut D, &Turn) -> Result<T, HsmError> + Send + 'static,
+        op_deadline: OpDeadline,
+        work: impl FnOnce(&mut D, &OpDeadline) -> Result<T, HsmError> + Send + 'static,
     ) -> Pending<Result<T, HsmError>> {
-        let (sender, later) = oneshot::channel();
-        let operation = turn.operation;
-        let ticket = Arc::new(Ticket { sender: Mutex::new(Some(sender)), turn });
-        let holder = Arc::clone(&ticket);
-        let run = Box::new(move |worker: &mut D| holder.give(work(worker, &turn)));
-        if let Err(refused) = self.queue(priority, Job { answer: Arc::clone(&ticket) as Arc<dyn Answer>, run }) {
-            ticket.give(Err(refused));
+        let (sender, receiver) = oneshot::channel();
+        let operation = op_deadline.operation;
+        let pending = Arc::new(PendingResponse { sender: Mutex::new(Some(sender)), op_deadline });
+        let holder = Arc::clone(&pending);
+        let run = Box::new(move |worker: &mut D| holder.respond(work(worker, &op_deadline)));
+        if let Err(refused) = self.queue(priority, Job { responder: Arc::clone(&pending) as Arc<dyn Responder>, run }) {
+            pending.respond(Err(refused));
         }
         let lost = move |_| Err(HsmError::Device { operation, code: "its worker has died".into() });
-        Box::pin(async move { later.await.unwrap_or_else(lost) })
+        Box::pin(async move { receiver.await.unwrap_or_else(lost) })
     }
 
     /// The default timeout of an operation.
@@ -179,7 +179,7 @@ impl<D> WorkQueue<D> {
     fn down(&self, state: &State<D>) -> Option<HsmError> {
         let hung = state.hung();
         (hung >= self.workers * THREADS_PER_WORKER)
-            .then(|| HsmError::Down { why: format!("{hung} calls into the PKCS#11 module are hung") })
+            .then(|| HsmError::Down { detail: format!("{hung} calls into the PKCS#11 module are hung") })
     }
 
     /// Starts a worker.
@@ -194,7 +194,7 @@ impl<D> WorkQueue<D> {
 
     /// The main loop of a worker.
     fn work(self: &Arc<Self>, id: WorkerId) {
-        let _leaving = Leaving { work_queue: self, id };
+        let _leaving = ExitGuard { work_queue: self, id };
         let mut worker = (self.callbacks.open)(id);
         while let Some(run) = self.next(id) {
             run(&mut worker);
@@ -213,11 +213,11 @@ impl<D> WorkQueue<D> {
                 return None;
             }
             while let Some(job) = state.queues.iter_mut().find_map(VecDeque::pop_front) {
-                if Instant::now() >= job.answer.due() {
-                    job.answer.late(false);
+                if Instant::now() >= job.responder.due() {
+                    job.responder.time_out(false);
                     continue;
                 }
-                state.busy.insert(id, Busy { answer: job.answer, hung: false });
+                state.busy.insert(id, Busy { responder: job.responder, hung: false });
                 return Some(job.run);
             }
             if state.closing {
@@ -235,10 +235,10 @@ impl<D> WorkQueue<D> {
                 if state.closing {
                     return;
                 }
-                let _woken = self.ending.wait_timeout(state, WATCH_EVERY);
+                let _woken = self.ending.wait_timeout(state, WATCHDOG_INTERVAL);
             }
             self.expire(Instant::now());
-            while self.state().vacancy(self.workers) && self.start_worker().is_ok() {}
+            while self.state().needs_worker(self.workers) && self.start_worker().is_ok() {}
             (self.callbacks.tick)(self);
         }
     }
@@ -248,15 +248,15 @@ impl<D> WorkQueue<D> {
         let mut state = self.state();
         for queue in &mut state.queues {
             queue.retain(|job| {
-                let waits = now < job.answer.due();
-                if !waits {
-                    job.answer.late(false);
+                let is_pending = now < job.responder.due();
+                if !is_pending {
+                    job.responder.time_out(false);
                 }
-                waits
+                is_pending
             });
         }
-        for (id, busy) in state.busy.iter_mut().filter(|(_, b)| !b.hung && now >= b.answer.due()) {
-            busy.answer.late(true);
+        for (id, busy) in state.busy.iter_mut().filter(|(_, b)| !b.hung && now >= b.responder.due()) {
+            busy.responder.time_out(true);
             busy.hung = true;
             tracing::warn!(desk = id.0, "a call into the PKCS#11 module is hung");
             // Call this under the lock, so that a worker that returns just now is not treated as hung in its next
@@ -264,7 +264,7 @@ impl<D> WorkQueue<D> {
             (self.callbacks.hung)(*id);
         }
         if let Some(down) = self.down(&state) {
-            state.queues.iter_mut().flat_map(std::mem::take).for_each(|job| job.answer.refuse(&down));
+            state.queues.iter_mut().flat_map(std::mem::take).for_each(|job| job.responder.fail(&down));
         }
     }
 
@@ -282,18 +282,18 @@ impl<D> State<D> {
         self.threads.len() - self.hung()
     }
 
-    fn vacancy(&self, workers: usize) -> bool {
+    fn needs_worker(&self, workers: usize) -> bool {
         !self.closing && self.live() < workers && self.threads.len() < workers * THREADS_PER_WORKER
     }
 }
 
 /// Removes a worker when its thread exits, including by a panic.
-struct Leaving<'a, D: 'static> {
+struct ExitGuard<'a, D: 'static> {
     work_queue: &'a WorkQueue<D>,
     id: WorkerId,
 }
 
-impl<D> Drop for Leaving<'_, D> {
+impl<D> Drop for ExitGuard<'_, D> {
     fn drop(&mut self) {
         let mut state = self.work_queue.state();
         state.busy.remove(&self.id);
@@ -317,7 +317,7 @@ impl<D> Drop for Pool<D> {
         self.work_queue.queued.notify_all();
         self.work_queue.ending.notify_all();
         while state.live() > 0 && Instant::now() < until {
-            state = self.work_queue.ending.wait_timeout(state, WATCH_EVERY).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.work_queue.ending.wait_timeout(state, WATCHDOG_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
         }
         drop(state);
         if self.watchdog.take().is_some_and(|w| w.join().is_err()) {
@@ -333,36 +333,36 @@ impl<D> Drop for Pool<D> {
 }
 
 /// A pending response. Either the worker or the watchdog sends it, once.
-struct Ticket<T> {
+struct PendingResponse<T> {
     sender: Mutex<Option<oneshot::Sender<Result<T, HsmError>>>>,
-    turn: Turn,
+    op_deadline: OpDeadline,
 }
 
-impl<T> Ticket<T> {
-    fn give(&self, result: Result<T, HsmError>) {
+impl<T> PendingResponse<T> {
+    fn respond(&self, result: Result<T, HsmError>) {
         let sender = self.sender.lock().unwrap_or_else(PoisonError::into_inner).take();
         // If the caller has gone, nobody needs the answer.
         let _gone = sender.map(|s| s.send(result));
     }
 }
 
-trait Answer: Send + Sync {
+trait Responder: Send + Sync {
     fn due(&self) -> Instant;
-    fn late(&self, started: bool);
-    fn refuse(&self, why: &HsmError);
+    fn time_out(&self, started: bool);
+    fn fail(&self, why: &HsmError);
 }
 
-impl<T: Send> Answer for Ticket<T> {
+impl<T: Send> Responder for PendingResponse<T> {
     fn due(&self) -> Instant {
-        self.turn.due
+        self.op_deadline.due
     }
 
-    fn late(&self, started: bool) {
-        self.give(Err(HsmError::Deadline { operation: self.turn.operation, started }));
+    fn time_out(&self, started: bool) {
+        self.respond(Err(HsmError::Deadline { operation: self.op_deadline.operation, started }));
     }
 
-    fn refuse(&self, why: &HsmError) {
-        self.give(Err(why.clone()));
+    fn fail(&self, why: &HsmError) {
+        self.respond(Err(why.clone()));
     }
 }
 

@@ -18,7 +18,7 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
     let token = worker.token();
     let profile = worker.profile().clone();
     let sessions_max = token.info()?.max_rw_session_count().into();
-    let _changing = worker.changing()?;
+    let _changing = worker.lock_exclusive()?;
     let session = worker.session()?;
     let (gcm_iv, unwrap_value_len) = (gcm_iv(session)?, unwrap_value_len(session)?);
     let probed = Probed {
@@ -35,15 +35,15 @@ pub fn capabilities(worker: &WorkerSession) -> Result<Capabilities, Fault> {
 /// See [`GcmIv`].
 pub fn gcm_iv(session: &Session) -> Result<GcmIv, Fault> {
     let key =
-        temporary(session, &[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
-    let seen = seal::who_makes_the_iv(session, key);
+        session_key(session, &[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
+    let probed = seal::detect_iv_mode(session, key);
     session.destroy_object(key)?;
-    seen
+    probed
 }
 
 /// Wraps a key and unwraps it with and without its length.
 pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
-    let wrapping = temporary(
+    let wrapping = session_key(
         session,
         &[
             Attribute::Wrap(true),
@@ -54,9 +54,9 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
             Attribute::Extractable(false),
         ],
     )?;
-    let wrapped = temporary(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
+    let wrapped = session_key(session, &[Attribute::Sensitive(true), Attribute::Extractable(true)])?;
     let bytes = session.wrap_key(&Mechanism::AesKeyWrap, wrapping, wrapped).map_err(Fault::from);
-    let seen = match bytes {
+    let probed = match bytes {
         Ok(bytes) => {
             let (without, with) =
                 (unwraps(session, wrapping, &bytes, false)?, unwraps(session, wrapping, &bytes, true)?);
@@ -72,7 +72,7 @@ pub fn unwrap_value_len(session: &Session) -> Result<UnwrapValueLen, Fault> {
     };
     session.destroy_object(wrapped)?;
     session.destroy_object(wrapping)?;
-    seen
+    probed
 }
 
 fn unwraps(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool) -> Result<bool, Fault> {
@@ -88,17 +88,17 @@ fn unwraps(session: &Session, key: ObjectHandle, bytes: &[u8], with_length: bool
         template.push(Attribute::ValueLen(KEY_BYTES.into()));
     }
     match session.unwrap_key(&Mechanism::AesKeyWrap, key, bytes, &template).map_err(Fault::from) {
-        Ok(back) => {
-            session.destroy_object(back)?;
+        Ok(unwrapped) => {
+            session.destroy_object(unwrapped)?;
             Ok(true)
         }
         Err(refused) if refused.class == Class::Refused => Ok(false),
-        failed => selftest::understood(selftest::KEY_WRAP, failed.map(|_| true)),
+        failed => selftest::require_accepted(selftest::KEY_WRAP, failed.map(|_| true)),
     }
 }
 
 /// An AES key of this session only.
-fn temporary(session: &Session, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
+fn session_key(session: &Session, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
     let common = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),

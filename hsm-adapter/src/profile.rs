@@ -1,7 +1,7 @@
 //! Differences between HSMs, described as data. Each known model has a profile, and the capabilities probed at
 //! connection time override it.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use crate::schemes::Schemes;
 use crate::templates::Templates;
 use cryptoki::object::Attribute;
@@ -103,19 +103,19 @@ impl Profile {
     /// # Errors
     /// [`HsmError::Configuration`] with the line.
     pub fn parse(text: &str) -> Result<Self, HsmError> {
-        toml::from_str(text).map_err(|e| configuration(format!("cannot parse the HSM's capability file: {e}")))
+        toml::from_str(text).map_err(|e| config_error(format!("cannot parse the HSM's capability file: {e}")))
     }
 
     /// The built-in profile for a manufacturer and model.
     pub fn of(manufacturer: &str, model: &str) -> Result<Self, HsmError> {
         for text in PROFILES {
             let profile: Self = toml::from_str(text)
-                .map_err(|e| configuration(format!("cannot parse a built-in HSM profile: {e}")))?;
+                .map_err(|e| config_error(format!("cannot parse a built-in HSM profile: {e}")))?;
             if manufacturer.starts_with(&profile.manufacturer) && model.starts_with(&profile.model) {
                 return Ok(profile);
             }
         }
-        Err(configuration("no built-in profile matches this HSM".into()))
+        Err(config_error("no built-in profile matches this HSM".into()))
     }
 }
 
@@ -162,7 +162,7 @@ impl Capabilities {
     /// A human-readable, one-line summary.
     pub fn summary(&self) -> String {
         let Probed { gcm_iv, ec_point, unwrap_value_len, sessions_max, schemes, self_test } = self.probed;
-        let word = |word: String| word.to_ascii_lowercase();
+        let lowercase = |lowercase: String| lowercase.to_ascii_lowercase();
         format!(
             "profile {} ({}), GCM IV by {}, EC point {}, unwrap length {}, KWP {}, sessions {}, restart {}, \
              self-test by {}, keys {}",
@@ -173,8 +173,8 @@ impl Capabilities {
                 GcmIv::Token => "token",
                 GcmIv::Appended => "token (appended)",
             },
-            word(format!("{ec_point:?}")),
-            word(format!("{unwrap_value_len:?}")),
+            lowercase(format!("{ec_point:?}")),
+            lowercase(format!("{unwrap_value_len:?}")),
             self.profile.kwp_mechanism.map_or_else(|| "unknown".into(), |n| format!("{n:#06x}")),
             sessions_max.map_or_else(|| "unlimited".into(), |n| n.to_string()),
             if self.profile.restart { "yes" } else { "no" },

@@ -8,24 +8,24 @@ mod link;
 mod partner;
 mod vault;
 
-use crate::config::{Config, Mode, Role, configuration};
+use crate::config::{Config, Mode, Role, config_error};
 use crate::health::Operation;
-use crate::hsm::CONNECT_MAX;
+use crate::hsm::CONNECT_TIMEOUT;
 use crate::pin::PinSource;
 use crate::profile::Profile;
-use crate::wire::{Ask, Bytes, Carried, Chosen, Hello, Opening};
-use keeper::Keeper;
+use crate::wire::{Request, Bytes, WireResult, HsmSettings, Hello, ProcessTask};
+use keeper::Supervisor;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    DataKey, Hsm, HsmError, HsmStatus, KekId, KekMade, KeyCheckValue, ObjectId, Seal, SealingKeyId,
+    DataKey, Hsm, HsmError, HsmStatus, KekId, GeneratedKek, KeyCheckValue, ObjectId, SealParams, SealingKeyId,
 };
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
-pub use child::beside_this_program;
+pub use child::hsmd_path;
 pub use partner::{compare_pair_remote, provision_pair_remote};
 
 /// Extra time that the node waits beyond `hsmd`'s deadline, to allow for a response in transit. `hsmd` should time out
@@ -67,7 +67,7 @@ pub struct RemoteConfig {
 
 /// A node's HSM, accessed through a separate process. Dropping it lets the process exit, or else kills it.
 pub struct RemoteHsm {
-    keeper: Keeper,
+    supervisor: Supervisor,
     deadline: Duration,
     identity: VerifyingKey,
 }
@@ -78,7 +78,7 @@ pub struct RemoteHsm {
 /// [`HsmError`].
 pub fn provision_remote(config: &RemoteConfig) -> Result<VerifyingKey, HsmError> {
     Config::check_limits(config.workers, config.deadline)?;
-    keeper::once(config, Opening::Provision(config.chosen(config.role)), CONNECT_MAX)
+    keeper::run_once(config, ProcessTask::Provision(config.settings(config.role)), CONNECT_TIMEOUT)
 }
 
 impl RemoteHsm {
@@ -88,28 +88,28 @@ impl RemoteHsm {
     /// The same [`HsmError`] as an in-process connection would return.
     pub fn connect(config: RemoteConfig) -> Result<Self, HsmError> {
         Config::check_limits(config.workers, config.deadline)?;
-        config.pin.must_be_readable_again()?;
+        config.pin.ensure_rereadable()?;
         let deadline = config.deadline;
-        let (keeper, identity) = Keeper::start(config)?;
-        Ok(Self { keeper, deadline, identity })
+        let (supervisor, identity) = Supervisor::start(config)?;
+        Ok(Self { supervisor, deadline, identity })
     }
 
-    fn ask<T: Carried>(&self, operation: Operation, ask: &Ask<'_>) -> Pending<Result<T, HsmError>> {
-        match self.keeper.link() {
-            Ok(link) => link.call(operation.name(), operation.time(self.deadline) + GRACE, ask),
+    fn call<T: WireResult>(&self, operation: Operation, request: &Request<'_>) -> Pending<Result<T, HsmError>> {
+        match self.supervisor.link() {
+            Ok(link) => link.call(operation.name(), operation.timeout(self.deadline) + GRACE, request),
             Err(down) => Box::pin(std::future::ready(Err(down))),
         }
     }
 }
 
 impl RemoteConfig {
-    fn hello(&self, opening: Opening) -> Hello {
+    fn hello(&self, opening: ProcessTask) -> Hello {
         let version = env!("CARGO_PKG_VERSION").into();
         Hello { version, opening, log_level: self.log_level.clone(), log_json: self.log_json }
     }
 
-    fn chosen(&self, role: Role) -> Chosen {
-        Chosen {
+    fn settings(&self, role: Role) -> HsmSettings {
+        HsmSettings {
             module: self.module.clone(),
             token_label: self.token_label.clone(),
             token_serial: self.token_serial.clone(),
@@ -130,77 +130,77 @@ impl Hsm for RemoteHsm {
     }
 
     fn sign_identity(&self, message: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Sign, &Ask::SignIdentity { message: Bytes(&message) })
+        self.call(Operation::Sign, &Request::SignIdentity { message: Bytes(&message) })
     }
 
     fn create_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::MakeKey, &Ask::CreateSealingKey { id: id.0 })
+        self.call(Operation::CreateKey, &Request::CreateSealingKey { id: id.0 })
     }
 
     fn seal(&self, id: SealingKeyId, aad: Vec<u8>, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
         let plaintext = Bytes(plaintext.expose());
-        self.ask(Operation::Seal, &Ask::Seal { id: id.0, aad: Bytes(&aad), plaintext })
+        self.call(Operation::Seal, &Request::Seal { id: id.0, aad: Bytes(&aad), plaintext })
     }
 
-    fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.ask(Operation::Open, &Ask::Open { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
+    fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.call(Operation::Open, &Request::Open { id: id.0, aad: Bytes(&aad), sealed: Bytes(&sealed) })
     }
 
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKey, &Ask::DestroySealingKey { id: id.0 })
+        self.call(Operation::DestroyKey, &Request::DestroySealingKey { id: id.0 })
     }
 
     fn create_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<PublicKey, HsmError>> {
-        self.ask(Operation::MakePair, &Ask::CreateSigningKey { id: id.0, scheme: scheme.number() })
+        self.call(Operation::CreateKeyPair, &Request::CreateSigningKey { id: id.0, scheme: scheme.number() })
     }
 
     fn destroy_signing_key(&self, id: ObjectId, scheme: HsmScheme) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKey, &Ask::DestroySigningKey { id: id.0, scheme: scheme.number() })
+        self.call(Operation::DestroyKey, &Request::DestroySigningKey { id: id.0, scheme: scheme.number() })
     }
 
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         let (scheme, to_sign) = (scheme.number(), Bytes(&to_sign));
-        self.ask(Operation::Sign, &Ask::Sign { id: id.0, scheme, to_sign })
+        self.call(Operation::Sign, &Request::Sign { id: id.0, scheme, to_sign })
     }
 
-    fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>> {
-        self.ask(Operation::MakeKek, &Ask::CreateKek { id: id.0 })
+    fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {
+        self.call(Operation::CreateKek, &Request::CreateKek { id: id.0 })
     }
 
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
-        self.ask(Operation::TakeKek, &Ask::ReplicateKek { id: id.0, transfer: Bytes(&transfer) })
+        self.call(Operation::ImportKek, &Request::ReplicateKek { id: id.0, transfer: Bytes(&transfer) })
     }
 
-    fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>> {
+    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        self.ask(Operation::MakeDataKey, &Ask::GenerateDataKey { bytes, under: (&under).into() })
+        self.call(Operation::CreateDataKey, &Request::GenerateDataKey { bytes, under: (&under).into() })
     }
 
-    fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
-        self.ask(Operation::Wrap, &Ask::Wrap { under: (&under).into(), plaintext: Bytes(plaintext.expose()) })
+    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+        self.call(Operation::Wrap, &Request::Wrap { under: (&under).into(), plaintext: Bytes(plaintext.expose()) })
     }
 
-    fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.ask(Operation::Unwrap, &Ask::Unwrap { under: (&under).into(), sealed: Bytes(&sealed) })
+    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.call(Operation::Unwrap, &Request::Unwrap { under: (&under).into(), sealed: Bytes(&sealed) })
     }
 
-    fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>> {
-        let ask = Ask::Rewrap { from: (&from).into(), sealed: Bytes(&sealed), to: (&to).into() };
-        self.ask(Operation::Rewrap, &ask)
+    fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
+        let request = Request::Rewrap { from: (&from).into(), sealed: Bytes(&sealed), to: (&to).into() };
+        self.call(Operation::Rewrap, &request)
     }
 
     fn destroy_kek(&self, id: KekId) -> Pending<Result<(), HsmError>> {
-        self.ask(Operation::DestroyKek, &Ask::DestroyKek { id: id.0 })
+        self.call(Operation::DestroyKek, &Request::DestroyKek { id: id.0 })
     }
 
     fn status(&self) -> Pending<HsmStatus> {
-        let told = self.ask::<HsmStatus>(Operation::Check, &Ask::Status);
-        let process_state = self.keeper.process_state();
-        Box::pin(async move { process_state.show(told.await) })
+        let reported = self.call::<HsmStatus>(Operation::Check, &Request::Status);
+        let process_state = self.supervisor.process_state();
+        Box::pin(async move { process_state.status(reported.await) })
     }
 }
 
 /// The error for a request that is too long for a frame.
 fn too_long() -> HsmError {
-    configuration(format!("a request to the HSM cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
+    config_error(format!("a request to the HSM cannot exceed {} bytes", crate::wire::FRAME_MAX_BYTES))
 }

@@ -1,7 +1,7 @@
 //! Clients' HSM signing keys: their templates, their signing mechanisms, and reading their public keys. Callers hold
 //! the module's lock for changing objects.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use crate::fault::Fault;
 use crate::keys::Key;
 use crate::templates::Templates;
@@ -34,7 +34,7 @@ pub const RSA_BITS: u64 = 3072;
 const POINT_HEADERS: [[u8; 2]; 2] = [[0x04, 0x41], [0x04, 0x20]];
 
 /// The label, type, mechanism and usage of a private key.
-pub fn private_half(scheme: HsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
+pub fn private_key_spec(scheme: HsmScheme) -> (&'static str, KeyType, MechanismType, Vec<Attribute>) {
     let (key_type, mechanism) = match scheme {
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => (KeyType::EC, MechanismType::ECDSA),
         HsmScheme::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA),
@@ -46,10 +46,10 @@ pub fn private_half(scheme: HsmScheme) -> (&'static str, KeyType, MechanismType,
 
 /// Identifies one of our signing keys by its label, ID and type. Both ECDSA curves count as P-256 here, because their
 /// private keys have the same template.
-pub fn recognize(named: &[Attribute]) -> Option<Key> {
-    let ours = named.contains(&Attribute::Label(LABEL.into()));
-    let id = named.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
-    let scheme = named.iter().find_map(|a| match a {
+pub fn recognize(attributes: &[Attribute]) -> Option<Key> {
+    let ours = attributes.contains(&Attribute::Label(LABEL.into()));
+    let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None })?;
+    let scheme = attributes.iter().find_map(|a| match a {
         Attribute::KeyType(KeyType::EC) => Some(HsmScheme::EcdsaP256),
         Attribute::KeyType(KeyType::EC_EDWARDS) => Some(HsmScheme::Ed25519),
         Attribute::KeyType(KeyType::RSA) => Some(HsmScheme::Rsa3072),
@@ -60,8 +60,8 @@ pub fn recognize(named: &[Attribute]) -> Option<Key> {
 }
 
 /// Generates the key pair, and returns the private key's handle.
-pub fn generate(session: &Session, id: ObjectId, scheme: HsmScheme, taken: Templates) -> Result<ObjectHandle, Fault> {
-    let (mechanism, public, private) = templates(id, scheme, taken);
+pub fn generate(session: &Session, id: ObjectId, scheme: HsmScheme, supported: Templates) -> Result<ObjectHandle, Fault> {
+    let (mechanism, public, private) = templates(id, scheme, supported);
     Ok(session.generate_key_pair(&mechanism, &public, &private).map(|(_, private)| private)?)
 }
 
@@ -69,15 +69,15 @@ pub fn generate(session: &Session, id: ObjectId, scheme: HsmScheme, taken: Templ
 pub fn templates(
     id: ObjectId,
     scheme: HsmScheme,
-    taken: Templates,
+    supported: Templates,
 ) -> (Mechanism<'static>, Vec<Attribute>, Vec<Attribute>) {
     let (mechanism, public) = public_template(LABEL, id, scheme);
-    (mechanism, taken.fit(public), taken.fit(Key::Signing(id, scheme).attributes()))
+    (mechanism, supported.adapt(public), supported.adapt(Key::Signing(id, scheme).attributes()))
 }
 
 /// Returns the generation mechanism and all attributes of the public key.
 pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
-    let (mechanism, shape) = shape(scheme);
+    let (mechanism, key_params) = key_params(scheme);
     let mut public = vec![
         Attribute::Token(true),
         Attribute::Private(false),
@@ -88,7 +88,7 @@ pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechani
         Attribute::Label(label.into()),
         Attribute::Id(id.0.to_vec()),
     ];
-    public.extend(shape);
+    public.extend(key_params);
     (mechanism, public)
 }
 
@@ -97,10 +97,10 @@ pub fn public_template(label: &str, id: ObjectId, scheme: HsmScheme) -> (Mechani
 pub fn try_pair(
     session: &Session,
     scheme: HsmScheme,
-    taken: Templates,
+    supported: Templates,
     work: impl FnOnce(ObjectHandle) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let (mechanism, mut public, mut private) = templates(TRIAL_ID, scheme, taken);
+    let (mechanism, mut public, mut private) = templates(TRIAL_ID, scheme, supported);
     for stored in public.iter_mut().chain(&mut private).filter(|a| matches!(a, Attribute::Token(_))) {
         *stored = Attribute::Token(false);
     }
@@ -112,12 +112,12 @@ pub fn try_pair(
 }
 
 /// Fails unless the HSM can generate such a key pair and sign with it.
-pub fn try_signing(session: &Session, scheme: HsmScheme, taken: Templates) -> Result<(), Fault> {
-    try_pair(session, scheme, taken, |key| sign(session, key, scheme, &[1; 32]).map(drop))
+pub fn try_signing(session: &Session, scheme: HsmScheme, supported: Templates) -> Result<(), Fault> {
+    try_pair(session, scheme, supported, |key| sign(session, key, scheme, &[1; 32]).map(drop))
 }
 
 /// The mechanism that makes a pair, and the attributes that choose its curve or size.
-fn shape(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
+fn key_params(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
     let curve = |params: &[u8]| vec![Attribute::EcParams(params.to_vec())];
     match scheme {
         HsmScheme::EcdsaP256 => (Mechanism::EccKeyPairGen, curve(&P256_PARAMS)),
@@ -131,35 +131,35 @@ fn shape(scheme: HsmScheme) -> (Mechanism<'static>, Vec<Attribute>) {
 }
 
 /// Reads a public key from the HSM.
-pub fn public_half(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
+pub fn read_public_key(session: &Session, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
     let name = || Key::Signing(id, scheme).name();
-    let found = public_halves(session, id)?;
+    let found = find_public_keys(session, id)?;
     let [only] = found.as_slice() else {
-        return Err(configuration(format!("the HSM has {} public key objects for {}, instead of one", found.len(), name())).into());
+        return Err(config_error(format!("the HSM has {} public key objects for {}, instead of one", found.len(), name())).into());
     };
     let types = match scheme {
         HsmScheme::Rsa3072 => vec![AttributeType::Modulus, AttributeType::PublicExponent],
         _ => vec![AttributeType::EcPoint, AttributeType::EcParams],
     };
-    let given = session.get_attributes(*only, &types)?;
-    let bytes = match (scheme, given.as_slice()) {
+    let attributes = session.get_attributes(*only, &types)?;
+    let bytes = match (scheme, attributes.as_slice()) {
         (HsmScheme::Rsa3072, [Attribute::Modulus(n), Attribute::PublicExponent(e)]) if *e == RSA_EXPONENT => {
             Some(n.clone())
         }
-        (HsmScheme::EcdsaP256, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == P256_PARAMS => Some(bare(p)),
+        (HsmScheme::EcdsaP256, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == P256_PARAMS => Some(raw_point(p)),
         (HsmScheme::EcdsaSecp256k1, [Attribute::EcPoint(p), Attribute::EcParams(c)]) if *c == SECP256K1_PARAMS => {
-            Some(bare(p))
+            Some(raw_point(p))
         }
         // HSMs identify the Edwards curve either by OID or by name, so only the point is checked.
-        (HsmScheme::Ed25519, [Attribute::EcPoint(p), _]) => Some(bare(p)),
+        (HsmScheme::Ed25519, [Attribute::EcPoint(p), _]) => Some(raw_point(p)),
         _ => None,
     };
     let key = bytes.and_then(|bytes| PublicKey::from_key(scheme, &bytes).ok());
-    key.ok_or_else(|| configuration(format!("{} in the HSM is not a valid {scheme} key", name())).into())
+    key.ok_or_else(|| config_error(format!("{} in the HSM is not a valid {scheme} key", name())).into())
 }
 
 /// Finds the HSM's public keys with this ID.
-pub fn public_halves(session: &Session, id: ObjectId) -> Result<Vec<ObjectHandle>, Fault> {
+pub fn find_public_keys(session: &Session, id: ObjectId) -> Result<Vec<ObjectHandle>, Fault> {
     Ok(session.find_objects(&[Attribute::Class(ObjectClass::PUBLIC_KEY), Attribute::Id(id.0.to_vec())])?)
 }
 
@@ -178,7 +178,7 @@ pub fn sign(session: &Session, key: ObjectHandle, scheme: HsmScheme, to_sign: &[
 }
 
 /// A point without the octet string around it.
-pub fn bare(point: &[u8]) -> Vec<u8> {
+pub fn raw_point(point: &[u8]) -> Vec<u8> {
     let stripped = POINT_HEADERS.iter().find_map(|h| {
         // An uncompressed point begins with 04 as an octet string does; its length tells which of the two it is.
         point.strip_prefix(h).filter(|rest| rest.len() == usize::from(h[1]))

@@ -3,7 +3,7 @@
 use crate::fault::{Class, Fault};
 use crate::resident;
 use crate::templates::Templates;
-use crate::token::Token;
+use crate::token::Pkcs11Token;
 use cryptoki::mechanism::MechanismType;
 use cryptoki::session::Session;
 use tally_domain::HsmScheme;
@@ -19,20 +19,20 @@ pub struct Schemes {
 
 impl Schemes {
     /// Probes the schemes that the HSM supports.
-    pub fn probe(token: &Token, session: &Session, templates: Templates) -> Result<Self, Fault> {
+    pub fn probe(token: &Pkcs11Token, session: &Session, templates: Templates) -> Result<Self, Fault> {
         // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
         let list = token.module.context.get_mechanism_list(token.slot())?;
         let ecdsa = list.contains(&MechanismType::ECDSA);
-        let tried = |scheme| resident::try_signing(session, scheme, templates);
-        let p256 = ecdsa && refused_is_no(tried(HsmScheme::EcdsaP256))?;
-        let offers = |scheme| match tried(scheme) {
+        let try_scheme = |scheme| resident::try_signing(session, scheme, templates);
+        let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
+        let offers = |scheme| match try_scheme(scheme) {
             // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
             // because it has just generated a pair on another curve.
             Err(fault) if p256 && fault.class == Class::Unknown => Ok(false),
-            outcome => refused_is_no(outcome),
+            outcome => is_supported(outcome),
         };
         let secp256k1 = ecdsa && offers(HsmScheme::EcdsaSecp256k1)?;
-        Ok(Self { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: makes_rsa(token, &list)? })
+        Ok(Self { p256, secp256k1, ed25519: offers(HsmScheme::Ed25519)?, rsa: supports_rsa(token, &list)? })
     }
 
     /// Whether the HSM supports this scheme.
@@ -55,7 +55,7 @@ impl Schemes {
 
 /// Whether the HSM supports RSA keys, according to its mechanism information. Generating a trial pair would take a
 /// second.
-fn makes_rsa(token: &Token, list: &[MechanismType]) -> Result<bool, Fault> {
+fn supports_rsa(token: &Pkcs11Token, list: &[MechanismType]) -> Result<bool, Fault> {
     for mechanism in [MechanismType::RSA_PKCS_KEY_PAIR_GEN, MechanismType::RSA_PKCS_PSS] {
         if !list.contains(&mechanism) {
             return Ok(false);
@@ -68,7 +68,7 @@ fn makes_rsa(token: &Token, list: &[MechanismType]) -> Result<bool, Fault> {
     Ok(true)
 }
 
-fn refused_is_no(outcome: Result<(), Fault>) -> Result<bool, Fault> {
+fn is_supported(outcome: Result<(), Fault>) -> Result<bool, Fault> {
     match outcome {
         Ok(()) => Ok(true),
         Err(fault) if fault.class == Class::Refused => Ok(false),

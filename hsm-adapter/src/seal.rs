@@ -28,7 +28,7 @@ use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 
 /// Maximum plaintext passed to the HSM in one call, equal to the most that a client may wrap. AWS CloudHSM accepts 16
 /// KB, while an ECDSA share takes 50 KB for each other party.
-pub const IN_TOKEN_MAX_BYTES: usize = PLAINTEXT_MAX_BYTES;
+pub const IN_HSM_MAX_BYTES: usize = PLAINTEXT_MAX_BYTES;
 
 /// The placeholder key check value for an HSM that generates its own IVs, and so cannot compute one (docs/adr/0006).
 pub const NO_CHECK_VALUE: KeyCheckValue = KeyCheckValue([0; 3]);
@@ -55,18 +55,18 @@ const PROBE: &[u8] = b"tally/v1/sealing-probe";
 /// Encrypts under a fresh IV (S-4.3), and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
     match key {
-        Key::Sealing(_) if plaintext.len() > IN_TOKEN_MAX_BYTES => large::seal(worker, key, aad, plaintext),
-        _ => seal_in_token(worker, key, aad, plaintext),
+        Key::Sealing(_) if plaintext.len() > IN_HSM_MAX_BYTES => large::seal(worker, key, aad, plaintext),
+        _ => seal_in_hsm(worker, key, aad, plaintext),
     }
 }
 
-fn seal_in_token(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
+fn seal_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
     worker.with_key(key, |session, handle| {
         let sealed = sealed(worker, session, handle, key, aad, plaintext)?;
-        match opened(session, handle, key, aad, &sealed) {
-            Ok(back) if back.expose() == plaintext => Ok(sealed),
-            Ok(_) => Err(Fault::broken("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
-            Err(e) if e.class == Class::Input => Err(Fault::broken("C_Encrypt", "a ciphertext that does not decrypt")),
+        match decrypt_blob(session, handle, key, aad, &sealed) {
+            Ok(decrypted) if decrypted.expose() == plaintext => Ok(sealed),
+            Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
+            Err(e) if e.class == Class::Input => Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt")),
             Err(e) => Err(e),
         }
     })
@@ -76,29 +76,29 @@ fn seal_in_token(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8])
 pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     match (key, sealed) {
         (Key::Sealing(_), [large::FORMAT, rest @ ..]) => large::open(worker, key, aad, rest),
-        _ => open_in_token(worker, key, aad, sealed),
+        _ => open_in_hsm(worker, key, aad, sealed),
     }
 }
 
-fn open_in_token(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
-    let in_doubt = |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::Doubt);
+fn open_in_hsm(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
+    let is_ambiguous = |outcome: &Result<_, Fault>| outcome.as_ref().is_err_and(|e: &Fault| e.class == Class::DataOrDevice);
     worker.with_key(key, |session, handle| {
-        let first = opened(session, handle, key, aad, sealed);
+        let first = decrypt_blob(session, handle, key, aad, sealed);
         // Either the data or the HSM is at fault. A probe with the same key determines which (S-4.2). Bad data fails
         // again after the probe, while a transient HSM fault does not.
-        if !in_doubt(&first) || !probe(worker, session, handle, key)? {
+        if !is_ambiguous(&first) || !probe(worker, session, handle, key)? {
             return first;
         }
-        let second = opened(session, handle, key, aad, sealed);
-        if in_doubt(&second) { Err(HsmError::Integrity.into()) } else { second }
+        let second = decrypt_blob(session, handle, key, aad, sealed);
+        if is_ambiguous(&second) { Err(HsmError::Integrity.into()) } else { second }
     })
 }
 
 /// Whether an encryption round trip with this key currently succeeds.
 pub fn probe(worker: &WorkerSession, session: &Session, handle: ObjectHandle, key: Key) -> Result<bool, Fault> {
     let sealed = sealed(worker, session, handle, key, PROBE, PROBE)?;
-    match opened(session, handle, key, PROBE, &sealed) {
-        Ok(back) => Ok(back.expose() == PROBE),
+    match decrypt_blob(session, handle, key, PROBE, &sealed) {
+        Ok(decrypted) => Ok(decrypted.expose() == PROBE),
         // The HSM has just produced this data, so the fault is not in the data.
         Err(e) if e.class == Class::Input => Ok(false),
         Err(e) => Err(e),
@@ -115,12 +115,12 @@ pub fn check_value(worker: &WorkerSession, key: Key) -> Result<KeyCheckValue, Fa
         let tag = encrypt(session, handle, GcmIv::Caller, &mut [0; IV_BYTES], CHECK_VALUE, &[])?;
         // The check value is stored for the lifetime of the key, so the HSM verifies the tag first.
         decrypt(session, handle, [0; IV_BYTES], CHECK_VALUE, &tag).map_err(|fault| match fault.class {
-            Class::Input | Class::Doubt => Fault::broken("C_Encrypt", "a tag that does not verify"),
+            Class::Input | Class::DataOrDevice => Fault::bad_result("C_Encrypt", "a tag that does not verify"),
             _ => fault,
         })?;
         match (tag.len(), tag.first_chunk()) {
             (TAG_BYTES, Some(first)) => Ok(KeyCheckValue(*first)),
-            _ => Err(Fault::broken("C_Encrypt", "an unexpected output length")),
+            _ => Err(Fault::bad_result("C_Encrypt", "an unexpected output length")),
         }
     })
 }
@@ -133,21 +133,21 @@ fn sealed(
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Vec<u8>, Fault> {
-    let who = worker.gcm_iv();
-    let iv = if who == GcmIv::Caller { worker.fresh_iv(session)? } else { [0; IV_BYTES] };
+    let iv_mode = worker.gcm_iv();
+    let iv = if iv_mode == GcmIv::Caller { worker.fresh_iv(session)? } else { [0; IV_BYTES] };
     let (mut used, digest) = (iv, digest(key, aad, plaintext));
     let framed = SecretBytes::new([&digest, plaintext].concat());
-    let encrypted = encrypt(session, handle, who, &mut used, aad, framed.expose())?;
+    let encrypted = encrypt(session, handle, iv_mode, &mut used, aad, framed.expose())?;
     // An HSM that generates the IV must have overwritten ours. Any other HSM must leave ours unchanged.
-    let as_asked = (used == iv) == (who == GcmIv::Caller);
-    if !as_asked || encrypted.len() != framed.len() + added_bytes(who) {
-        return Err(Fault::broken("C_Encrypt", "an unexpected IV or output length"));
+    let iv_as_expected = (used == iv) == (iv_mode == GcmIv::Caller);
+    if !iv_as_expected || encrypted.len() != framed.len() + added_bytes(iv_mode) {
+        return Err(Fault::bad_result("C_Encrypt", "an unexpected IV or output length"));
     }
     Ok([header(key).as_slice(), &used, &encrypted].concat())
 }
 
 /// Decrypts a blob. Its layout is checked first, because SoftHSM accepts an IV of any length.
-fn opened(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
+fn decrypt_blob(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed: &[u8]) -> Result<SecretBytes, Fault> {
     let Some(rest) = sealed.strip_prefix(header(key).as_slice()) else { return Err(HsmError::Integrity.into()) };
     let Some((&iv, encrypted)) = rest.split_first_chunk::<IV_BYTES>() else { return Err(HsmError::Integrity.into()) };
     if encrypted.len() < DIGEST_BYTES + TAG_BYTES {
@@ -155,8 +155,8 @@ fn opened(session: &Session, handle: ObjectHandle, key: Key, aad: &[u8], sealed:
     }
     let framed = decrypt(session, handle, iv, aad, encrypted)?;
     match framed.expose().split_first_chunk::<DIGEST_BYTES>() {
-        Some((said, plaintext)) if *said == digest(key, aad, plaintext) => Ok(SecretBytes::new(plaintext.to_vec())),
-        _ => Err(Fault::broken("C_Decrypt", "a plaintext that does not match its digest")),
+        Some((stored_digest, plaintext)) if *stored_digest == digest(key, aad, plaintext) => Ok(SecretBytes::new(plaintext.to_vec())),
+        _ => Err(Fault::bad_result("C_Decrypt", "a plaintext that does not match its digest")),
     }
 }
 
@@ -179,8 +179,8 @@ fn digest(key: Key, aad: &[u8], plaintext: &[u8]) -> [u8; DIGEST_BYTES] {
 }
 
 /// How much longer than its plaintext the output of [`encrypt`] is.
-fn added_bytes(who: GcmIv) -> usize {
-    match who {
+fn added_bytes(iv_mode: GcmIv) -> usize {
+    match iv_mode {
         GcmIv::Caller | GcmIv::Token => TAG_BYTES,
         GcmIv::Appended => TAG_BYTES + APPENDED_IV_BYTES,
     }
@@ -188,29 +188,29 @@ fn added_bytes(who: GcmIv) -> usize {
 
 /// Detects which side generates the IV and where it is placed, by encrypting with `key`. The key must have no other
 /// use.
-pub fn who_makes_the_iv(session: &Session, key: ObjectHandle) -> Result<GcmIv, Fault> {
+pub fn detect_iv_mode(session: &Session, key: ObjectHandle) -> Result<GcmIv, Fault> {
     let mut iv = [0; IV_BYTES];
-    let unusual = match encrypt(session, key, GcmIv::Caller, &mut iv, PROBE, PROBE) {
+    let first_fault = match encrypt(session, key, GcmIv::Caller, &mut iv, PROBE, PROBE) {
         Ok(sealed) if sealed.len() == PROBE.len() + TAG_BYTES => {
             return Ok(if iv == [0; IV_BYTES] { GcmIv::Caller } else { GcmIv::Token });
         }
-        Ok(_) => Fault::broken("C_Encrypt", "an unexpected output length"),
+        Ok(_) => Fault::bad_result("C_Encrypt", "an unexpected output length"),
         Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => fault,
         Err(fault) => return Err(fault),
     };
-    encrypt(session, key, GcmIv::Appended, &mut iv, PROBE, PROBE).map(|_| GcmIv::Appended).map_err(|_| unusual)
+    encrypt(session, key, GcmIv::Appended, &mut iv, PROBE, PROBE).map(|_| GcmIv::Appended).map_err(|_| first_fault)
 }
 
 /// Encrypts, under `iv` if the caller makes IVs. Afterwards `iv` is what [`decrypt`] needs.
 pub fn encrypt(
     session: &Session,
     key: ObjectHandle,
-    who: GcmIv,
+    iv_mode: GcmIv,
     iv: &mut [u8; IV_BYTES],
     aad: &[u8],
     plaintext: &[u8],
 ) -> Result<Vec<u8>, Fault> {
-    let given: &mut [u8] = match who {
+    let iv_param: &mut [u8] = match iv_mode {
         GcmIv::Caller => iv,
         GcmIv::Token => {
             // AWS CloudHSM refuses a buffer that is not zeroed.
@@ -220,21 +220,21 @@ pub fn encrypt(
         // An empty IV makes a Luna generate a 128-bit one.
         GcmIv::Appended => &mut [],
     };
-    let params = GcmParams::new(given, aad, TAG_BITS.into())?;
+    let params = GcmParams::new(iv_param, aad, TAG_BITS.into())?;
     let encrypted = session.encrypt(&Mechanism::AesGcm(params), key, plaintext)?;
-    if who == GcmIv::Appended {
+    if iv_mode == GcmIv::Appended {
         let appended = encrypted.get(plaintext.len() + TAG_BYTES..).filter(|rest| rest.len() == APPENDED_IV_BYTES);
         *iv = appended.and_then(<[u8]>::first_chunk).copied().unwrap_or_default();
     }
     // An HSM whose mode was changed may have encrypted with the all-zero or empty IV.
-    if who != GcmIv::Caller && *iv == [0; IV_BYTES] {
-        return Err(Fault::broken("C_Encrypt", "no HSM-generated IV"));
+    if iv_mode != GcmIv::Caller && *iv == [0; IV_BYTES] {
+        return Err(Fault::bad_result("C_Encrypt", "no HSM-generated IV"));
     }
     Ok(encrypted)
 }
 
 /// Returns the IV and the ciphertext with its tag, in the form that the HSM needs for decryption.
-pub fn parts(iv: [u8; IV_BYTES], encrypted: &[u8]) -> (Vec<u8>, &[u8]) {
+pub fn split_iv(iv: [u8; IV_BYTES], encrypted: &[u8]) -> (Vec<u8>, &[u8]) {
     match encrypted.split_last_chunk::<APPENDED_IV_BYTES>() {
         Some((rest, appended)) if appended.starts_with(&iv) && rest.len() >= TAG_BYTES => (appended.to_vec(), rest),
         _ => (iv.to_vec(), encrypted),
@@ -249,7 +249,7 @@ pub fn decrypt(
     aad: &[u8],
     encrypted: &[u8],
 ) -> Result<SecretBytes, Fault> {
-    let (mut iv, encrypted) = parts(iv, encrypted);
+    let (mut iv, encrypted) = split_iv(iv, encrypted);
     let params = GcmParams::new(&mut iv, aad, TAG_BITS.into())?;
     Ok(session.decrypt(&Mechanism::AesGcm(params), key, encrypted).map(SecretBytes::new)?)
 }

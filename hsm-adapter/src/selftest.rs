@@ -1,11 +1,11 @@
 //! Known-answer tests of an HSM's AES-GCM and AES-KW, run before the HSM is used. The test keys are published values,
 //! held as session objects. An HSM that computes a different result is rejected.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
 use crate::profile::{GcmIv, SelfTest, UnwrapValueLen};
-use crate::seal::{DIGEST_BYTES, IN_TOKEN_MAX_BYTES, decrypt, encrypt};
+use crate::seal::{DIGEST_BYTES, IN_HSM_MAX_BYTES, decrypt, encrypt};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
@@ -60,87 +60,87 @@ pub const KEY_WRAP: &str = "AES-KW (RFC 3394)";
 /// Tests the mechanisms in use, with test vectors if the HSM allows their keys to be imported. Destroys the session
 /// objects that it creates, and does not touch persistent objects.
 pub fn run(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
-    let how = on_bench(session, gcm_iv, value_len, |bench| {
-        bench.gcm()?;
-        bench.largest()?;
-        bench.key_wrap()
+    let method = with_tester(session, gcm_iv, value_len, |tester| {
+        tester.gcm()?;
+        tester.largest_message()?;
+        tester.key_wrap()
     })?;
-    if how == SelfTest::RoundTrip {
+    if method == SelfTest::RoundTrip {
         tracing::warn!("the HSM does not import keys, so it was tested with a round trip instead of test vectors");
     }
-    Ok(how)
+    Ok(method)
 }
 
 /// Tests AES-GCM alone.
 pub fn gcm(session: &Session, gcm_iv: GcmIv) -> Result<SelfTest, Fault> {
-    on_bench(session, gcm_iv, UnwrapValueLen::Unavailable, |bench| bench.gcm())
+    with_tester(session, gcm_iv, UnwrapValueLen::Unavailable, |tester| tester.gcm())
 }
 
 /// Tests AES-GCM with the largest message that the adapter sends to an HSM.
-pub fn largest(session: &Session, gcm_iv: GcmIv) -> Result<(), Fault> {
-    on_bench(session, gcm_iv, UnwrapValueLen::Unavailable, |bench| bench.largest()).map(drop)
+pub fn largest_message(session: &Session, gcm_iv: GcmIv) -> Result<(), Fault> {
+    with_tester(session, gcm_iv, UnwrapValueLen::Unavailable, |tester| tester.largest_message()).map(drop)
 }
 
 /// Tests AES-KW alone.
 pub fn key_wrap(session: &Session, gcm_iv: GcmIv, value_len: UnwrapValueLen) -> Result<SelfTest, Fault> {
-    on_bench(session, gcm_iv, value_len, |bench| bench.key_wrap())
+    with_tester(session, gcm_iv, value_len, |tester| tester.key_wrap())
 }
 
-fn on_bench(
+fn with_tester(
     session: &Session,
     gcm_iv: GcmIv,
     value_len: UnwrapValueLen,
-    test: impl FnOnce(&mut Bench<'_>) -> Result<(), Fault>,
+    test: impl FnOnce(&mut Tester<'_>) -> Result<(), Fault>,
 ) -> Result<SelfTest, Fault> {
-    let mut bench = Bench { session, how: SelfTest::Vectors, gcm_iv, value_len, made: Vec::new() };
-    let outcome = test(&mut bench);
-    let cleared = bench.made.iter().try_for_each(|object| session.destroy_object(*object));
+    let mut tester = Tester { session, method: SelfTest::Vectors, gcm_iv, value_len, created: Vec::new() };
+    let outcome = test(&mut tester);
+    let cleared = tester.created.iter().try_for_each(|object| session.destroy_object(*object));
     outcome?;
     cleared?;
-    Ok(bench.how)
+    Ok(tester.method)
 }
 
 /// The state of a self-test: the session, the HSM's known capabilities, and the objects created.
-struct Bench<'a> {
+struct Tester<'a> {
     session: &'a Session,
-    how: SelfTest,
+    method: SelfTest,
     gcm_iv: GcmIv,
     value_len: UnwrapValueLen,
-    made: Vec<ObjectHandle>,
+    created: Vec<ObjectHandle>,
 }
 
-impl Bench<'_> {
+impl Tester<'_> {
     fn gcm(&mut self) -> Result<(), Fault> {
-        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), kept()])?;
+        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
         let mut iv = GCM_IV;
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &GCM_PLAIN)?;
-        if self.how == SelfTest::Vectors && self.gcm_iv == GcmIv::Caller && sealed != GCM_SEALED {
-            return Err(wrong(GCM));
+        if self.method == SelfTest::Vectors && self.gcm_iv == GcmIv::Caller && sealed != GCM_SEALED {
+            return Err(self_test_failure(GCM));
         }
         let open = |iv: [u8; IV_BYTES], sealed: &[u8]| decrypt(self.session, key, iv, &GCM_AAD, sealed);
-        if !refuses(open(iv, &flipped(&sealed)))? || understood(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN {
-            return Err(wrong(GCM));
+        if !is_rejected(open(iv, &flipped(&sealed)))? || require_accepted(GCM, open(iv, &sealed))?.expose() != GCM_PLAIN {
+            return Err(self_test_failure(GCM));
         }
-        if self.how == SelfTest::Vectors && understood(GCM, open(GCM_IV, &GCM_SEALED))?.expose() != GCM_PLAIN {
-            return Err(wrong(GCM));
+        if self.method == SelfTest::Vectors && require_accepted(GCM, open(GCM_IV, &GCM_SEALED))?.expose() != GCM_PLAIN {
+            return Err(self_test_failure(GCM));
         }
         if self.gcm_iv != GcmIv::Caller {
             let mut next = GCM_IV;
             encrypt(self.session, key, self.gcm_iv, &mut next, &GCM_AAD, &GCM_PLAIN)?;
             // A repeated IV reveals the authentication key (NIST SP 800-38D, appendix A).
             if next == iv {
-                return Err(wrong(GCM));
+                return Err(self_test_failure(GCM));
             }
         }
         Ok(())
     }
 
-    fn largest(&mut self) -> Result<(), Fault> {
-        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), kept()])?;
-        let (mut iv, plain) = (GCM_IV, vec![7; DIGEST_BYTES + IN_TOKEN_MAX_BYTES]);
+    fn largest_message(&mut self) -> Result<(), Fault> {
+        let key = self.key(&GCM_KEY, &[Attribute::Encrypt(true), Attribute::Decrypt(true), sensitive(), non_extractable()])?;
+        let (mut iv, plain) = (GCM_IV, vec![7; DIGEST_BYTES + IN_HSM_MAX_BYTES]);
         let sealed = encrypt(self.session, key, self.gcm_iv, &mut iv, &GCM_AAD, &plain)?;
-        let opened = understood(GCM, decrypt(self.session, key, iv, &GCM_AAD, &sealed))?;
-        if opened.expose() == plain { Ok(()) } else { Err(wrong(GCM)) }
+        let opened = require_accepted(GCM, decrypt(self.session, key, iv, &GCM_AAD, &sealed))?;
+        if opened.expose() == plain { Ok(()) } else { Err(self_test_failure(GCM)) }
     }
 
     /// Tests AES-KW, unless the HSM does not support key wrapping.
@@ -148,49 +148,49 @@ impl Bench<'_> {
         if self.value_len == UnwrapValueLen::Unavailable {
             return Ok(());
         }
-        let wrapping = self.key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), kept()])?;
+        let wrapping = self.key(&KW_KEY, &[Attribute::Wrap(true), Attribute::Unwrap(true), sensitive(), non_extractable()])?;
         let data = self.key(&KW_DATA, &[Attribute::Encrypt(true), sensitive(), Attribute::Extractable(true)])?;
         let wrapped = self.session.wrap_key(&Mechanism::AesKeyWrap, wrapping, data)?;
-        if self.how == SelfTest::Vectors && wrapped != KW_WRAPPED {
-            return Err(wrong(KEY_WRAP));
+        if self.method == SelfTest::Vectors && wrapped != KW_WRAPPED {
+            return Err(self_test_failure(KEY_WRAP));
         }
-        let mut template = vec![Attribute::Decrypt(true), sensitive(), kept()];
+        let mut template = vec![Attribute::Decrypt(true), sensitive(), non_extractable()];
         template.extend(common());
         template.extend(self.value_len.attribute(KEY_BYTES));
         let unwrap = |bytes: &[u8]| {
             self.session.unwrap_key(&Mechanism::AesKeyWrap, wrapping, bytes, &template).map_err(Fault::from)
         };
         let accepted = unwrap(&flipped(&wrapped));
-        self.made.extend(accepted.as_ref().ok());
-        if !refuses(accepted)? {
-            return Err(wrong(KEY_WRAP));
+        self.created.extend(accepted.as_ref().ok());
+        if !is_rejected(accepted)? {
+            return Err(self_test_failure(KEY_WRAP));
         }
-        let back = understood(KEY_WRAP, unwrap(&wrapped))?;
-        self.made.push(back);
+        let unwrapped = require_accepted(KEY_WRAP, unwrap(&wrapped))?;
+        self.created.push(unwrapped);
         // The unwrapped key cannot be read. It is correct if it decrypts what the original key encrypted.
         let mut iv = GCM_IV;
         let sealed = encrypt(self.session, data, self.gcm_iv, &mut iv, &GCM_AAD, &GCM_PLAIN)?;
-        let opened = understood(KEY_WRAP, decrypt(self.session, back, iv, &GCM_AAD, &sealed))?;
-        if opened.expose() == GCM_PLAIN { Ok(()) } else { Err(wrong(KEY_WRAP)) }
+        let opened = require_accepted(KEY_WRAP, decrypt(self.session, unwrapped, iv, &GCM_AAD, &sealed))?;
+        if opened.expose() == GCM_PLAIN { Ok(()) } else { Err(self_test_failure(KEY_WRAP)) }
     }
 
     /// Creates a session key with the published value, or generates one if the HSM does not import keys.
     fn key(&mut self, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
         let template: Vec<_> = common().into_iter().chain(usage.iter().cloned()).collect();
-        if self.how == SelfTest::Vectors {
+        if self.method == SelfTest::Vectors {
             let with_value: Vec<_> = template.iter().cloned().chain([Attribute::Value(value.to_vec())]).collect();
             match self.session.create_object(&with_value).map_err(Fault::from) {
                 Ok(key) => {
-                    self.made.push(key);
+                    self.created.push(key);
                     return Ok(key);
                 }
-                Err(refused) if refused.class == Class::Refused => self.how = SelfTest::RoundTrip,
+                Err(refused) if refused.class == Class::Refused => self.method = SelfTest::RoundTrip,
                 Err(fault) => return Err(fault),
             }
         }
         let with_length: Vec<_> = template.into_iter().chain([Attribute::ValueLen(KEY_BYTES.into())]).collect();
         let key = self.session.generate_key(&Mechanism::AesKeyGen, &with_length)?;
-        self.made.push(key);
+        self.created.push(key);
         Ok(key)
     }
 }
@@ -208,7 +208,7 @@ fn sensitive() -> Attribute {
     Attribute::Sensitive(true)
 }
 
-fn kept() -> Attribute {
+fn non_extractable() -> Attribute {
     Attribute::Extractable(false)
 }
 
@@ -220,7 +220,7 @@ fn flipped(bytes: &[u8]) -> Vec<u8> {
 
 /// Whether the HSM rejected bad data. It may use any error code, even a device error. The next step of the test shows
 /// whether it still works.
-fn refuses<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
+fn is_rejected<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
     match outcome {
         Ok(_) => Ok(false),
         Err(fault) if fault.class == Class::Session => Err(fault),
@@ -229,13 +229,13 @@ fn refuses<T>(outcome: Result<T, Fault>) -> Result<bool, Fault> {
 }
 
 /// Treats the HSM's rejection of valid data as a failed self-test.
-pub fn understood<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result<T, Fault> {
+pub fn require_accepted<T>(mechanism: &str, outcome: Result<T, Fault>) -> Result<T, Fault> {
     outcome.map_err(|fault| match fault.class {
-        Class::Input | Class::Doubt => wrong(mechanism),
+        Class::Input | Class::DataOrDevice => self_test_failure(mechanism),
         _ => fault,
     })
 }
 
-fn wrong(mechanism: &str) -> Fault {
-    configuration(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result")).into()
+fn self_test_failure(mechanism: &str) -> Fault {
+    config_error(format!("the HSM fails the self-test of {mechanism}: it returned an incorrect result")).into()
 }

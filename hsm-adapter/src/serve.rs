@@ -3,12 +3,12 @@
 mod tasks;
 mod vault;
 
-use crate::config::{Config, configuration};
+use crate::config::{Config, config_error};
 use crate::hsm::{Pkcs11Hsm, provision};
-use crate::pairing::{LocalPartner, PAIR_MAX, PAIRING, Partner as _};
-use crate::turn::Turn;
+use crate::pairing::{LocalPartner, PAIRING_TIMEOUT, PAIRING, Partner as _};
+use crate::turn::OpDeadline;
 use crate::wire::{
-    self, Answer, Ask, Bytes, Carried, Chosen, Frame, Hello, Malformed, Opening, Part, Pulse, WireError,
+    self, Response, Request, Bytes, WireResult, HsmSettings, Frame, Hello, Malformed, ProcessTask, PairingRequest, Pulse, WireError,
 };
 use serde::Serialize;
 use std::io::Write as _;
@@ -28,33 +28,33 @@ use tasks::Tasks;
 /// If the other end violates the protocol, or the socket cannot be read.
 pub fn serve(socket: UnixStream, start_log: impl FnOnce(&str, bool) -> Result<(), String>) -> std::io::Result<()> {
     let mut incoming = socket.try_clone()?;
-    let out = Arc::new(Out(Mutex::new(socket)));
+    let out = Arc::new(ResponseWriter(Mutex::new(socket)));
     let Some((id, frame)) = wire::read(&mut incoming)? else { return Ok(()) };
     let hello: Hello = wire::body(&frame).map_err(malformed)?;
     if let Err(why) = start_log(&hello.log_level, hello.log_json) {
-        out.send::<()>(id, &Err(configuration(why)));
+        out.send::<()>(id, &Err(config_error(why)));
         return Ok(());
     }
-    match current(&hello.version).map(|()| hello.opening) {
+    match check_version(&hello.version).map(|()| hello.opening) {
         Err(refused) => out.send::<()>(id, &Err(refused)),
-        Ok(Opening::Serve(token)) => match chosen(token).and_then(Pkcs11Hsm::connect) {
+        Ok(ProcessTask::Serve(settings)) => match load_config(settings).and_then(Pkcs11Hsm::connect) {
             Err(refused) => out.send::<()>(id, &Err(refused)),
             Ok(hsm) => {
                 out.send(id, &Ok(hsm.identity()));
-                let served = answer_all(&mut incoming, &hsm, &out);
+                let result = serve_requests(&mut incoming, &hsm, &out);
                 hsm.shutdown();
-                return served;
+                return result;
             }
         },
-        Ok(Opening::Provision(token)) => out.send(id, &chosen(token).and_then(provision)),
-        Ok(Opening::Pair(token)) => {
+        Ok(ProcessTask::Provision(settings)) => out.send(id, &load_config(settings).and_then(provision)),
+        Ok(ProcessTask::Pair(settings)) => {
             // The node ends this process when pairing takes too long.
-            let turn = Turn::new(PAIRING, PAIR_MAX);
-            match chosen(token).and_then(|token| LocalPartner::open(token, turn).map_err(|fault| fault.error)) {
+            let op_deadline = OpDeadline::new(PAIRING, PAIRING_TIMEOUT);
+            match load_config(settings).and_then(|settings| LocalPartner::open(settings, op_deadline).map_err(|fault| fault.error)) {
                 Err(refused) => out.send::<()>(id, &Err(refused)),
-                Ok((partner, met)) => {
-                    out.send(id, &Ok(met));
-                    return take_part(&mut incoming, partner, &out);
+                Ok((partner, info)) => {
+                    out.send(id, &Ok(info));
+                    return serve_pairing(&mut incoming, partner, &out);
                 }
             }
         }
@@ -67,118 +67,118 @@ fn malformed(e: Malformed) -> std::io::Error {
 }
 
 /// Rejects a node whose version differs from this program's.
-fn current(theirs: &str) -> Result<(), HsmError> {
-    let ours = env!("CARGO_PKG_VERSION");
-    if theirs == ours {
+fn check_version(node_version: &str) -> Result<(), HsmError> {
+    let own_version = env!("CARGO_PKG_VERSION");
+    if node_version == own_version {
         return Ok(());
     }
-    let what = format!("this `hsmd` is version {ours}, but the node is version {theirs}: install both together");
-    Err(configuration(what))
+    let what = format!("this `hsmd` is version {own_version}, but the node is version {node_version}: install both together");
+    Err(config_error(what))
 }
 
 /// Reads the PIN and builds the HSM's configuration.
-fn chosen(token: Chosen) -> Result<Config, HsmError> {
+fn load_config(settings: HsmSettings) -> Result<Config, HsmError> {
     Ok(Config {
-        module: token.module,
-        token_label: token.token_label,
-        token_serial: token.token_serial,
-        pin: token.pin.read()?,
-        workers: token.workers,
-        deadline: Duration::from_millis(token.deadline_ms),
-        role: token.role,
-        recoverable: token.recoverable,
-        mode: token.mode,
-        profile: token.profile,
+        module: settings.module,
+        token_label: settings.token_label,
+        token_serial: settings.token_serial,
+        pin: settings.pin.read()?,
+        workers: settings.workers,
+        deadline: Duration::from_millis(settings.deadline_ms),
+        role: settings.role,
+        recoverable: settings.recoverable,
+        mode: settings.mode,
+        profile: settings.profile,
     })
 }
 
 /// Performs the steps of pairing this HSM with another, as the node requests them.
-fn take_part(incoming: &mut UnixStream, mut partner: LocalPartner, out: &Out) -> std::io::Result<()> {
+fn serve_pairing(incoming: &mut UnixStream, mut partner: LocalPartner, out: &ResponseWriter) -> std::io::Result<()> {
     while let Some((id, frame)) = wire::read(incoming)? {
         match wire::body(&frame).map_err(malformed)? {
-            Part::Transport => out.send(id, &partner.transport()),
-            Part::Bear { one, other } => out.send(id, &partner.generate_transfer_key([one.0, other.0])),
-            Part::Take { wrapped } => out.send(id, &partner.take(wrapped.0)),
-            Part::Forget => out.send(id, &partner.forget()),
-            Part::Prove => out.send(id, &partner.prove()),
-            Part::MustOpen(proof) => out.send(id, &partner.must_open(&proof.into())),
+            PairingRequest::Transport => out.send(id, &partner.generate_transport_key()),
+            PairingRequest::Bear { one, other } => out.send(id, &partner.generate_transfer_key([one.0, other.0])),
+            PairingRequest::Take { wrapped } => out.send(id, &partner.import_transfer_key(wrapped.0)),
+            PairingRequest::Forget => out.send(id, &partner.destroy_transfer_key()),
+            PairingRequest::Prove => out.send(id, &partner.create_proof()),
+            PairingRequest::MustOpen(proof) => out.send(id, &partner.verify_proof(&proof.into())),
         }
     }
     Ok(())
 }
 
 /// Serves requests until the node disconnects. Responses are sent as they become ready, in any order.
-fn answer_all(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<Out>) -> std::io::Result<()> {
+fn serve_requests(incoming: &mut UnixStream, hsm: &Pkcs11Hsm, out: &Arc<ResponseWriter>) -> std::io::Result<()> {
     let tasks = Tasks::start()?;
     while let Some((id, frame)) = wire::read(incoming)? {
-        let ask = wire::body(&frame).map_err(malformed)?;
-        match ask {
-            Ask::Pulse => {
+        let request = wire::body(&frame).map_err(malformed)?;
+        match request {
+            Request::Pulse => {
                 let (hung, workers) = hsm.hung();
                 out.send(id, &Ok(Pulse { hung: u32::try_from(hung).unwrap_or(u32::MAX), stuck: hung >= workers }));
             }
-            ask => tasks.spawn(begin(hsm, id, ask, Arc::clone(out)).map_err(malformed)?),
+            request => tasks.spawn(dispatch(hsm, id, request, Arc::clone(out)).map_err(malformed)?),
         }
     }
     Ok(())
 }
 
 /// Begins an operation; the future sends its answer.
-fn begin(hsm: &dyn Hsm, id: u64, ask: Ask<'_>, out: Arc<Out>) -> Result<Pending<()>, Malformed> {
+fn dispatch(hsm: &dyn Hsm, id: u64, request: Request<'_>, out: Arc<ResponseWriter>) -> Result<Pending<()>, Malformed> {
     let bytes = |bytes: Bytes<'_>| bytes.0.to_vec();
     let secret = |bytes: Bytes<'_>| SecretBytes::new(bytes.0.to_vec());
-    let known = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
+    let parse_scheme = |scheme: u32| HsmScheme::from_number(scheme).ok_or(Malformed);
     let (sealing, object) = (SealingKeyId, ObjectId);
-    Ok(match ask {
-        Ask::SignIdentity { message } => later(hsm.sign_identity(bytes(message)), id, out),
-        Ask::CreateSealingKey { id: key } => later(hsm.create_sealing_key(sealing(key)), id, out),
-        Ask::Seal { id: key, aad, plaintext } => later(hsm.seal(sealing(key), bytes(aad), secret(plaintext)), id, out),
-        Ask::Open { id: key, aad, sealed } => later(hsm.open(sealing(key), bytes(aad), bytes(sealed)), id, out),
-        Ask::DestroySealingKey { id: key } => later(hsm.destroy_sealing_key(sealing(key)), id, out),
-        Ask::CreateSigningKey { id: key, scheme } => {
-            later(hsm.create_signing_key(object(key), known(scheme)?), id, out)
+    Ok(match request {
+        Request::SignIdentity { message } => respond_when_ready(hsm.sign_identity(bytes(message)), id, out),
+        Request::CreateSealingKey { id: key } => respond_when_ready(hsm.create_sealing_key(sealing(key)), id, out),
+        Request::Seal { id: key, aad, plaintext } => respond_when_ready(hsm.seal(sealing(key), bytes(aad), secret(plaintext)), id, out),
+        Request::Open { id: key, aad, sealed } => respond_when_ready(hsm.unseal(sealing(key), bytes(aad), bytes(sealed)), id, out),
+        Request::DestroySealingKey { id: key } => respond_when_ready(hsm.destroy_sealing_key(sealing(key)), id, out),
+        Request::CreateSigningKey { id: key, scheme } => {
+            respond_when_ready(hsm.create_signing_key(object(key), parse_scheme(scheme)?), id, out)
         }
-        Ask::DestroySigningKey { id: key, scheme } => {
-            later(hsm.destroy_signing_key(object(key), known(scheme)?), id, out)
+        Request::DestroySigningKey { id: key, scheme } => {
+            respond_when_ready(hsm.destroy_signing_key(object(key), parse_scheme(scheme)?), id, out)
         }
-        Ask::Sign { id: key, scheme, to_sign } => later(hsm.sign(object(key), known(scheme)?, bytes(to_sign)), id, out),
-        Ask::CreateKek { id: key } => later(hsm.create_kek(KekId(key)), id, out),
-        Ask::ReplicateKek { id: key, transfer } => later(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out),
-        Ask::GenerateDataKey { bytes, under } => {
-            later(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), under.into()), id, out)
+        Request::Sign { id: key, scheme, to_sign } => respond_when_ready(hsm.sign(object(key), parse_scheme(scheme)?, bytes(to_sign)), id, out),
+        Request::CreateKek { id: key } => respond_when_ready(hsm.create_kek(KekId(key)), id, out),
+        Request::ReplicateKek { id: key, transfer } => respond_when_ready(hsm.replicate_kek(KekId(key), bytes(transfer)), id, out),
+        Request::GenerateDataKey { bytes, under } => {
+            respond_when_ready(hsm.generate_data_key(usize::try_from(bytes).unwrap_or(usize::MAX), under.into()), id, out)
         }
-        Ask::Wrap { under, plaintext } => later(hsm.wrap(under.into(), secret(plaintext)), id, out),
-        Ask::Unwrap { under, sealed } => later(hsm.unwrap(under.into(), bytes(sealed)), id, out),
-        Ask::Rewrap { from, sealed, to } => later(hsm.rewrap(from.into(), bytes(sealed), to.into()), id, out),
-        Ask::DestroyKek { id: key } => later(hsm.destroy_kek(KekId(key)), id, out),
-        Ask::CreateRecoverable { key, modulus } => {
-            later(hsm.create_recoverable(key.try_into()?, bytes(modulus)), id, out)
+        Request::Wrap { under, plaintext } => respond_when_ready(hsm.wrap(under.into(), secret(plaintext)), id, out),
+        Request::Unwrap { under, sealed } => respond_when_ready(hsm.unwrap(under.into(), bytes(sealed)), id, out),
+        Request::Rewrap { from, sealed, to } => respond_when_ready(hsm.rewrap(from.into(), bytes(sealed), to.into()), id, out),
+        Request::DestroyKek { id: key } => respond_when_ready(hsm.destroy_kek(KekId(key)), id, out),
+        Request::CreateRecoverable { key, modulus } => {
+            respond_when_ready(hsm.create_recoverable(key.try_into()?, bytes(modulus)), id, out)
         }
-        Ask::RestoreKey { key, carrier, wrapped } => {
-            later(hsm.restore_key(key.try_into()?, secret(carrier), bytes(wrapped)), id, out)
+        Request::RestoreKey { key, carrier, wrapped } => {
+            respond_when_ready(hsm.restore_key(key.try_into()?, secret(carrier), bytes(wrapped)), id, out)
         }
-        Ask::Vault(ask) => vault::begin(hsm, id, ask, out),
-        Ask::Status => {
+        Request::Vault(request) => vault::dispatch(hsm, id, request, out),
+        Request::Status => {
             let status = hsm.status();
-            later(Box::pin(async move { Ok(status.await) }), id, out)
+            respond_when_ready(Box::pin(async move { Ok(status.await) }), id, out)
         }
         // `answer_all` handles liveness probes itself, without the HSM.
-        Ask::Pulse => return Err(Malformed),
+        Request::Pulse => return Err(Malformed),
     })
 }
 
-fn later<T: Carried>(outcome: Pending<Result<T, HsmError>>, id: u64, out: Arc<Out>) -> Pending<()> {
+fn respond_when_ready<T: WireResult>(outcome: Pending<Result<T, HsmError>>, id: u64, out: Arc<ResponseWriter>) -> Pending<()> {
     Box::pin(async move { out.send(id, &outcome.await) })
 }
 
 /// The socket that takes answers to the node.
-struct Out(Mutex<UnixStream>);
+struct ResponseWriter(Mutex<UnixStream>);
 
-impl Out {
-    fn send<T: Carried>(&self, id: u64, outcome: &Result<T, HsmError>) {
+impl ResponseWriter {
+    fn send<T: WireResult>(&self, id: u64, outcome: &Result<T, HsmError>) {
         self.write(match outcome {
-            Ok(result) => framed(id, &result.pack()),
-            Err(error) => framed(id, &Answer::Failed(WireError::from(error))),
+            Ok(result) => encode_response(id, &result.pack()),
+            Err(error) => encode_response(id, &Response::Failed(WireError::from(error))),
         });
     }
 
@@ -194,10 +194,10 @@ impl Out {
 }
 
 /// Encodes a response frame, or an error frame if the response is too long.
-fn framed(id: u64, answer: &(impl Serialize + ?Sized)) -> Option<Frame> {
-    wire::frame(id, &answer).or_else(|| {
+fn encode_response(id: u64, response: &(impl Serialize + ?Sized)) -> Option<Frame> {
+    wire::frame(id, &response).or_else(|| {
         let code = "a response that is too long".into();
-        wire::frame(id, &Answer::Failed(WireError::Device { operation: "an operation".into(), code }))
+        wire::frame(id, &Response::Failed(WireError::Device { operation: "an operation".into(), code }))
     })
 }
 

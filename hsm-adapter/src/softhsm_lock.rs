@@ -25,7 +25,7 @@ const SYSTEM_CONFS: [&str; 2] = ["/etc/softhsm/softhsm2.conf", "/etc/softhsm2.co
 pub struct TokenDirectory(Option<PathBuf>);
 
 /// The lock; released on drop.
-pub struct Locked(File);
+pub struct DirectoryLock(File);
 
 impl TokenDirectory {
     /// Finds the directory before the module is initialized, so the module cannot be asked what it is. It counts as
@@ -35,8 +35,8 @@ impl TokenDirectory {
         let conf = match std::env::var_os("SOFTHSM2_CONF") {
             Some(file) => std::fs::read_to_string(file).ok(),
             None if is_named => {
-                let of_user = std::env::var_os("HOME").map(|home| Path::new(&home).join(USER_CONF));
-                let mut files = of_user.into_iter().chain(SYSTEM_CONFS.map(PathBuf::from));
+                let user_conf = std::env::var_os("HOME").map(|home| Path::new(&home).join(USER_CONF));
+                let mut files = user_conf.into_iter().chain(SYSTEM_CONFS.map(PathBuf::from));
                 files.find_map(|file| std::fs::read_to_string(file).ok())
             }
             None => None,
@@ -45,22 +45,22 @@ impl TokenDirectory {
     }
 
     /// Takes the lock for a call that writes SoftHSM's token files.
-    pub fn write(&self) -> Option<Locked> {
+    pub fn write(&self) -> Option<DirectoryLock> {
         self.lock(File::try_lock)
     }
 
     /// Takes the lock for calls that only read them.
-    pub fn read(&self) -> Option<Locked> {
+    pub fn read(&self) -> Option<DirectoryLock> {
         self.lock(File::try_lock_shared)
     }
 
     /// If the lock cannot be taken, the call proceeds without it. At worst the call fails, and the module reports a
     /// missing directory itself.
-    fn lock(&self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Option<Locked> {
+    fn lock(&self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Option<DirectoryLock> {
         let (directory, end) = (File::open(self.0.as_ref()?).ok()?, Instant::now() + WAIT_MAX);
         loop {
             match try_lock(&directory) {
-                Ok(()) => return Some(Locked(directory)),
+                Ok(()) => return Some(DirectoryLock(directory)),
                 Err(TryLockError::WouldBlock) if Instant::now() < end => std::thread::sleep(POLL),
                 Err(error) => {
                     tracing::warn!(%error, "cannot lock SoftHSM's token directory; continuing without the lock");
@@ -71,7 +71,7 @@ impl TokenDirectory {
     }
 }
 
-impl Drop for Locked {
+impl Drop for DirectoryLock {
     fn drop(&mut self) {
         // Closing is not enough while a forked child has a copy of the descriptor.
         let _released_on_close = self.0.unlock();

@@ -1,6 +1,6 @@
 //! Recognizes modules that record the calls passing through them, the PIN included (S-4.5).
 
-use crate::config::configuration;
+use crate::config::config_error;
 use std::path::Path;
 use tally_domain::ports::hsm::HsmError;
 
@@ -12,24 +12,24 @@ const NAME: &str = "pkcs11-spy";
 const VARIABLE: &[u8] = b"PKCS11SPY";
 
 /// Whether the file has the name of such a module.
-pub fn is_named(path: &Path) -> bool {
+pub fn has_spy_name(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().to_ascii_lowercase().contains(NAME))
 }
 
 /// Whether the file contains `VARIABLE`. A file that cannot be read cannot be loaded either.
-pub fn is_inside(path: &Path) -> bool {
+pub fn has_spy_marker(path: &Path) -> bool {
     std::fs::read(path).is_ok_and(|bytes| bytes.windows(VARIABLE.len()).any(|part| part == VARIABLE))
 }
 
 /// Whether a module describes itself as a spy.
-pub fn says_so(manufacturer: &str, description: &str) -> bool {
+pub fn reports_as_spy(manufacturer: &str, description: &str) -> bool {
     let word = |text: &str| text.to_ascii_lowercase().split(|c: char| !c.is_alphanumeric()).any(|word| word == "spy");
     word(manufacturer) || word(description)
 }
 
 /// The error for such a module.
 pub fn refused(path: &Path) -> HsmError {
-    configuration(format!(
+    config_error(format!(
         "the module `{}` logs the data that passes through it, including the PIN, so it is refused in production \
          mode",
         path.display()
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn s_4_5_spy_module_is_detected_by_name_and_by_its_reported_info() {
         for name in ["/usr/lib/pkcs11-spy.so", "pkcs11-spy.so.0", "/opt/PKCS11-SPY.SO"] {
-            assert!(is_named(Path::new(name)), "{name}");
+            assert!(has_spy_name(Path::new(name)), "{name}");
         }
-        assert!(!is_named(Path::new("/usr/lib/pkcs11-spy/libsofthsm2.so")));
-        assert!(says_so("OpenSC Project", "PKCS#11 Spy"));
-        assert!(!says_so("Spyrus", "PKCS#11 module"));
+        assert!(!has_spy_name(Path::new("/usr/lib/pkcs11-spy/libsofthsm2.so")));
+        assert!(reports_as_spy("OpenSC Project", "PKCS#11 Spy"));
+        assert!(!reports_as_spy("Spyrus", "PKCS#11 module"));
     }
 }

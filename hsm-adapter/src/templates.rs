@@ -33,34 +33,34 @@ impl Templates {
     /// All that PKCS#11 defines.
     pub const STANDARD: Self = Self { public_objects: true, sign_recover: true, allowed_mechanisms: true };
 
-    const LEAST: Self = Self { public_objects: false, sign_recover: false, allowed_mechanisms: false };
+    const MINIMAL: Self = Self { public_objects: false, sign_recover: false, allowed_mechanisms: false };
 
     /// Adapts a template to this HSM, preserving the order of attributes.
-    pub fn fit(self, template: impl IntoIterator<Item = Attribute>) -> Vec<Attribute> {
-        let fitted = template.into_iter().filter_map(|attribute| match attribute {
+    pub fn adapt(self, template: impl IntoIterator<Item = Attribute>) -> Vec<Attribute> {
+        let adapted = template.into_iter().filter_map(|attribute| match attribute {
             Attribute::Private(false) if !self.public_objects => Some(Attribute::Private(true)),
             Attribute::SignRecover(_) if !self.sign_recover => None,
             Attribute::AllowedMechanisms(_) if !self.allowed_mechanisms => None,
             other => Some(other),
         });
-        fitted.collect()
+        adapted.collect()
     }
 
     /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
     pub(crate) fn probe(session: &Session) -> Result<Option<Self>, Fault> {
         for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
-            let takes = |templates| match resident::try_pair(session, scheme, templates, |_| Ok(())) {
+            let accepts = |templates| match resident::try_pair(session, scheme, templates, |_| Ok(())) {
                 Err(fault) if fault.class == Class::Refused => Ok(false),
                 outcome => outcome.map(|()| true),
             };
-            if takes(Self::STANDARD)? {
+            if accepts(Self::STANDARD)? {
                 return Ok(Some(Self::STANDARD));
             }
-            if takes(Self::LEAST)? {
+            if accepts(Self::MINIMAL)? {
                 return Ok(Some(Self {
-                    public_objects: takes(Self { public_objects: true, ..Self::LEAST })?,
-                    sign_recover: takes(Self { sign_recover: true, ..Self::LEAST })?,
-                    allowed_mechanisms: takes(Self { allowed_mechanisms: true, ..Self::LEAST })?,
+                    public_objects: accepts(Self { public_objects: true, ..Self::MINIMAL })?,
+                    sign_recover: accepts(Self { sign_recover: true, ..Self::MINIMAL })?,
+                    allowed_mechanisms: accepts(Self { allowed_mechanisms: true, ..Self::MINIMAL })?,
                 }));
             }
         }
@@ -68,12 +68,12 @@ impl Templates {
     }
 
     /// The refused attributes, by their names in the standard.
-    pub(crate) fn refused(self) -> String {
+    pub(crate) fn rejected_attributes(self) -> String {
         let all = [
             (self.public_objects, "CKA_PRIVATE = false"),
             (self.sign_recover, "CKA_SIGN_RECOVER"),
             (self.allowed_mechanisms, "CKA_ALLOWED_MECHANISMS"),
         ];
-        all.iter().filter(|(taken, _)| !taken).map(|(_, name)| *name).collect::<Vec<_>>().join(" and ")
+        all.iter().filter(|(accepted, _)| !accepted).map(|(_, name)| *name).collect::<Vec<_>>().join(" and ")
     }
 }

@@ -2,7 +2,7 @@
 
 pub mod frames;
 
-use crate::config::{Config, Mode, Role, configuration};
+use crate::config::{Config, Mode, Role, config_error};
 use crate::pin::read_pin_file;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -55,13 +55,13 @@ impl SoftHsmToken {
     /// [`HsmError::Configuration`], with [`MISSING`] where SoftHSM is not installed.
     pub fn create(dir: &Path, label: &str) -> Result<Self, HsmError> {
         let module = Self::module()?;
-        let conf = prepare(dir).map_err(|e| configuration(format!("`{}`: {e}", dir.display())))?;
+        let conf = prepare(dir).map_err(|e| config_error(format!("`{}`: {e}", dir.display())))?;
         let args = ["--init-token", "--free", "--label", label, "--so-pin", PIN, "--pin", PIN];
-        let made = softhsm(&conf, &args)?;
+        let output = softhsm(&conf, &args)?;
         // Parse "... is reassigned to slot 123". Only the slot number distinguishes SoftHSM tokens with the same label.
-        let slot = made.split_ascii_whitespace().next_back().unwrap_or_default().to_owned();
+        let slot = output.split_ascii_whitespace().next_back().unwrap_or_default().to_owned();
         let serial = serial_of(&softhsm(&conf, &["--show-slots"])?, &slot);
-        let serial = serial.ok_or_else(|| configuration(format!("softhsm2-util shows no slot `{slot}`")))?;
+        let serial = serial.ok_or_else(|| config_error(format!("softhsm2-util shows no slot `{slot}`")))?;
         Ok(Self { module, label: label.into(), serial, pin_file: dir.join("pin"), env: (SOFTHSM_ENV, conf) })
     }
 
@@ -70,7 +70,7 @@ impl SoftHsmToken {
     /// # Errors
     /// [`HsmError::Configuration`] with [`MISSING`].
     pub fn module() -> Result<PathBuf, HsmError> {
-        MODULES.iter().map(PathBuf::from).find(|p| p.exists()).ok_or_else(|| configuration(MISSING.into()))
+        MODULES.iter().map(PathBuf::from).find(|p| p.exists()).ok_or_else(|| config_error(MISSING.into()))
     }
 
     /// An adapter configuration for this SoftHSM token.
@@ -117,18 +117,18 @@ fn softhsm(conf: &Path, args: &[&str]) -> Result<String, HsmError> {
         .args(args)
         .env(SOFTHSM_ENV, conf)
         .output()
-        .map_err(|_| configuration(MISSING.into()))?;
+        .map_err(|_| config_error(MISSING.into()))?;
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     } else {
         let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(configuration(format!("softhsm2-util failed: {why}")))
+        Err(config_error(format!("softhsm2-util failed: {why}")))
     }
 }
 
 /// Extracts a slot's serial number from the output of `softhsm2-util --show-slots`.
-fn serial_of(shown: &str, slot: &str) -> Option<String> {
+fn serial_of(listing: &str, slot: &str) -> Option<String> {
     let heading = format!("Slot {slot}");
-    let mut lines = shown.lines().skip_while(|l| l.trim() != heading);
+    let mut lines = listing.lines().skip_while(|l| l.trim() != heading);
     lines.find_map(|l| l.trim().strip_prefix("Serial number:")).map(|s| s.trim().to_owned())
 }

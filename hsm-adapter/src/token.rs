@@ -1,10 +1,10 @@
 //! One HSM (a PKCS#11 token): its login, which a dedicated session holds, and the handles of its keys.
 
 use crate::fault::{Class, Fault};
-use crate::gate::Inside;
+use crate::gate::ModuleGuard;
 use crate::keys::Key;
 use crate::module::Module;
-use crate::turn::{Turn, wait};
+use crate::turn::{OpDeadline, wait};
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState, UserType};
@@ -18,7 +18,7 @@ use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{HsmError, PinState};
 
 /// How long the last user of a login waits in order to log out.
-const LOG_OUT_MAX: Duration = Duration::from_secs(1);
+const LOGOUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Assigns unique numbers to this process's sessions, because modules reuse their own session handles.
 static SESSIONS: AtomicU64 = AtomicU64::new(0);
@@ -28,7 +28,7 @@ static SESSIONS: AtomicU64 = AtomicU64::new(0);
 type Handles = HashMap<Key, HashMap<u64, ObjectHandle>>;
 
 /// An HSM. The value lives as long as the process, so that a rejected PIN is remembered.
-pub struct Token {
+pub struct Pkcs11Token {
     pub module: &'static Module,
     pub label: String,
     pub serial: String,
@@ -37,67 +37,67 @@ pub struct Token {
     pub hardware: String,
     pub firmware: String,
     slot: Mutex<Slot>,
-    keeper: Mutex<Keeper>,
+    login_state: Mutex<LoginState>,
     returned: Condvar,
     handles: Mutex<Handles>,
 }
 
 /// A session, and the module initialization that it belongs to. After a reinitialization, another session may have the
-/// same handle. The session is therefore closed only by [`Opened::close`], never on drop.
-pub struct Opened {
+/// same handle. The session is therefore closed only by [`OpenSession::close`], never on drop.
+pub struct OpenSession {
     session: Session,
-    start: u64,
+    init_generation: u64,
     number: u64,
 }
 
 /// The login state. PKCS#11 has one login for all sessions of a process, and ends it when the last session closes.
-enum Keeper {
+enum LoginState {
     /// Not logged in, because nothing is using the HSM.
-    Out,
+    LoggedOut,
     /// Logged in, with `users` as the reference count.
-    In { session: Opened, users: u32 },
+    Active { session: OpenSession, users: u32 },
     /// The PIN was rejected. This is final, because an HSM locks after a few attempts.
     Refused { users: u32 },
     /// Taken by a thread that is calling the module and may never come back.
-    Away,
+    CheckedOut,
 }
 
 /// The login state while a thread has taken it. Dropping this puts it back.
-struct Taken {
-    token: &'static Token,
-    keeper: Keeper,
+struct LoginStateGuard {
+    token: &'static Pkcs11Token,
+    login_state: LoginState,
 }
 
 /// One use of the login; dropping the last one logs out.
-pub struct LoggedIn(&'static Token);
+pub struct LoginGuard(&'static Pkcs11Token);
 
-impl Drop for LoggedIn {
+impl Drop for LoginGuard {
     fn drop(&mut self) {
         // This is a forked copy: the login is the parent's.
         if !self.0.module.owner.is_current() {
             return;
         }
-        let turn = Turn::new("logging out", LOG_OUT_MAX);
-        self.0.module.leave();
-        let (Some(_inside), Some(mut taken)) = (self.0.module.gate.enter(turn.due), self.0.take_keeper(&turn)) else {
+        let op_deadline = OpDeadline::new("logging out", LOGOUT_TIMEOUT);
+        self.0.module.remove_user();
+        let (Some(_inside), Some(mut guard)) = (self.0.module.gate.enter(op_deadline.due), self.0.take_login_state(&op_deadline)) else {
             tracing::warn!("the HSM stays logged in: a call into the module is hung");
             return;
         };
-        let (Keeper::In { users, .. } | Keeper::Refused { users }) = &mut taken.keeper else { return };
+        let (LoginState::Active { users, .. } | LoginState::Refused { users }) = &mut guard.login_state else { return };
         *users = users.saturating_sub(1);
-        if *users == 0 && matches!(taken.keeper, Keeper::In { .. }) {
-            if let Keeper::In { session, .. } = std::mem::replace(&mut taken.keeper, Keeper::Out) {
+        if *users == 0 && matches!(guard.login_state, LoginState::Active { .. }) {
+            if let LoginState::Active { session, .. } = std::mem::replace(&mut guard.login_state, LoginState::LoggedOut) {
                 session.close(self.0.module);
             }
-            self.0.forget_handles();
+            self.0.clear_handles();
         }
     }
 }
 
-impl Opened {
+impl OpenSession {
     /// Returns the session, unless the module has since been reinitialized.
     pub fn get(&self, module: &Module) -> Option<&Session> {
-        (self.start == module.start()).then_some(&self.session)
+        (self.init_generation == module.init_generation()).then_some(&self.session)
     }
 
     /// Closes the session only if the module still knows it. Otherwise its handle may now belong to another session.
@@ -110,14 +110,14 @@ impl Opened {
     }
 }
 
-impl Drop for Taken {
+impl Drop for LoginStateGuard {
     fn drop(&mut self) {
-        *self.token.keeper() = std::mem::replace(&mut self.keeper, Keeper::Away);
+        *self.token.login_state() = std::mem::replace(&mut self.login_state, LoginState::CheckedOut);
         self.token.returned.notify_all();
     }
 }
 
-impl Token {
+impl Pkcs11Token {
     /// The label, serial number and manufacturer, which together identify the HSM.
     pub fn names(&self) -> [&str; 3] {
         [&self.label, &self.serial, &self.manufacturer]
@@ -133,14 +133,14 @@ impl Token {
             hardware: info.hardware_version().to_string(),
             firmware: info.firmware_version().to_string(),
             slot: Mutex::new(slot),
-            keeper: Mutex::new(Keeper::Out),
+            login_state: Mutex::new(LoginState::LoggedOut),
             returned: Condvar::new(),
             handles: Mutex::default(),
         }
     }
 
     /// Whether `info` describes this HSM.
-    pub fn is(&self, info: &TokenInfo) -> bool {
+    pub fn matches(&self, info: &TokenInfo) -> bool {
         self.label == info.label() && self.serial == info.serial_number()
     }
 
@@ -150,39 +150,39 @@ impl Token {
     }
 
     /// Records the HSM's current slot.
-    pub fn moved_to(&self, slot: Slot) {
+    pub fn set_slot(&self, slot: Slot) {
         *self.slot.lock().unwrap_or_else(PoisonError::into_inner) = slot;
     }
 
     /// Logs in, or shares the existing login. The PIN is tried only if there is no login yet.
-    pub fn log_in(&'static self, pin: &SecretBytes, turn: &Turn, _inside: &Inside) -> Result<LoggedIn, Fault> {
-        let mut taken = self.take_keeper(turn).ok_or_else(|| turn.late())?;
-        match &mut taken.keeper {
-            Keeper::Refused { .. } => return Err(HsmError::PinRefused.into()),
-            Keeper::In { users, .. } => *users += 1,
-            Keeper::Out | Keeper::Away => {
+    pub fn log_in(&'static self, pin: &SecretBytes, op_deadline: &OpDeadline, _inside: &ModuleGuard) -> Result<LoginGuard, Fault> {
+        let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
+        match &mut guard.login_state {
+            LoginState::Refused { .. } => return Err(HsmError::PinRefused.into()),
+            LoginState::Active { users, .. } => *users += 1,
+            LoginState::LoggedOut | LoginState::CheckedOut => {
                 let session = self.open_session()?;
                 if let Err(fault) = try_pin(self.module, &session.session, pin) {
                     session.close(self.module);
-                    latch(&mut taken.keeper, 0, &fault);
+                    latch_pin_refusal(&mut guard.login_state, 0, &fault);
                     return Err(fault);
                 }
-                taken.keeper = Keeper::In { session, users: 1 };
+                guard.login_state = LoginState::Active { session, users: 1 };
             }
         }
-        self.module.settle();
-        Ok(LoggedIn(self))
+        self.module.add_user();
+        Ok(LoginGuard(self))
     }
 
     /// Restores the login after a session was lost, and clears the cached handles, which may have changed.
-    pub fn renew_login(&'static self, pin: &SecretBytes, turn: &Turn) -> Result<(), Fault> {
-        let mut taken = self.take_keeper(turn).ok_or_else(|| turn.late())?;
-        self.forget_handles();
-        let (session, users) = match &mut taken.keeper {
-            Keeper::In { session, users } => (session, *users),
-            Keeper::Refused { .. } => return Err(HsmError::PinRefused.into()),
+    pub fn renew_login(&'static self, pin: &SecretBytes, op_deadline: &OpDeadline) -> Result<(), Fault> {
+        let mut guard = self.take_login_state(op_deadline).ok_or_else(|| op_deadline.timeout_fault())?;
+        self.clear_handles();
+        let (session, users) = match &mut guard.login_state {
+            LoginState::Active { session, users } => (session, *users),
+            LoginState::Refused { .. } => return Err(HsmError::PinRefused.into()),
             // Only a worker that hung and was left behind at shutdown gets here.
-            Keeper::Out | Keeper::Away => return Err(Fault::broken("C_Login", "shut down")),
+            LoginState::LoggedOut | LoginState::CheckedOut => return Err(Fault::bad_result("C_Login", "shut down")),
         };
         let state = session.get(self.module).map(|s| s.get_session_info().map(|i| i.session_state()));
         let outcome = match state {
@@ -195,13 +195,13 @@ impl Token {
                 outcome
             }
         };
-        outcome.inspect_err(|e| latch(&mut taken.keeper, users, e))
+        outcome.inspect_err(|e| latch_pin_refusal(&mut guard.login_state, users, e))
     }
 
     /// A new session of this process's login.
-    pub fn open_session(&self) -> Result<Opened, Fault> {
-        let (start, number) = (self.module.start(), SESSIONS.fetch_add(1, Ordering::Relaxed));
-        Ok(Opened { session: self.module.context.open_rw_session_no_drop(self.slot())?, start, number })
+    pub fn open_session(&self) -> Result<OpenSession, Fault> {
+        let (init_generation, number) = (self.module.init_generation(), SESSIONS.fetch_add(1, Ordering::Relaxed));
+        Ok(OpenSession { session: self.module.context.open_rw_session_no_drop(self.slot())?, init_generation, number })
     }
 
     /// The information that the HSM reports about itself, such as its PIN state and session limit.
@@ -211,15 +211,15 @@ impl Token {
     }
 
     /// Whether the HSM has rejected our PIN.
-    pub fn has_refused(&self) -> bool {
-        matches!(*self.keeper(), Keeper::Refused { .. })
+    pub fn is_pin_refused(&self) -> bool {
+        matches!(*self.login_state(), LoginState::Refused { .. })
     }
 
     /// Derives the PIN state from `info` and from our own login attempt.
     pub fn pin_state(&self, info: &TokenInfo) -> PinState {
         if info.user_pin_locked() {
             PinState::Locked
-        } else if self.has_refused() {
+        } else if self.is_pin_refused() {
             PinState::Refused
         } else if info.user_pin_final_try() {
             PinState::FinalTry
@@ -232,21 +232,21 @@ impl Token {
 
     /// Returns this session's cached handle for a key. Use the handle without releasing the lock under which it was
     /// read.
-    pub fn handle(&self, session: &Opened, key: Key) -> Option<ObjectHandle> {
+    pub fn handle(&self, session: &OpenSession, key: Key) -> Option<ObjectHandle> {
         self.handles().get(&key)?.get(&session.number).copied()
     }
 
     /// Remembers a handle for the session that found it.
-    pub fn remember(&self, session: &Opened, key: Key, handle: ObjectHandle) {
+    pub fn cache_handle(&self, session: &OpenSession, key: Key, handle: ObjectHandle) {
         self.handles().entry(key).or_default().insert(session.number, handle);
     }
 
     /// Forgets the handles of a key in all sessions.
-    pub fn forget(&self, key: Key) {
+    pub fn evict_handles(&self, key: Key) {
         self.handles().remove(&key);
     }
 
-    fn forget_handles(&self) {
+    fn clear_handles(&self) {
         self.handles().clear();
     }
 
@@ -254,25 +254,25 @@ impl Token {
         self.handles.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keeper(&self) -> MutexGuard<'_, Keeper> {
-        self.keeper.lock().unwrap_or_else(PoisonError::into_inner)
+    fn login_state(&self) -> MutexGuard<'_, LoginState> {
+        self.login_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the login state, so that the module can be called without holding a mutex. Returns `None` if another
     /// thread holds it past the deadline.
-    fn take_keeper(&'static self, turn: &Turn) -> Option<Taken> {
-        let mut keeper = self.keeper();
-        while matches!(*keeper, Keeper::Away) {
-            keeper = wait(&self.returned, keeper, turn.due)?;
+    fn take_login_state(&'static self, op_deadline: &OpDeadline) -> Option<LoginStateGuard> {
+        let mut login_state = self.login_state();
+        while matches!(*login_state, LoginState::CheckedOut) {
+            login_state = wait(&self.returned, login_state, op_deadline.due)?;
         }
-        Some(Taken { token: self, keeper: std::mem::replace(&mut *keeper, Keeper::Away) })
+        Some(LoginStateGuard { token: self, login_state: std::mem::replace(&mut *login_state, LoginState::CheckedOut) })
     }
 }
 
-fn latch(keeper: &mut Keeper, users: u32, fault: &Fault) {
+fn latch_pin_refusal(login_state: &mut LoginState, users: u32, fault: &Fault) {
     if fault.class == Class::Auth {
         tracing::error!("the HSM refused the PIN; it will not be retried");
-        *keeper = Keeper::Refused { users };
+        *login_state = LoginState::Refused { users };
     }
 }
 

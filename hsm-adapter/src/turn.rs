@@ -7,27 +7,27 @@ use tally_domain::ports::hsm::HsmError;
 
 /// One operation and its deadline.
 #[derive(Clone, Copy)]
-pub struct Turn {
+pub struct OpDeadline {
     /// The name of the operation, for errors.
     pub operation: &'static str,
     /// The deadline. By then the caller has received either a result or a timeout.
     pub due: Instant,
 }
 
-impl Turn {
-    /// Sets the deadline to `after` from now.
-    pub fn new(operation: &'static str, after: Duration) -> Self {
-        Self { operation, due: Instant::now() + after }
+impl OpDeadline {
+    /// Sets the deadline to `timeout` from now.
+    pub fn new(operation: &'static str, timeout: Duration) -> Self {
+        Self { operation, due: Instant::now() + timeout }
     }
 
     /// The fault for an operation that has no time left.
-    pub fn late(&self) -> Fault {
-        Fault { class: Class::Late, error: HsmError::Deadline { operation: self.operation, started: false } }
+    pub fn timeout_fault(&self) -> Fault {
+        Fault { class: Class::Timeout, error: HsmError::Deadline { operation: self.operation, started: false } }
     }
 }
 
 /// Waits for a change until `due`; `None` if it is past.
 pub fn wait<'a, T>(changed: &Condvar, guard: MutexGuard<'a, T>, due: Instant) -> Option<MutexGuard<'a, T>> {
-    let left = due.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;
-    Some(changed.wait_timeout(guard, left).unwrap_or_else(PoisonError::into_inner).0)
+    let remaining = due.checked_duration_since(Instant::now()).filter(|remaining| !remaining.is_zero())?;
+    Some(changed.wait_timeout(guard, remaining).unwrap_or_else(PoisonError::into_inner).0)
 }

@@ -12,11 +12,11 @@ mod part;
 mod status;
 mod vault;
 
-pub use answer::{Answer, Carried, Pulse, outcome};
-pub use ask::{Ask, Chosen, Hello, Opening};
+pub use answer::{Response, WireResult, Pulse, outcome};
+pub use ask::{Request, HsmSettings, Hello, ProcessTask};
 pub use fault::WireError;
-pub use part::Part;
-pub use vault::{Made, VaultAsk};
+pub use part::PairingRequest;
+pub use vault::{WireRowSeal, VaultRequest};
 
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};

@@ -6,20 +6,20 @@ mod resident;
 mod transfer;
 mod vault;
 
-pub use transfer::{Proof, Transport, oaep};
+pub use transfer::{Proof, TransportKey, oaep};
 use vault::StrictKeys;
 
 use crate::config::Role;
 use crate::fault::{Class, Fault};
-use crate::gate::{Hold, WorkerId};
+use crate::gate::{ObjectLock, WorkerId};
 use crate::identity;
-use crate::iv::{IV_BYTES, Ivs};
-use crate::keys::{self, Key, Rules, generate};
+use crate::iv::{IV_BYTES, IvGenerator};
+use crate::keys::{self, Key, KeyRules, generate};
 use crate::profile::{Capabilities, GcmIv, Profile};
 use crate::seal;
 use crate::templates::Templates;
-use crate::token::{Opened, Token};
-use crate::turn::Turn;
+use crate::token::{OpenSession, Pkcs11Token};
+use crate::turn::OpDeadline;
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState};
 use std::cell::RefCell;
@@ -38,18 +38,18 @@ const PROBE: &[u8] = b"tally/v1/identity-probe";
 const RETRIES_MAX: u32 = 2;
 
 /// How long a worker waits for the gate in order to close its session.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether an operation runs for the first time, or again after its session was lost, with an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Try {
+pub enum Attempt {
     First,
-    Again,
+    Retry,
 }
 
 /// The state that all workers of one HSM share.
 pub struct SharedState {
-    pub token: &'static Token,
+    pub token: &'static Pkcs11Token,
     pub pin: SecretBytes,
     /// The operator's profile of the HSM's capabilities, or else the built-in profile of its model.
     pub profile: Profile,
@@ -59,18 +59,18 @@ pub struct SharedState {
     pub role: Role,
     /// Whether the node has a recovery key.
     pub recoverable: bool,
-    pub ivs: Ivs,
+    pub ivs: IvGenerator,
     /// Counts the requests to discard all unwrapped data keys. Each session compares it with its own count before it
     /// uses a data key.
-    pub forgotten: AtomicU64,
+    pub discard_count: AtomicU64,
 }
 
 /// One session and what is needed to replace it.
 pub struct WorkerSession {
     id: WorkerId,
     shared: Arc<SharedState>,
-    turn: Turn,
-    session: Option<Opened>,
+    op_deadline: OpDeadline,
+    session: Option<OpenSession>,
     /// Data keys that this session has unwrapped.
     strict: RefCell<StrictKeys>,
 }
@@ -78,79 +78,79 @@ pub struct WorkerSession {
 impl WorkerSession {
     /// A worker without a session; it opens one for its first operation.
     pub fn new(id: WorkerId, shared: Arc<SharedState>) -> Self {
-        Self { id, shared, turn: Turn::new("nothing", Duration::ZERO), session: None, strict: RefCell::default() }
+        Self { id, shared, op_deadline: OpDeadline::new("nothing", Duration::ZERO), session: None, strict: RefCell::default() }
     }
 
     /// Runs an operation. Retries on a new session if the session, login or a handle was lost and the deadline has not
     /// passed.
-    pub fn run<T>(&mut self, turn: &Turn, work: impl Fn(&Self, Try) -> Result<T, Fault>) -> Result<T, Fault> {
-        self.turn = *turn;
-        let _inside = self.shared.token.module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
-        let (mut attempt, mut left) = (Try::First, RETRIES_MAX);
+    pub fn run<T>(&mut self, op_deadline: &OpDeadline, work: impl Fn(&Self, Attempt) -> Result<T, Fault>) -> Result<T, Fault> {
+        self.op_deadline = *op_deadline;
+        let _inside = self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        let (mut attempt, mut retries_left) = (Attempt::First, RETRIES_MAX);
         loop {
-            let (fault, asked) = match self.ready() {
-                Err(fault) => (unusable(fault, left), attempt),
+            let (fault, next_attempt) = match self.ensure_session() {
+                Err(fault) => (escalate_after_retries(fault, retries_left), attempt),
                 Ok(()) => match work(self, attempt) {
-                    Ok(done) => return Ok(done),
-                    Err(fault) => (self.weigh(fault), Try::Again),
+                    Ok(value) => return Ok(value),
+                    Err(fault) => (self.classify_ambiguous(fault), Attempt::Retry),
                 },
             };
-            let fault = outcome_of(fault, attempt);
-            if matches!(fault.class, Class::Session | Class::Device | Class::Doubt | Class::Unknown) {
-                self.lose_session();
+            let fault = mark_started_on_retry(fault, attempt);
+            if matches!(fault.class, Class::Session | Class::Device | Class::DataOrDevice | Class::Unknown) {
+                self.close_session();
             }
-            let may = matches!(fault.class, Class::Session | Class::Doubt | Class::Unknown) && left > 0;
-            if !may || Instant::now() >= turn.due {
+            let may_retry = matches!(fault.class, Class::Session | Class::DataOrDevice | Class::Unknown) && retries_left > 0;
+            if !may_retry || Instant::now() >= op_deadline.due {
                 return Err(fault);
             }
             tracing::warn!(error = %fault.error, "the HSM session was lost; opening another");
-            (attempt, left) = (asked, left - 1);
+            (attempt, retries_left) = (next_attempt, retries_left - 1);
         }
     }
 
     /// Creates a key. Fails if the HSM already has it, unless our own first attempt may have created it.
-    pub fn make(&self, key: Key, attempt: Try) -> Result<(), Fault> {
+    pub fn create_key(&self, key: Key, attempt: Attempt) -> Result<(), Fault> {
         {
-            let _changing = self.changing()?;
+            let _changing = self.lock_exclusive()?;
             match self.find(key)? {
-                Some(_) if attempt == Try::First => return Err(HsmError::KeyExists { what: key.name() }.into()),
+                Some(_) if attempt == Attempt::First => return Err(HsmError::KeyExists { detail: key.name() }.into()),
                 Some(_) => {}
                 None => {
-                    self.must_be_ours(key)?;
-                    self.in_time()?;
-                    let made = generate(self.session()?, key, self.rules());
+                    self.require_identity_key(key)?;
+                    self.check_deadline()?;
+                    let created = generate(self.session()?, key, self.rules());
                     // The call may have succeeded, with only its reply lost.
-                    made.or_else(|fault| match self.find(key) {
+                    created.or_else(|fault| match self.find(key) {
                         Ok(Some(_)) => Ok(()),
                         Ok(None) | Err(_) => Err(fault),
                     })?;
                 }
             }
         }
-        self.prove(key)
+        self.test_key(key)
     }
 
     /// Creates the identity key if there is none.
     pub fn ensure_identity(&self) -> Result<(), Fault> {
-        self.make(Key::Identity, Try::Again)
+        self.create_key(Key::Identity, Attempt::Retry)
     }
 
     /// Destroys a key. Fails if the HSM does not have it, unless our own first attempt may have destroyed it.
-    pub fn destroy(&self, key: Key, attempt: Try) -> Result<(), Fault> {
-        let _changing = self.changing()?;
-        self.shared.token.forget(key);
+    pub fn destroy(&self, key: Key, attempt: Attempt) -> Result<(), Fault> {
+        let _changing = self.lock_exclusive()?;
+        self.shared.token.evict_handles(key);
         let found = self.find(key)?;
-        self.in_time()?;
+        self.check_deadline()?;
         match found {
             Some(handle) => self.session()?.destroy_object(handle).map_err(Fault::from).or_else(|fault| {
                 // The call may have succeeded, with only its reply lost.
                 match self.find(key) {
-                    Ok(None) if is_not_found(&self.absent(key)) => Ok(()),
+                    Ok(None) if is_not_found(&self.missing_key_fault(key)) => Ok(()),
                     _ => Err(fault),
                 }
             }),
-            None => match self.absent(key) {
-                not_found if is_not_found(&not_found) && attempt == Try::Again => Ok(()),
+            None => match self.missing_key_fault(key) {
+                not_found if is_not_found(&not_found) && attempt == Attempt::Retry => Ok(()),
                 other => Err(other),
             },
         }
@@ -161,15 +161,15 @@ impl WorkerSession {
     pub fn with_key<T>(&self, key: Key, work: impl Fn(&Session, ObjectHandle) -> Result<T, Fault>) -> Result<T, Fault> {
         let opened = self.session.as_ref().ok_or_else(no_session)?;
         {
-            let _using = self.using()?;
+            let _using = self.lock_shared()?;
             if let Some(handle) = self.shared.token.handle(opened, key) {
                 return work(self.session()?, handle);
             }
         }
-        let changing = self.changing()?;
-        let found = self.find(key)?.ok_or_else(|| self.absent(key))?;
-        let _using = changing.into_using().ok_or_else(|| self.turn.late())?;
-        self.shared.token.remember(opened, key, found);
+        let exclusive = self.lock_exclusive()?;
+        let found = self.find(key)?.ok_or_else(|| self.missing_key_fault(key))?;
+        let _using = exclusive.downgrade().ok_or_else(|| self.op_deadline.timeout_fault())?;
+        self.shared.token.cache_handle(opened, key, found);
         work(self.session()?, found)
     }
 
@@ -182,9 +182,9 @@ impl WorkerSession {
     /// Returns the public identity key, after checking that it verifies a signature by the private key.
     pub fn identity(&self) -> Result<VerifyingKey, Fault> {
         let public = {
-            let _changing = self.changing()?;
+            let _changing = self.lock_exclusive()?;
             if self.find(Key::Identity)?.is_none() {
-                return Err(self.absent(Key::Identity));
+                return Err(self.missing_key_fault(Key::Identity));
             }
             identity::public(self.session()?)?.0
         };
@@ -205,7 +205,7 @@ impl WorkerSession {
         let signature = self.with_key(Key::Identity, |session, key| identity::sign(session, key, identity, message))?;
         match identity.verify(message, &signature) {
             Ok(()) => Ok(signature),
-            Err(_) => Err(Fault::broken("C_Sign", "a signature that does not verify")),
+            Err(_) => Err(Fault::bad_result("C_Sign", "a signature that does not verify")),
         }
     }
 
@@ -225,8 +225,8 @@ impl WorkerSession {
     }
 
     /// The settings that determine the attributes of this HSM's keys.
-    pub fn rules(&self) -> Rules {
-        Rules { role: self.role(), recoverable: self.shared.recoverable, templates: self.templates() }
+    pub fn rules(&self) -> KeyRules {
+        KeyRules { role: self.role(), recoverable: self.shared.recoverable, templates: self.templates() }
     }
 
     pub fn role(&self) -> Role {
@@ -238,7 +238,7 @@ impl WorkerSession {
         self.shared.ivs.next(|random| Ok(session.generate_random_slice(random.as_flattened_mut())?))
     }
 
-    pub fn token(&self) -> &'static Token {
+    pub fn token(&self) -> &'static Pkcs11Token {
         self.shared.token
     }
 
@@ -249,51 +249,51 @@ impl WorkerSession {
     }
 
     /// Closes the session, so that the next operation opens a new one.
-    pub fn begin_anew(&mut self, turn: &Turn) -> Result<(), Fault> {
-        let _inside = self.shared.token.module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
-        self.lose_session();
+    pub fn reset_session(&mut self, op_deadline: &OpDeadline) -> Result<(), Fault> {
+        let _inside = self.shared.token.module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        self.close_session();
         Ok(())
     }
 
     /// Restarts the module, if the HSM's profile allows it and no other thread is inside the module. Returns whether it
     /// restarted.
-    pub fn restart(&mut self, turn: &Turn) -> Result<bool, Fault> {
+    pub fn restart(&mut self, op_deadline: &OpDeadline) -> Result<bool, Fault> {
         if !self.shared.capabilities.get().is_some_and(|c| c.profile.restart) {
             return Ok(false);
         }
-        self.turn = *turn;
+        self.op_deadline = *op_deadline;
         let module = self.shared.token.module;
-        let inside = module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
-        self.lose_session();
-        module.restart(self.shared.token, &inside, turn)
+        let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
+        self.close_session();
+        module.restart(self.shared.token, &inside, op_deadline)
     }
 
     /// Takes the exclusive object lock, which is required to find, create or destroy objects.
-    pub fn changing(&self) -> Result<Hold, Fault> {
-        self.shared.token.module.gate.changing(self.id, self.turn.due).ok_or_else(|| self.turn.late())
+    pub fn lock_exclusive(&self) -> Result<ObjectLock, Fault> {
+        self.shared.token.module.gate.lock_exclusive(self.id, self.op_deadline.due).ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
-    fn using(&self) -> Result<Hold, Fault> {
-        self.shared.token.module.gate.using(self.id, self.turn.due).ok_or_else(|| self.turn.late())
+    fn lock_shared(&self) -> Result<ObjectLock, Fault> {
+        self.shared.token.module.gate.lock_shared(self.id, self.op_deadline.due).ok_or_else(|| self.op_deadline.timeout_fault())
     }
 
     /// Fails after the deadline. By then the caller has been told that the outcome is unknown, so the HSM must not be
     /// modified.
-    fn in_time(&self) -> Result<(), Fault> {
-        if Instant::now() < self.turn.due { Ok(()) } else { Err(self.turn.late()) }
+    fn check_deadline(&self) -> Result<(), Fault> {
+        if Instant::now() < self.op_deadline.due { Ok(()) } else { Err(self.op_deadline.timeout_fault()) }
     }
 
     /// Opens a session if there is none, and checks that the HSM can sign.
-    fn ready(&mut self) -> Result<(), Fault> {
+    fn ensure_session(&mut self) -> Result<(), Fault> {
         if self.session().is_ok() {
             return Ok(());
         }
-        self.shared.token.renew_login(&self.shared.pin, &self.turn)?;
+        self.shared.token.renew_login(&self.shared.pin, &self.op_deadline)?;
         self.session = Some(self.shared.token.open_session()?);
-        self.probe().inspect_err(|_| self.lose_session())
+        self.probe().inspect_err(|_| self.close_session())
     }
 
-    fn lose_session(&mut self) {
+    fn close_session(&mut self) {
         // Unwrapped data keys are destroyed with their session.
         self.strict.take();
         if let Some(session) = self.session.take() {
@@ -302,12 +302,12 @@ impl WorkerSession {
     }
 
     /// Classifies an ambiguous error. It is a device fault if the HSM cannot sign on a new session either.
-    fn weigh(&mut self, fault: Fault) -> Fault {
-        if !matches!(fault.class, Class::Doubt | Class::Unknown) {
+    fn classify_ambiguous(&mut self, fault: Fault) -> Fault {
+        if !matches!(fault.class, Class::DataOrDevice | Class::Unknown) {
             return fault;
         }
-        self.lose_session();
-        match self.ready() {
+        self.close_session();
+        match self.ensure_session() {
             Ok(()) => fault,
             Err(worse) if worse.class == Class::Auth => worse,
             Err(_) => Fault { class: Class::Device, ..fault },
@@ -315,50 +315,50 @@ impl WorkerSession {
     }
 
     /// Tests a new key on a separate session, before anything depends on the key.
-    fn prove(&self, key: Key) -> Result<(), Fault> {
+    fn test_key(&self, key: Key) -> Result<(), Fault> {
         let fresh = self.shared.token.open_session()?;
-        let proven = fresh.get(self.shared.token.module).ok_or_else(no_session);
-        let proven = proven.and_then(|session| {
-            let _changing = self.changing()?;
-            let found = keys::until_found(|| keys::find(session, key, self.rules()))?
-                .ok_or_else(|| Fault::broken("C_GenerateKey", "a new key that cannot be found"))?;
+        let result = fresh.get(self.shared.token.module).ok_or_else(no_session);
+        let result = result.and_then(|session| {
+            let _changing = self.lock_exclusive()?;
+            let found = keys::retry_lookup(|| keys::find(session, key, self.rules()))?
+                .ok_or_else(|| Fault::bad_result("C_GenerateKey", "a new key that cannot be found"))?;
             match key {
                 Key::Sealing(_) | Key::Kek(_) if !seal::probe(self, session, found, key)? => {
-                    Err(Fault::broken("C_GenerateKey", "a key that cannot decrypt its own ciphertext"))
+                    Err(Fault::bad_result("C_GenerateKey", "a key that cannot decrypt its own ciphertext"))
                 }
                 // Key pairs need no test here. The code that creates them verifies a signature with the public key
                 // afterwards.
-                Key::Vault(which) => self.prove_vault(session, which, found),
+                Key::Vault(which) => self.test_vault_key(session, which, found),
                 Key::Sealing(_) | Key::Kek(_) | Key::Transfer | Key::Signing(..) | Key::Identity => Ok(()),
             }
         });
         fresh.close(self.shared.token.module);
-        proven
+        result
     }
 
     /// Rejects an HSM without the identity key. It no longer belongs to this node, and a key created on it would be
     /// lost.
-    fn must_be_ours(&self, key: Key) -> Result<(), Fault> {
-        self.must_be_logged_in()?;
+    fn require_identity_key(&self, key: Key) -> Result<(), Fault> {
+        self.require_login()?;
         if key != Key::Identity && self.find(Key::Identity)?.is_none() {
-            return Err(empty());
+            return Err(empty_hsm_fault());
         }
         Ok(())
     }
 
     /// Determines why a key was not found: it does not exist, the login is lost, or the HSM is empty. The caller must
     /// hold the exclusive object lock.
-    fn absent(&self, key: Key) -> Fault {
-        let identity = self.must_be_logged_in().and_then(|()| self.find(Key::Identity));
+    fn missing_key_fault(&self, key: Key) -> Fault {
+        let identity = self.require_login().and_then(|()| self.find(Key::Identity));
         match identity {
             Err(e) => e,
-            Ok(None) if key != Key::Identity || self.shared.identity.get().is_some() => empty(),
-            Ok(_) => HsmError::KeyNotFound { what: key.name() }.into(),
+            Ok(None) if key != Key::Identity || self.shared.identity.get().is_some() => empty_hsm_fault(),
+            Ok(_) => HsmError::KeyNotFound { detail: key.name() }.into(),
         }
     }
 
     /// Refuses a logged-out session: it finds no objects and reports no error.
-    fn must_be_logged_in(&self) -> Result<(), Fault> {
+    fn require_login(&self) -> Result<(), Fault> {
         match self.session()?.get_session_info()?.session_state() {
             SessionState::RwUser => Ok(()),
             _ => Err(Fault::session("C_FindObjects", "CKR_USER_NOT_LOGGED_IN")),
@@ -369,9 +369,9 @@ impl WorkerSession {
 impl Drop for WorkerSession {
     fn drop(&mut self) {
         // If the gate stays closed, the module is hung or restarting. Leave the session for the module to clean up.
-        let inside = self.shared.token.module.gate.enter(Instant::now() + CLOSE_MAX);
+        let inside = self.shared.token.module.gate.enter(Instant::now() + CLOSE_TIMEOUT);
         if inside.is_some() {
-            self.lose_session();
+            self.close_session();
         }
     }
 }
@@ -384,23 +384,23 @@ fn no_session() -> Fault {
     Fault::session("C_OpenSession", "no session")
 }
 
-fn empty() -> Fault {
-    Fault::broken("C_FindObjects", "an HSM without this node's identity key")
+fn empty_hsm_fault() -> Fault {
+    Fault::bad_result("C_FindObjects", "an HSM without this node's identity key")
 }
 
 /// Reclassifies a session error or ambiguous error as a device fault once all retries have failed to get a session that
 /// can sign.
-fn unusable(fault: Fault, left: u32) -> Fault {
+fn escalate_after_retries(fault: Fault, retries_left: u32) -> Fault {
     match fault.class {
-        Class::Session | Class::Doubt | Class::Unknown if left == 0 => Fault { class: Class::Device, ..fault },
+        Class::Session | Class::DataOrDevice | Class::Unknown if retries_left == 0 => Fault { class: Class::Device, ..fault },
         _ => fault,
     }
 }
 
 /// Marks an operation that timed out on a retry as started, because the first attempt may have modified the HSM.
-fn outcome_of(mut fault: Fault, attempt: Try) -> Fault {
+fn mark_started_on_retry(mut fault: Fault, attempt: Attempt) -> Fault {
     if let HsmError::Deadline { started, .. } = &mut fault.error {
-        *started |= attempt == Try::Again;
+        *started |= attempt == Attempt::Retry;
     }
     fault
 }

@@ -26,8 +26,8 @@ fn s_4_5_a_pin_file_is_one_line_and_private() {
     let is_root = std::os::unix::fs::MetadataExt::uid(&dir.path().metadata().unwrap()) == 0;
     assert_eq!(file(dir.path(), b"1234", 0o440).is_ok(), is_root, "only root hands a file to a group");
     for mode in [0o460, 0o404, 0o640, 0o604, 0o644, 0o700, 0o200] {
-        let what = file(dir.path(), b"1234\n", mode).unwrap_err().to_string();
-        assert!(what.contains(&format!("has mode {mode:04o}")) && !what.contains("1234"), "{what}");
+        let message = file(dir.path(), b"1234\n", mode).unwrap_err().to_string();
+        assert!(message.contains(&format!("has mode {mode:04o}")) && !message.contains("1234"), "{message}");
     }
     let long = [b'7'; 257];
     for (content, why) in [
@@ -37,12 +37,12 @@ fn s_4_5_a_pin_file_is_one_line_and_private() {
         (b"1234\n\n", "more than one line"),
         (&long, "too long"),
     ] {
-        let what = file(dir.path(), content, 0o600).unwrap_err().to_string();
-        assert!(what.contains(why) && !what.contains("1234"), "{what}");
+        let message = file(dir.path(), content, 0o600).unwrap_err().to_string();
+        assert!(message.contains(why) && !message.contains("1234"), "{message}");
     }
     for path in [dir.path().join("none"), dir.path().to_path_buf()] {
-        let what = read_pin_file(&path).err().unwrap().to_string();
-        assert!(what.contains(path.to_str().unwrap()), "{what}");
+        let message = read_pin_file(&path).err().unwrap().to_string();
+        assert!(message.contains(path.to_str().unwrap()), "{message}");
     }
 }
 

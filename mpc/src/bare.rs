@@ -11,7 +11,7 @@ use tally_domain::{PartyIndex, Scheme, SecretBytes};
 use zeroize::Zeroizing;
 
 /// First byte of a stored bare share. A stored [`KeyShare`] starts with its version instead.
-const MARK: u8 = 0x81;
+const FORMAT_TAG: u8 = 0x81;
 
 /// One party's evaluation of a key's polynomial. It cannot sign until a [`Reshare`](crate::Reshare) has derived new
 /// shares from it.
@@ -39,12 +39,12 @@ impl BareShare {
     /// # Errors
     /// [`Misuse::BadShare`] unless the scalar times the generator is that party's public share in the record.
     pub fn new(record: &KeyRecord, me: PartyIndex, scalar: &SecretBytes) -> Result<Self, Fault> {
-        Self::checked(record, me, scalar.expose())
+        Self::from_scalar(record, me, scalar.expose())
     }
 
-    fn checked(record: &KeyRecord, me: PartyIndex, scalar: &[u8]) -> Result<Self, Fault> {
-        let public = KeyPublic::of_record(record);
-        if public.share_of(me) != Some(&public_of(record.scheme, scalar)?) {
+    fn from_scalar(record: &KeyRecord, me: PartyIndex, scalar: &[u8]) -> Result<Self, Fault> {
+        let public = KeyPublic::from_record(record);
+        if public.share_of(me) != Some(&public_point(record.scheme, scalar)?) {
             return Err(Fault::caller(Misuse::BadShare));
         }
         Ok(Self { me, public, scalar: SecretBytes::new(scalar.to_vec()) })
@@ -56,14 +56,14 @@ impl BareShare {
     /// As [`Self::new`].
     pub fn from_bytes(record: &KeyRecord, me: PartyIndex, bytes: &SecretBytes) -> Result<Self, Fault> {
         match bytes.expose() {
-            [MARK, scalar @ ..] => Self::checked(record, me, scalar),
+            [FORMAT_TAG, scalar @ ..] => Self::from_scalar(record, me, scalar),
             _ => Self::new(record, me, &KeyShare::from_bytes(bytes)?.bare().scalar),
         }
     }
 
     /// Serializes the share for encryption. [`KeyShare::from_bytes`] rejects this format.
     pub fn to_bytes(&self) -> SecretBytes {
-        SecretBytes::new([&[MARK], self.scalar.expose()].concat())
+        SecretBytes::new([&[FORMAT_TAG], self.scalar.expose()].concat())
     }
 
     /// The party that holds the share.
@@ -76,8 +76,8 @@ impl BareShare {
         SecretBytes::new(self.scalar.expose().to_vec())
     }
 
-    pub(crate) fn is_of(&self, record: &KeyRecord) -> bool {
-        self.public == KeyPublic::of_record(record)
+    pub(crate) fn belongs_to(&self, record: &KeyRecord) -> bool {
+        self.public == KeyPublic::from_record(record)
     }
 }
 
@@ -86,8 +86,8 @@ impl BareShare {
 ///
 /// # Errors
 /// [`Misuse::OtherKey`] for a share of another key or epoch; [`Misuse::Count`] for fewer than t shares, or a duplicate.
-pub fn join(record: &KeyRecord, shares: &[BareShare]) -> Result<SecretBytes, Fault> {
-    if !shares.iter().all(|share| share.is_of(record)) {
+pub fn reconstruct_key(record: &KeyRecord, shares: &[BareShare]) -> Result<SecretBytes, Fault> {
+    if !shares.iter().all(|share| share.belongs_to(record)) {
         return Err(Fault::caller(Misuse::OtherKey));
     }
     let parties: BTreeSet<_> = shares.iter().map(BareShare::party).collect();
@@ -98,8 +98,8 @@ pub fn join(record: &KeyRecord, shares: &[BareShare]) -> Result<SecretBytes, Fau
         Scheme::Ed25519 => interpolate::<Ed25519>(shares),
         Scheme::EcdsaSecp256k1 | Scheme::Taproot => interpolate::<Taproot>(shares),
     }?;
-    let fits = public_of(record.scheme, key.expose())? == record.public_key;
-    if fits { Ok(key) } else { Err(Fault::caller(Misuse::BadPublicKey)) }
+    let matches_key = public_point(record.scheme, key.expose())? == record.public_key;
+    if matches_key { Ok(key) } else { Err(Fault::caller(Misuse::BadPublicKey)) }
 }
 
 fn interpolate<C: Suite>(shares: &[BareShare]) -> Result<SecretBytes, Fault> {
@@ -111,12 +111,12 @@ fn interpolate<C: Suite>(shares: &[BareShare]) -> Result<SecretBytes, Fault> {
     Ok(SecretBytes::new(sum(&terms).serialize()))
 }
 
-fn public_of(scheme: Scheme, scalar: &[u8]) -> Result<Vec<u8>, Fault> {
-    fn of<C: Suite>(scalar: &[u8]) -> Result<Vec<u8>, Fault> {
+fn public_point(scheme: Scheme, scalar: &[u8]) -> Result<Vec<u8>, Fault> {
+    fn for_suite<C: Suite>(scalar: &[u8]) -> Result<Vec<u8>, Fault> {
         point_bytes::<C>(public(&*read_secret::<C>(scalar)?)).ok_or(Fault::caller(Misuse::BadShare))
     }
     match scheme {
-        Scheme::Ed25519 => of::<Ed25519>(scalar),
-        Scheme::EcdsaSecp256k1 | Scheme::Taproot => of::<Taproot>(scalar),
+        Scheme::Ed25519 => for_suite::<Ed25519>(scalar),
+        Scheme::EcdsaSecp256k1 | Scheme::Taproot => for_suite::<Taproot>(scalar),
     }
 }

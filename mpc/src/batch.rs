@@ -44,8 +44,8 @@ pub fn partials(
         return Err(Fault::caller(Misuse::Count));
     }
     let pairs = presignatures.0.into_iter().zip(inputs);
-    let each = pairs.map(|(presignature, input)| online::partial(presignature, share, chain_code, input));
-    let (combiners, parts): (_, Vec<_>) = each.collect::<Result<_, _>>()?;
+    let results = pairs.map(|(presignature, input)| online::partial(presignature, share, chain_code, input));
+    let (combiners, parts): (_, Vec<_>) = results.collect::<Result<_, _>>()?;
     let mut bytes = Vec::new();
     match parts.as_slice() {
         [only] => bytes.extend(only),
@@ -85,8 +85,8 @@ pub fn combine(
 ) -> Result<Vec<Signature>, Fault> {
     let mut by_input = vec![BTreeMap::new(); inputs.len()];
     for (from, bytes) in partials {
-        for (of_input, part) in by_input.iter_mut().zip(split_partials(record.scheme, *from, bytes, inputs.len())?) {
-            of_input.insert(*from, part.to_vec());
+        for (input_partials, part) in by_input.iter_mut().zip(split_partials(record.scheme, *from, bytes, inputs.len())?) {
+            input_partials.insert(*from, part.to_vec());
         }
     }
     by_input.iter().zip(inputs).map(|(partials, input)| online::combine(partials, record, signers, input)).collect()

@@ -15,7 +15,7 @@ pub use secp256k1::{output_key, xpub};
 
 /// A child key, and how it differs from its root. All of it is public.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Derived {
+pub struct DerivedKey {
     /// The key that signatures verify under. ECDSA: 33 bytes compressed. Ed25519: 32 bytes. Taproot: the output key of
     /// BIP-341, 32 bytes, x only.
     pub public_key: Vec<u8>,
@@ -29,7 +29,7 @@ pub struct Derived {
     pub merkle_root: Option<Digest>,
 }
 
-impl Derived {
+impl DerivedKey {
     /// Whether the tweak is zero.
     pub(crate) fn is_root(&self) -> bool {
         self.tweak == [0; 32]
@@ -40,7 +40,7 @@ impl Derived {
 ///
 /// # Errors
 /// [`Misuse::BadPublicKey`], [`Misuse::NoSuchChild`].
-pub fn derive(scheme: Scheme, public_key: &[u8], chain_code: &Digest, path: &DerivationPath) -> Result<Derived, Fault> {
+pub fn derive(scheme: Scheme, public_key: &[u8], chain_code: &Digest, path: &DerivationPath) -> Result<DerivedKey, Fault> {
     derive_output(scheme, public_key, chain_code, path, None)
 }
 
@@ -54,7 +54,7 @@ pub fn derive_output(
     chain_code: &Digest,
     path: &DerivationPath,
     merkle_root: Option<Digest>,
-) -> Result<Derived, Fault> {
+) -> Result<DerivedKey, Fault> {
     if merkle_root.is_some() && scheme != Scheme::Taproot {
         return Err(Fault::caller(Misuse::Scripts));
     }
@@ -70,11 +70,11 @@ pub fn derive_output(
             (output.to_vec(), tweak, chain_code)
         }
     };
-    Ok(Derived { public_key, tweak, chain_code, merkle_root })
+    Ok(DerivedKey { public_key, tweak, chain_code, merkle_root })
 }
 
 /// Computes the HMAC of one BIP-32 step. The left half yields the tweak, and the right half is the child's chain code.
-fn halves(chain_code: &Digest, parent: &[u8], step: u32) -> Result<([u8; 32], Digest), Fault> {
+fn hmac_step(chain_code: &Digest, parent: &[u8], step: u32) -> Result<([u8; 32], Digest), Fault> {
     let mut mac = Hmac::<Sha512>::new_from_slice(chain_code.as_bytes()).map_err(|_| Fault::Bug { what: "HMAC key" })?;
     mac.update(parent);
     mac.update(&step.to_be_bytes());

@@ -1,6 +1,6 @@
 //! Adapter for `dkls23-core`: converts party indices and classifies its aborts.
 
-use crate::fault::{BadMessage, Cheat, Disagreement, Fault};
+use crate::fault::{BadMessage, FailedCheck, Disagreement, Fault};
 use dkls23_core::protocols::{Abort, AbortKind, AbortReason, PartiesMessage, PartyIndex as LibraryIndex};
 use tally_domain::PartyIndex;
 
@@ -10,32 +10,32 @@ pub(crate) fn index(party: PartyIndex) -> Result<LibraryIndex, Fault> {
 }
 
 /// Whether the parties named inside a message are those of the channel (S-3.20).
-pub(crate) fn check_parties(named: &PartiesMessage, from: PartyIndex, to: PartyIndex) -> Result<(), BadMessage> {
-    let as_named = named.sender.as_u8() == from.get() && named.receiver.as_u8() == to.get();
-    if as_named { Ok(()) } else { Err(BadMessage::OtherParty) }
+pub(crate) fn check_parties(claimed: &PartiesMessage, from: PartyIndex, to: PartyIndex) -> Result<(), BadMessage> {
+    let matches_channel = claimed.sender.as_u8() == from.get() && claimed.receiver.as_u8() == to.get();
+    if matches_channel { Ok(()) } else { Err(BadMessage::OtherParty) }
 }
 
 /// Attributes an abort to a party. A ban by the library is always a ban here. Some aborts that the library calls
 /// recoverable also name a counterparty. These concern a proof or opening received directly from that party, after the
 /// sessions were confirmed to match, so S-3.14 treats them as malicious.
 pub(crate) fn fault(abort: &Abort, me: PartyIndex, round: u8) -> Fault {
-    let blame = |party: LibraryIndex, what| match PartyIndex::new(party.as_u8()) {
-        Ok(culprit) if culprit != me => Fault::Malicious { culprit, round, what },
+    let blame = |party: LibraryIndex, cause| match PartyIndex::new(party.as_u8()) {
+        Ok(culprit) if culprit != me => Fault::Malicious { culprit, round, what: cause },
         _ => Fault::Bug { what: "the library blames ourselves" },
     };
     if let AbortKind::BanCounterparty(party) = abort.kind {
-        return blame(party, Cheat::Multiplication);
+        return blame(party, FailedCheck::Multiplication);
     }
-    let mismatch = |what| Fault::Mismatch { round, what };
+    let mismatch = |cause| Fault::Mismatch { round, what: cause };
     match abort.reason {
-        AbortReason::ProofVerificationFailed { counterparty } => blame(counterparty, Cheat::Proof),
+        AbortReason::ProofVerificationFailed { counterparty } => blame(counterparty, FailedCheck::Proof),
         AbortReason::MultiplicationVerificationFailed { counterparty, .. } => {
-            blame(counterparty, Cheat::Multiplication)
+            blame(counterparty, FailedCheck::Multiplication)
         }
         AbortReason::CommitmentMismatch { counterparty }
         | AbortReason::ZeroShareDecommitFailed { counterparty }
         | AbortReason::ChainCodeCommitmentFailed { party: counterparty }
-        | AbortReason::TrivialInstancePoint { counterparty } => blame(counterparty, Cheat::Opening),
+        | AbortReason::TrivialInstancePoint { counterparty } => blame(counterparty, FailedCheck::Opening),
         AbortReason::SessionBindingMismatch { .. } => mismatch(Disagreement::Session),
         AbortReason::PolynomialInconsistency | AbortReason::TrivialPublicKey | AbortReason::TrivialKeyShare => {
             mismatch(Disagreement::PublicKey)

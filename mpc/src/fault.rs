@@ -22,7 +22,7 @@ pub enum Fault {
         /// The round in which it was detected.
         round: u8,
         /// The check that failed.
-        what: Cheat,
+        what: FailedCheck,
     },
     /// The library panicked while checking messages, which reveals as much to their senders as a failed check (S-3.16).
     /// The caller bans a `culprit` as for [`Fault::Malicious`].
@@ -92,7 +92,7 @@ pub enum Misuse {
 /// A check that only a malicious party can fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Cheat {
+pub enum FailedCheck {
     /// An OT extension or multiplication check failed. This failure leaks information, so DKLs23 requires a permanent
     /// ban.
     Multiplication,
@@ -148,7 +148,7 @@ pub enum Disagreement {
 
 impl Fault {
     /// The party that the caller must durably ban for this key before it replies to anyone (S-3.15).
-    pub fn bans(&self) -> Option<PartyIndex> {
+    pub fn party_to_ban(&self) -> Option<PartyIndex> {
         match self {
             Self::Malicious { culprit, .. } => Some(*culprit),
             Self::Crashed { culprit, .. } => *culprit,

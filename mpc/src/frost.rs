@@ -1,9 +1,9 @@
 //! Adapter for the FROST libraries: the two ciphersuites, identifiers, randomness, child keys and error classification.
 
-use crate::derive::Derived;
-use crate::fault::{Cheat, Disagreement, Fault, Misuse};
+use crate::derive::DerivedKey;
+use crate::fault::{FailedCheck, Disagreement, Fault, Misuse};
 use crate::offline::{Material as AnyMaterial, frost::Material};
-use crate::online::{Known as AnyKnown, frost::Known};
+use crate::online::{Cached as AnyKnown, frost::Cached};
 use crate::share::{FrostShare, Secret};
 use crate::signature::Signature;
 use frost_core::keys::{KeyPackage, PublicKeyPackage, SigningShare, VerifyingShare};
@@ -20,41 +20,41 @@ pub(crate) use frost_secp256k1_tr::Secp256K1Sha256TR as Taproot;
 pub(crate) trait Suite: Ciphersuite {
     const SCHEME: Scheme;
 
-    fn secret(package: KeyPackage<Self>) -> Secret;
-    fn material(material: Material<Self>) -> AnyMaterial;
-    fn known(known: Known<Self>) -> AnyKnown;
+    fn wrap_secret(package: KeyPackage<Self>) -> Secret;
+    fn wrap_material(material: Material<Self>) -> AnyMaterial;
+    fn wrap_cached(cached: Cached<Self>) -> AnyKnown;
     fn signature(bytes: [u8; 64]) -> Signature;
 
     /// Converts a share of a child key to a share of the key that actually signs.
-    fn signing(child: KeyPackage<Self>, derived: &Derived) -> KeyPackage<Self>;
+    fn signing_package(child: KeyPackage<Self>, derived: &DerivedKey) -> KeyPackage<Self>;
     /// The same conversion for the public key and public shares.
-    fn signing_public(child: PublicKeyPackage<Self>, derived: &Derived) -> PublicKeyPackage<Self>;
+    fn signing_public(child: PublicKeyPackage<Self>, derived: &DerivedKey) -> PublicKeyPackage<Self>;
 }
 
 impl Suite for Ed25519 {
     const SCHEME: Scheme = Scheme::Ed25519;
 
-    fn secret(package: KeyPackage<Self>) -> Secret {
+    fn wrap_secret(package: KeyPackage<Self>) -> Secret {
         Secret::Ed25519(Box::new(FrostShare::new(package)))
     }
 
-    fn material(material: Material<Self>) -> AnyMaterial {
+    fn wrap_material(material: Material<Self>) -> AnyMaterial {
         AnyMaterial::Ed25519(Box::new(material))
     }
 
-    fn known(known: Known<Self>) -> AnyKnown {
-        AnyKnown::Ed25519(Box::new(known))
+    fn wrap_cached(cached: Cached<Self>) -> AnyKnown {
+        AnyKnown::Ed25519(Box::new(cached))
     }
 
     fn signature(bytes: [u8; 64]) -> Signature {
         Signature::Ed25519(bytes)
     }
 
-    fn signing(child: KeyPackage<Self>, _: &Derived) -> KeyPackage<Self> {
+    fn signing_package(child: KeyPackage<Self>, _: &DerivedKey) -> KeyPackage<Self> {
         child
     }
 
-    fn signing_public(child: PublicKeyPackage<Self>, _: &Derived) -> PublicKeyPackage<Self> {
+    fn signing_public(child: PublicKeyPackage<Self>, _: &DerivedKey) -> PublicKeyPackage<Self> {
         child
     }
 }
@@ -63,16 +63,16 @@ impl Suite for Ed25519 {
 impl Suite for Taproot {
     const SCHEME: Scheme = Scheme::Taproot;
 
-    fn secret(package: KeyPackage<Self>) -> Secret {
+    fn wrap_secret(package: KeyPackage<Self>) -> Secret {
         Secret::Taproot(Box::new(FrostShare::new(package)))
     }
 
-    fn material(material: Material<Self>) -> AnyMaterial {
+    fn wrap_material(material: Material<Self>) -> AnyMaterial {
         AnyMaterial::Taproot(Box::new(material))
     }
 
-    fn known(known: Known<Self>) -> AnyKnown {
-        AnyKnown::Taproot(Box::new(known))
+    fn wrap_cached(cached: Cached<Self>) -> AnyKnown {
+        AnyKnown::Taproot(Box::new(cached))
     }
 
     fn signature(bytes: [u8; 64]) -> Signature {
@@ -80,11 +80,11 @@ impl Suite for Taproot {
     }
 
     /// BIP-341: the child is the internal key, and the output key signs.
-    fn signing(child: KeyPackage<Self>, derived: &Derived) -> KeyPackage<Self> {
+    fn signing_package(child: KeyPackage<Self>, derived: &DerivedKey) -> KeyPackage<Self> {
         child.tweak(derived.merkle_root.map(|root| root.0))
     }
 
-    fn signing_public(child: PublicKeyPackage<Self>, derived: &Derived) -> PublicKeyPackage<Self> {
+    fn signing_public(child: PublicKeyPackage<Self>, derived: &DerivedKey) -> PublicKeyPackage<Self> {
         child.tweak(derived.merkle_root.map(|root| root.0))
     }
 }
@@ -98,41 +98,41 @@ pub(crate) fn identifier<C: Ciphersuite>(party: PartyIndex) -> Result<Identifier
 ///
 /// The child may be chosen after the nonces are known, which would be unsafe for ECDSA presignatures. It is safe here
 /// because FROST hashes the key into its binding factors, and EdDSA and BIP-340 hash it into the challenge.
-pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &Derived) -> Result<KeyPackage<C>, Fault> {
+pub(crate) fn signing_share<C: Suite>(root: &KeyPackage<C>, derived: &DerivedKey) -> Result<KeyPackage<C>, Fault> {
     if derived.is_root() {
-        return Ok(C::signing(root.clone(), derived));
+        return Ok(C::signing_package(root.clone(), derived));
     }
     let tweak = scalar::<C>(derived)?;
-    let by = C::Group::generator() * tweak;
+    let offset = C::Group::generator() * tweak;
     let child = KeyPackage::new(
         *root.identifier(),
         SigningShare::new(root.signing_share().to_scalar() + tweak),
-        VerifyingShare::new(root.verifying_share().to_element() + by),
-        VerifyingKey::new(root.verifying_key().to_element() + by),
+        VerifyingShare::new(root.verifying_share().to_element() + offset),
+        VerifyingKey::new(root.verifying_key().to_element() + offset),
         *root.min_signers(),
     );
-    Ok(C::signing(child, derived))
+    Ok(C::signing_package(child, derived))
 }
 
 /// The public side of [`signing_share`], for all parties.
 pub(crate) fn signing_public<C: Suite>(
     root: PublicKeyPackage<C>,
-    derived: &Derived,
+    derived: &DerivedKey,
 ) -> Result<PublicKeyPackage<C>, Fault> {
     if derived.is_root() {
         return Ok(C::signing_public(root, derived));
     }
-    let by = C::Group::generator() * scalar::<C>(derived)?;
+    let offset = C::Group::generator() * scalar::<C>(derived)?;
     let shares = root.verifying_shares().iter();
     let shares: BTreeMap<_, _> =
-        shares.map(|(id, share)| (*id, VerifyingShare::new(share.to_element() + by))).collect();
-    let key = VerifyingKey::new(root.verifying_key().to_element() + by);
+        shares.map(|(id, share)| (*id, VerifyingShare::new(share.to_element() + offset))).collect();
+    let key = VerifyingKey::new(root.verifying_key().to_element() + offset);
     Ok(C::signing_public(PublicKeyPackage::new(shares, key, root.min_signers()), derived))
 }
 
-fn scalar<C: Ciphersuite>(derived: &Derived) -> Result<Scalar<C>, Fault> {
+fn scalar<C: Ciphersuite>(derived: &DerivedKey) -> Result<Scalar<C>, Fault> {
     let bytes = derived.tweak.as_slice().try_into().map_err(|_| Fault::Bug { what: "length of a scalar" })?;
-    <<C::Group as Group>::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
+    <<C::Group  >::Field>::deserialize(&bytes).map_err(|_| Fault::Bug { what: "tweak not below the order" })
 }
 
 /// Converts the public key and public shares to the library's type.
@@ -148,26 +148,26 @@ pub(crate) fn public_keys<C: Suite>(key: &crate::share::KeyPublic) -> Result<Pub
 }
 
 /// Attributes an error to a party. Only checks that cannot fail by accident name a culprit.
-pub(crate) fn fault<C: Ciphersuite>(error: &Error<C>, round: u8, otherwise: Disagreement) -> Fault {
-    let what = match error {
-        Error::InvalidProofOfKnowledge { .. } => Cheat::Proof,
-        Error::InvalidSecretShare { .. } => Cheat::SecretShare,
-        Error::InvalidSignatureShare { .. } => Cheat::Partial,
-        _ => return Fault::Mismatch { round, what: otherwise },
+pub(crate) fn fault<C: Ciphersuite>(error: &Error<C>, round: u8, fallback: Disagreement) -> Fault {
+    let check = match error {
+        Error::InvalidProofOfKnowledge { .. } => FailedCheck::Proof,
+        Error::InvalidSecretShare { .. } => FailedCheck::SecretShare,
+        Error::InvalidSignatureShare { .. } => FailedCheck::Partial,
+        _ => return Fault::Mismatch { round, what: fallback },
     };
-    let named = error.culprits();
-    let is_named = |p: &PartyIndex| identifier(*p).is_ok_and(|id| named.contains(&id));
-    let culprit = (1..=PartyIndex::MAX).filter_map(|i| PartyIndex::new(i).ok()).find(is_named);
+    let culprits = error.culprits();
+    let is_culprit = |p: &PartyIndex| identifier(*p).is_ok_and(|id| culprits.contains(&id));
+    let culprit = (1..=PartyIndex::MAX).filter_map(|i| PartyIndex::new(i).ok()).find(is_culprit);
     match culprit {
-        Some(culprit) => Fault::Malicious { culprit, round, what },
-        None => Fault::Mismatch { round, what: otherwise },
+        Some(culprit) => Fault::Malicious { culprit, round, what: check },
+        None => Fault::Mismatch { round, what: fallback },
     }
 }
 
 /// Adapts the caller's random generator to the older `rand_core` that the library uses.
-pub(crate) struct OldRng<'a, R: ?Sized>(pub(crate) &'a mut R);
+pub(crate) struct RngCompat<'a, R: ?Sized>(pub(crate) &'a mut R);
 
-impl<R: CryptoRng + ?Sized> rand_core_06::RngCore for OldRng<'_, R> {
+impl<R: CryptoRng + ?Sized> rand_core_06::RngCore for RngCompat<'_, R> {
     fn next_u32(&mut self) -> u32 {
         self.0.next_u32()
     }
@@ -186,4 +186,4 @@ impl<R: CryptoRng + ?Sized> rand_core_06::RngCore for OldRng<'_, R> {
     }
 }
 
-impl<R: CryptoRng + ?Sized> rand_core_06::CryptoRng for OldRng<'_, R> {}
+impl<R: CryptoRng + ?Sized> rand_core_06::CryptoRng for RngCompat<'_, R> {}

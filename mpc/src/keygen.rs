@@ -6,7 +6,7 @@ mod frost;
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Taproot};
-use crate::machine::{Bodies, Machine, Messages, Outgoing, Progress, Seat, Step};
+use crate::machine::{RoundMessages, Machine, Messages, Outgoing, Progress, PartyContext, Step};
 use crate::session::SessionId;
 use crate::share::KeyShare;
 use crate::wire::Kind;
@@ -58,25 +58,25 @@ impl Keygen {
             return Err(Fault::caller(Misuse::NotASigner));
         }
         let peers = threshold.parties().filter(|p| *p != me).collect();
-        let seat = |kind| Seat { kind, session, me, peers };
-        let (seat, round, messages) = match scheme {
+        let ctx = |kind| PartyContext { kind, session, me, peers };
+        let (ctx, round, messages) = match scheme {
             Scheme::EcdsaSecp256k1 => {
-                let seat = seat(Kind::KeygenDkls);
-                let (round, messages) = dkls::start(&seat, threshold)?;
-                (seat, Round::DklsFragments(round), messages)
+                let ctx = ctx(Kind::KeygenDkls);
+                let (round, messages) = dkls::start(&ctx, threshold)?;
+                (ctx, Round::DklsFragments(round), messages)
             }
             Scheme::Ed25519 => {
-                let seat = seat(Kind::KeygenFrost);
-                let (round, messages) = frost::start(&seat, threshold, rng)?;
-                (seat, Round::Ed25519Commitments(round), messages)
+                let ctx = ctx(Kind::KeygenFrost);
+                let (round, messages) = frost::start(&ctx, threshold, rng)?;
+                (ctx, Round::Ed25519Commitments(round), messages)
             }
             Scheme::Taproot => {
-                let seat = seat(Kind::KeygenFrost);
-                let (round, messages) = frost::start(&seat, threshold, rng)?;
-                (seat, Round::TaprootCommitments(round), messages)
+                let ctx = ctx(Kind::KeygenFrost);
+                let (round, messages) = frost::start(&ctx, threshold, rng)?;
+                (ctx, Round::TaprootCommitments(round), messages)
             }
         };
-        let (machine, outgoing) = Machine::start(seat, round, messages);
+        let (machine, outgoing) = Machine::start(ctx, round, messages);
         Ok((Self(machine), outgoing))
     }
 
@@ -91,7 +91,7 @@ impl Keygen {
         bytes: &[u8],
         _rng: &mut R,
     ) -> Result<Progress<KeygenOutput>, Fault> {
-        self.0.message(from, bytes, |seat, round, bodies| round.step(seat, &bodies))
+        self.0.message(from, bytes, |ctx, round, bodies| round.step(ctx, &bodies))
     }
 
     /// The round whose messages this node waits for, from 1.
@@ -106,35 +106,35 @@ impl Keygen {
 }
 
 impl Round {
-    fn step(self, seat: &Seat, bodies: &Bodies) -> Result<Step<Self, KeygenOutput>, Fault> {
+    fn step(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<Step<Self, KeygenOutput>, Fault> {
         fn next<S>(round: fn(S) -> Round, (state, messages): (S, Messages)) -> Step<Round, KeygenOutput> {
             Step::Next(round(state), messages)
         }
         Ok(match self {
-            Self::DklsFragments(state) => next(Self::DklsCommitments, state.step(seat, bodies)?),
-            Self::DklsCommitments(state) => next(Self::DklsReveals, state.step(seat, bodies)?),
-            Self::DklsReveals(state) => Step::Done(state.finish(seat, bodies, None)?),
-            Self::Ed25519Commitments(state) => next(Self::Ed25519Shares, state.step(seat, bodies)?),
-            Self::Ed25519Shares(state) => Step::Done(state.finish(seat, bodies)?),
-            Self::TaprootCommitments(state) => next(Self::TaprootShares, state.step(seat, bodies)?),
-            Self::TaprootShares(state) => Step::Done(state.finish(seat, bodies)?),
+            Self::DklsFragments(state) => next(Self::DklsCommitments, state.step(ctx, bodies)?),
+            Self::DklsCommitments(state) => next(Self::DklsReveals, state.step(ctx, bodies)?),
+            Self::DklsReveals(state) => Step::Done(state.finish(ctx, bodies, None)?),
+            Self::Ed25519Commitments(state) => next(Self::Ed25519Shares, state.step(ctx, bodies)?),
+            Self::Ed25519Shares(state) => Step::Done(state.finish(ctx, bodies)?),
+            Self::TaprootCommitments(state) => next(Self::TaprootShares, state.step(ctx, bodies)?),
+            Self::TaprootShares(state) => Step::Done(state.finish(ctx, bodies)?),
         })
     }
 }
 
 /// Hashes every party's broadcast in a round, as received. Each party sends its hash to all others in the next round.
 /// Differing hashes mean that a party sent two versions (S-3.17, S-3.24).
-pub(crate) fn echo<'a>(seat: &Seat, round: u8, broadcasts: impl IntoIterator<Item = (PartyIndex, &'a [u8])>) -> Digest {
-    let start = TaggedHash::new("tally/v1/echo").field(seat.session.as_bytes()).number(u64::from(round));
+pub(crate) fn echo<'a>(ctx: &PartyContext, round: u8, broadcasts: impl IntoIterator<Item = (PartyIndex, &'a [u8])>) -> Digest {
+    let start = TaggedHash::new("tally/v1/echo").field(ctx.session.as_bytes()).number(u64::from(round));
     let add = |hash: TaggedHash, (from, bytes): (PartyIndex, &[u8])| hash.number(u64::from(from.get())).field(bytes);
     broadcasts.into_iter().fold(start, add).finish()
 }
 
 /// Hashes the whole key generation: the broadcasts and the result.
-fn transcript(seat: &Seat, broadcasts: &[Digest], share: &KeyShare, chain_code: &Digest) -> Digest {
+fn transcript(ctx: &PartyContext, broadcasts: &[Digest], share: &KeyShare, chain_code: &Digest) -> Digest {
     let public = share.public();
     let mut hash = TaggedHash::new("tally/v1/keygen-transcript")
-        .field(seat.session.as_bytes())
+        .field(ctx.session.as_bytes())
         .number(u64::from(public.scheme.number()))
         .number(u64::from(public.threshold.t()))
         .number(u64::from(public.threshold.n()))
@@ -146,11 +146,11 @@ fn transcript(seat: &Seat, broadcasts: &[Digest], share: &KeyShare, chain_code: 
     public.public_shares.iter().fold(hash, |hash, share| hash.field(share)).finish()
 }
 
-pub(crate) fn output(seat: &Seat, broadcasts: &[Digest], share: KeyShare, chain_code: Digest) -> KeygenOutput {
+pub(crate) fn output(ctx: &PartyContext, broadcasts: &[Digest], share: KeyShare, chain_code: Digest) -> KeygenOutput {
     KeygenOutput {
         public_key: share.public().public_key.clone(),
         public_shares: share.public().public_shares.clone(),
-        transcript: transcript(seat, broadcasts, &share, &chain_code),
+        transcript: transcript(ctx, broadcasts, &share, &chain_code),
         chain_code,
         share,
     }

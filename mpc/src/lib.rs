@@ -6,7 +6,7 @@
 //! over secp256k1. Every signature is verified before it is returned. A failed check names the culprit where the scheme
 //! allows.
 //!
-//! Does not: send, store, wait or read a clock. It does not record bans: [`Fault::bans`] names the party, and the
+//! Does not: send, store, wait or read a clock. It does not record bans: [`Fault::party_to_ban`] names the party, and the
 //! caller stores the ban durably before any observable action (S-3.15). It does not decide who votes or when a partial
 //! signature is released. It catches library panics only while peers' messages are being checked ([`Fault::Crashed`]).
 //!
@@ -37,9 +37,9 @@ mod sharing;
 pub mod signature;
 mod wire;
 
-pub use bare::{BareShare, join};
+pub use bare::{BareShare, reconstruct_key};
 pub use batch::{BatchCombiner, BatchOffline, Presignatures};
-pub use derive::{Derived, derive, derive_output, output_key, xpub};
+pub use derive::{DerivedKey, derive, derive_output, output_key, xpub};
 pub use fault::Fault;
 pub use keygen::{Keygen, KeygenOutput};
 pub use machine::{Outgoing, Progress};

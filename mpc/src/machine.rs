@@ -28,7 +28,7 @@ pub enum Progress<T> {
 }
 
 /// A session, and this node's position in it.
-pub(crate) struct Seat {
+pub(crate) struct PartyContext {
     pub(crate) kind: Kind,
     pub(crate) session: SessionId,
     pub(crate) me: PartyIndex,
@@ -36,14 +36,14 @@ pub(crate) struct Seat {
     pub(crate) peers: BTreeSet<PartyIndex>,
 }
 
-impl Seat {
-    fn seal(&self, round: u8, messages: Messages) -> Vec<Outgoing> {
+impl PartyContext {
+    fn frame(&self, round: u8, messages: Messages) -> Vec<Outgoing> {
         let Self { kind, session, me, .. } = *self;
-        let seal = |(to, body): (PartyIndex, Zeroizing<Vec<u8>>)| {
+        let frame = |(to, body): (PartyIndex, Zeroizing<Vec<u8>>)| {
             let address = Address { kind, session, round, from: me, to };
-            Outgoing { to, bytes: address.seal(&body) }
+            Outgoing { to, bytes: address.frame(&body) }
         };
-        messages.0.into_iter().map(seal).collect()
+        messages.0.into_iter().map(frame).collect()
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Messages(Vec<(PartyIndex, Zeroizing<Vec<u8>>)>);
 
 impl Messages {
     /// One body for each receiver.
-    pub(crate) fn each<T: Serialize>(
+    pub(crate) fn per_receiver<T: Serialize>(
         receivers: impl IntoIterator<Item = PartyIndex>,
         mut body: impl FnMut(PartyIndex) -> Result<T, Fault>,
     ) -> Result<Self, Fault> {
@@ -62,12 +62,12 @@ impl Messages {
 }
 
 /// All bodies of one complete round.
-pub(crate) struct Bodies {
+pub(crate) struct RoundMessages {
     round: u8,
     by_sender: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
-impl Bodies {
+impl RoundMessages {
     /// Each body as received, ordered by sender.
     pub(crate) fn raw(&self) -> impl Iterator<Item = (PartyIndex, &[u8])> {
         self.by_sender.iter().map(|(from, body)| (*from, body.as_slice()))
@@ -100,31 +100,31 @@ pub(crate) enum Step<S, T> {
 
 /// A running protocol. The first fault aborts it, and its state is dropped and zeroed.
 pub(crate) struct Machine<S> {
-    seat: Seat,
+    ctx: PartyContext,
     /// Parties that send only in round 1 and receive nothing.
-    guests: BTreeSet<PartyIndex>,
+    send_only: BTreeSet<PartyIndex>,
     round: u8,
     state: Option<S>,
-    now: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
+    current: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
     /// Buffered messages for the next round, at most one per sender. A faster peer cannot be further ahead than that.
     early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
 
 impl<S> Machine<S> {
     /// A machine in round 1, and that round's messages.
-    pub(crate) fn start(seat: Seat, state: S, messages: Messages) -> (Self, Vec<Outgoing>) {
-        let outgoing = seat.seal(1, messages);
-        let (guests, now, early) = Default::default();
-        (Self { seat, guests, round: 1, state: Some(state), now, early }, outgoing)
+    pub(crate) fn start(ctx: PartyContext, state: S, messages: Messages) -> (Self, Vec<Outgoing>) {
+        let outgoing = ctx.frame(1, messages);
+        let (send_only, current, early) = Default::default();
+        (Self { ctx, send_only, round: 1, state: Some(state), current, early }, outgoing)
     }
 
     /// Makes round 1 wait for these parties too.
-    pub(crate) fn with_guests(self, guests: BTreeSet<PartyIndex>) -> Self {
-        Self { guests, ..self }
+    pub(crate) fn with_send_only(self, send_only: BTreeSet<PartyIndex>) -> Self {
+        Self { send_only, ..self }
     }
 
     fn senders(&self) -> impl Iterator<Item = PartyIndex> {
-        self.seat.peers.iter().chain(self.guests.iter().filter(|_| self.round == 1)).copied()
+        self.ctx.peers.iter().chain(self.send_only.iter().filter(|_| self.round == 1)).copied()
     }
 
     /// The round whose messages we wait for, from 1.
@@ -135,7 +135,7 @@ impl<S> Machine<S> {
     /// The parties whose message for this round is missing.
     pub(crate) fn missing(&self) -> Vec<PartyIndex> {
         let waiting = self.state.is_some();
-        self.senders().filter(|p| waiting && !self.now.contains_key(p)).collect()
+        self.senders().filter(|p| waiting && !self.current.contains_key(p)).collect()
     }
 
     /// Takes a message; runs every round that it completes.
@@ -143,7 +143,7 @@ impl<S> Machine<S> {
         &mut self,
         from: PartyIndex,
         bytes: &[u8],
-        mut step: impl FnMut(&Seat, S, Bodies) -> Result<Step<S, T>, Fault>,
+        mut step: impl FnMut(&PartyContext, S, RoundMessages) -> Result<Step<S, T>, Fault>,
     ) -> Result<Progress<T>, Fault> {
         // An outsider must not be able to end a session (S-3.22).
         if !self.senders().any(|sender| sender == from) {
@@ -153,14 +153,14 @@ impl<S> Machine<S> {
         let mut state = self.state.take().ok_or(Fault::caller(Misuse::Ended))?;
         self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round: self.round, what })?;
         let mut outgoing = Vec::new();
-        while self.now.len() == self.senders().count() {
-            let bodies = Bodies { round: self.round, by_sender: std::mem::take(&mut self.now) };
-            match step(&self.seat, state, bodies)? {
+        while self.current.len() == self.senders().count() {
+            let bodies = RoundMessages { round: self.round, by_sender: std::mem::take(&mut self.current) };
+            match step(&self.ctx, state, bodies)? {
                 Step::Next(next, messages) => {
                     state = next;
                     self.round += 1;
-                    self.now = std::mem::take(&mut self.early);
-                    outgoing.extend(self.seat.seal(self.round, messages));
+                    self.current = std::mem::take(&mut self.early);
+                    outgoing.extend(self.ctx.frame(self.round, messages));
                 }
                 Step::Done(output) => return Ok(Progress::Done(outgoing, output)),
             }
@@ -170,16 +170,16 @@ impl<S> Machine<S> {
     }
 
     fn accept(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<(), BadMessage> {
-        let Seat { kind, session, me, .. } = self.seat;
+        let PartyContext { kind, session, me, .. } = self.ctx;
         let round = wire::round_of(kind, bytes)?;
         let slot = if round == self.round {
-            &mut self.now
-        } else if round == self.round + 1 && round <= kind.rounds() && !self.guests.contains(&from) {
+            &mut self.current
+        } else if round == self.round + 1 && round <= kind.rounds() && !self.send_only.contains(&from) {
             &mut self.early
         } else {
             return Err(BadMessage::OutOfTurn);
         };
-        let body = wire::open(&Address { kind, session, round, from, to: me }, bytes)?;
+        let body = wire::unframe(&Address { kind, session, round, from, to: me }, bytes)?;
         if slot.insert(from, body).is_some() { Err(BadMessage::Duplicate) } else { Ok(()) }
     }
 }

@@ -6,7 +6,7 @@ pub(crate) mod frost;
 
 use crate::fault::{Fault, Misuse};
 use crate::frost::{Ed25519, Taproot};
-use crate::machine::{Machine, Outgoing, Progress, Seat, Step};
+use crate::machine::{Machine, Outgoing, Progress, PartyContext, Step};
 use crate::session::SessionId;
 use crate::share::{KeyShare, Secret};
 use crate::wire::Kind;
@@ -70,25 +70,25 @@ impl Offline {
         if SignerSet::new(share.threshold(), &members).is_err() {
             return Err(Fault::caller(Misuse::OtherKey));
         }
-        let seat = |kind| Seat { kind, session, me, peers: signers.others(me).collect() };
-        let (seat, round, messages) = match share.secret() {
+        let ctx = |kind| PartyContext { kind, session, me, peers: signers.others(me).collect() };
+        let (ctx, round, messages) = match share.secret() {
             Secret::Dkls(party) => {
-                let seat = seat(Kind::OfflineDkls);
-                let (round, messages) = dkls::start(&seat, party)?;
-                (seat, Round::DklsCommitments(round), messages)
+                let ctx = ctx(Kind::OfflineDkls);
+                let (round, messages) = dkls::start(&ctx, party)?;
+                (ctx, Round::DklsCommitments(round), messages)
             }
             Secret::Ed25519(secret) => {
-                let seat = seat(Kind::OfflineFrost);
-                let (round, messages) = frost::start(&seat, secret.package(), rng)?;
-                (seat, Round::Ed25519Commitments(round), messages)
+                let ctx = ctx(Kind::OfflineFrost);
+                let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
+                (ctx, Round::Ed25519Commitments(round), messages)
             }
             Secret::Taproot(secret) => {
-                let seat = seat(Kind::OfflineFrost);
-                let (round, messages) = frost::start(&seat, secret.package(), rng)?;
-                (seat, Round::TaprootCommitments(round), messages)
+                let ctx = ctx(Kind::OfflineFrost);
+                let (round, messages) = frost::start(&ctx, secret.package(), rng)?;
+                (ctx, Round::TaprootCommitments(round), messages)
             }
         };
-        let (machine, outgoing) = Machine::start(seat, round, messages);
+        let (machine, outgoing) = Machine::start(ctx, round, messages);
         Ok((Self { machine, signers: signers.clone(), key: share.public_key().to_vec(), me }, outgoing))
     }
 
@@ -111,22 +111,22 @@ impl Offline {
             return Err(Fault::caller(Misuse::OtherKey));
         }
         let Self { machine, signers, key, me } = self;
-        machine.message(from, bytes, |seat, round, bodies| {
+        machine.message(from, bytes, |ctx, round, bodies| {
             let (material, public) = match (round, share.secret()) {
                 (Round::DklsCommitments(state), Secret::Dkls(party)) => {
-                    let (state, messages) = state.step(seat, party, &bodies)?;
+                    let (state, messages) = state.step(ctx, party, &bodies)?;
                     return Ok(Step::Next(Round::DklsProducts(state), messages));
                 }
-                (Round::DklsProducts(state), Secret::Dkls(party)) => state.finish(seat, party, &bodies)?,
-                (Round::Ed25519Commitments(state), Secret::Ed25519(_)) => state.finish(seat, &bodies)?,
-                (Round::TaprootCommitments(state), Secret::Taproot(_)) => state.finish(seat, &bodies)?,
+                (Round::DklsProducts(state), Secret::Dkls(party)) => state.finish(ctx, party, &bodies)?,
+                (Round::Ed25519Commitments(state), Secret::Ed25519(_)) => state.finish(ctx, &bodies)?,
+                (Round::TaprootCommitments(state), Secret::Taproot(_)) => state.finish(ctx, &bodies)?,
                 (Round::DklsCommitments(_) | Round::DklsProducts(_), Secret::Ed25519(_) | Secret::Taproot(_))
                 | (Round::Ed25519Commitments(_), Secret::Dkls(_) | Secret::Taproot(_))
                 | (Round::TaprootCommitments(_), Secret::Dkls(_) | Secret::Ed25519(_)) => {
                     return Err(Fault::Bug { what: "scheme of the share" });
                 }
             };
-            let binding = binding(share.scheme(), seat, signers, &public);
+            let binding = binding(share.scheme(), ctx, signers, &public);
             let (me, key, signers) = (*me, key.clone(), signers.clone());
             Ok(Step::Done(Presignature { me, key, signers, binding, material }))
         })
@@ -156,10 +156,10 @@ impl Presignature {
     }
 }
 
-fn binding(scheme: Scheme, seat: &Seat, signers: &SignerSet, public: &[u8]) -> Digest {
+fn binding(scheme: Scheme, ctx: &PartyContext, signers: &SignerSet, public: &[u8]) -> Digest {
     TaggedHash::new("tally/v1/presignature")
         .number(u64::from(scheme.number()))
-        .field(seat.session.as_bytes())
+        .field(ctx.session.as_bytes())
         .field(&signers.to_bytes())
         .field(public)
         .finish()

@@ -4,7 +4,7 @@
 mod dkls;
 pub(crate) mod frost;
 
-use crate::derive::{Derived, derive_output};
+use crate::derive::{DerivedKey, derive_output};
 use crate::fault::{BadMessage, Disagreement, Fault, Misuse};
 use crate::frost::{Ed25519, Taproot};
 use crate::offline::{Material, Presignature};
@@ -55,10 +55,10 @@ pub fn partial(
     if share.party() != presignature.me || share.public_key() != presignature.key {
         return Err(Fault::caller(Misuse::OtherKey));
     }
-    let task = Task::new(share.public().clone(), *chain_code, presignature.signers.clone(), input.clone())?;
-    let (bytes, known) = match (&presignature.material, share.secret()) {
+    let task = SignTask::new(share.public().clone(), *chain_code, presignature.signers.clone(), input.clone())?;
+    let (bytes, cached) = match (&presignature.material, share.secret()) {
         (Material::Dkls(material), Secret::Dkls(_)) => {
-            dkls::partial(material, &task, &presignature.binding).map(|bytes| (bytes, Known::Nothing))
+            dkls::partial(material, &task, &presignature.binding).map(|bytes| (bytes, Cached::Empty))
         }
         (Material::Ed25519(material), Secret::Ed25519(secret)) => frost::partial(material, secret, &task),
         (Material::Taproot(material), Secret::Taproot(secret)) => frost::partial(material, secret, &task),
@@ -69,13 +69,13 @@ pub fn partial(
         }
     }?;
     let partials = BTreeMap::from([(share.party(), bytes.clone())]);
-    Ok((Combiner { task, known, partials }, bytes))
+    Ok((Combiner { task, cached, partials }, bytes))
 }
 
 /// Collects the partials of one signature. Public data only.
 pub struct Combiner {
-    task: Task,
-    known: Known,
+    task: SignTask,
+    cached: Cached,
     partials: BTreeMap<PartyIndex, Vec<u8>>,
 }
 
@@ -88,7 +88,7 @@ impl Combiner {
         if !self.task.signers.contains(from) {
             return Err(Fault::caller(Misuse::NotAMember(from)));
         }
-        self.task.check_form(from, bytes, &self.known)?;
+        self.task.check_encoding(from, bytes, &self.cached)?;
         if self.partials.contains_key(&from) {
             return Err(self.task.violation(from, BadMessage::Duplicate));
         }
@@ -96,7 +96,7 @@ impl Combiner {
         if self.partials.len() < self.task.signers.len() {
             Ok(None)
         } else {
-            self.task.combine(&self.partials, &self.known).map(Some)
+            self.task.combine(&self.partials, &self.cached).map(Some)
         }
     }
 
@@ -120,11 +120,11 @@ pub fn combine(
     signers: &SignerSet,
     input: &SignInput,
 ) -> Result<Signature, Fault> {
-    let task = Task::new(KeyPublic::of_record(record), record.chain_code, signers.clone(), input.clone())?;
+    let task = SignTask::new(KeyPublic::from_record(record), record.chain_code, signers.clone(), input.clone())?;
     for (from, bytes) in partials {
-        task.check_form(*from, bytes, &Known::Nothing)?;
+        task.check_encoding(*from, bytes, &Cached::Empty)?;
     }
-    task.combine(partials, &Known::Nothing)
+    task.combine(partials, &Cached::Empty)
 }
 
 /// The number of the online round, which follows the offline ones; for faults only.
@@ -137,24 +137,24 @@ pub(crate) fn round(scheme: Scheme) -> u8 {
 
 /// Data common to all partials that this signer has already decoded. It is cached because decoding a point costs a
 /// scalar multiplication.
-pub(crate) enum Known {
-    Nothing,
-    Ed25519(Box<frost::Known<Ed25519>>),
-    Taproot(Box<frost::Known<Taproot>>),
+pub(crate) enum Cached {
+    Empty,
+    Ed25519(Box<frost::Cached<Ed25519>>),
+    Taproot(Box<frost::Cached<Taproot>>),
 }
 
 /// The input, signers and key of one signature. All are public.
-pub(crate) struct Task {
+pub(crate) struct SignTask {
     key: KeyPublic,
     signers: SignerSet,
     input: SignInput,
-    derived: Derived,
+    derived: DerivedKey,
     /// Hash of the fields above. Every partial includes it, to distinguish a partial for another task from an invalid
     /// one.
     context: Digest,
 }
 
-impl Task {
+impl SignTask {
     fn new(key: KeyPublic, chain_code: Digest, signers: SignerSet, input: SignInput) -> Result<Self, Fault> {
         let members: Vec<_> = signers.iter().collect();
         if SignerSet::new(key.threshold, &members).is_err() {
@@ -189,13 +189,13 @@ impl Task {
     }
 
     /// Checks that a partial is well-formed.
-    fn check_form(&self, from: PartyIndex, bytes: &[u8], known: &Known) -> Result<(), Fault> {
-        match (self.key.scheme, known) {
+    fn check_encoding(&self, from: PartyIndex, bytes: &[u8], cached: &Cached) -> Result<(), Fault> {
+        match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => self.read::<dkls::Partial>(from, bytes).map(drop),
-            (Scheme::Ed25519, Known::Ed25519(known)) => frost::check_form(self, from, bytes, Some(known)),
-            (Scheme::Ed25519, _) => frost::check_form::<Ed25519>(self, from, bytes, None),
-            (Scheme::Taproot, Known::Taproot(known)) => frost::check_form(self, from, bytes, Some(known)),
-            (Scheme::Taproot, _) => frost::check_form::<Taproot>(self, from, bytes, None),
+            (Scheme::Ed25519, Cached::Ed25519(cached)) => frost::check_encoding(self, from, bytes, Some(cached)),
+            (Scheme::Ed25519, _) => frost::check_encoding::<Ed25519>(self, from, bytes, None),
+            (Scheme::Taproot, Cached::Taproot(cached)) => frost::check_encoding(self, from, bytes, Some(cached)),
+            (Scheme::Taproot, _) => frost::check_encoding::<Taproot>(self, from, bytes, None),
         }
     }
 
@@ -204,11 +204,11 @@ impl Task {
     }
 
     /// Encodes a partial: version, scheme and the scheme-specific body.
-    fn seal(&self, body: &[u8]) -> Result<Vec<u8>, Fault> {
+    fn add_header(&self, body: &[u8]) -> Result<Vec<u8>, Fault> {
         Ok([&self.header()?, body].concat())
     }
 
-    fn open<'a>(&self, from: PartyIndex, bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
+    fn strip_header<'a>(&self, from: PartyIndex, bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
         let header = self.header()?;
         if bytes.len() > PARTIAL_MAX_BYTES {
             Err(self.violation(from, BadMessage::Oversized))
@@ -220,18 +220,18 @@ impl Task {
     }
 
     fn read<P: Serialize + DeserializeOwned>(&self, from: PartyIndex, bytes: &[u8]) -> Result<P, Fault> {
-        crate::wire::decode(self.open(from, bytes)?).ok_or(self.violation(from, BadMessage::Malformed))
+        crate::wire::decode(self.strip_header(from, bytes)?).ok_or(self.violation(from, BadMessage::Malformed))
     }
 
-    fn combine(&self, partials: &BTreeMap<PartyIndex, Vec<u8>>, known: &Known) -> Result<Signature, Fault> {
+    fn combine(&self, partials: &BTreeMap<PartyIndex, Vec<u8>>, cached: &Cached) -> Result<Signature, Fault> {
         if !partials.keys().copied().eq(self.signers.iter()) {
             return Err(Fault::caller(Misuse::NotAllOfS));
         }
-        let signature = match (self.key.scheme, known) {
+        let signature = match (self.key.scheme, cached) {
             (Scheme::EcdsaSecp256k1, _) => dkls::combine(self, partials),
-            (Scheme::Ed25519, Known::Ed25519(known)) => frost::combine(self, partials, Some(known)),
+            (Scheme::Ed25519, Cached::Ed25519(cached)) => frost::combine(self, partials, Some(cached)),
             (Scheme::Ed25519, _) => frost::combine::<Ed25519>(self, partials, None),
-            (Scheme::Taproot, Known::Taproot(known)) => frost::combine(self, partials, Some(known)),
+            (Scheme::Taproot, Cached::Taproot(cached)) => frost::combine(self, partials, Some(cached)),
             (Scheme::Taproot, _) => frost::combine::<Taproot>(self, partials, None),
         }?;
         if verify(self.key.scheme, &self.derived.public_key, &self.input.message, &signature) {

@@ -26,7 +26,7 @@ pub struct Seed(Box<Zeroizing<Opening>>);
 
 impl Seed {
     /// Generates a random seed.
-    pub fn draw<R: CryptoRng + ?Sized>(rng: &mut R) -> Self {
+    pub fn random<R: CryptoRng + ?Sized>(rng: &mut R) -> Self {
         let mut seed = Box::new(Zeroizing::new([0; 32]));
         rng.fill_bytes(seed.as_mut_slice());
         Self(seed)
@@ -57,27 +57,27 @@ impl Presigned {
     ///
     /// # Errors
     /// [`Misuse::Count`] unless the three lists fit each other.
-    pub fn all(
+    pub fn from_batch(
         presignatures: Presignatures,
         scheme: Scheme,
         seeds: Vec<Seed>,
         commitments: &BTreeMap<PartyIndex, Vec<Digest>>,
     ) -> Result<Vec<Self>, Fault> {
-        let (presignatures, misfit) = (presignatures.0, Fault::caller(Misuse::Count));
+        let (presignatures, count_error) = (presignatures.0, Fault::caller(Misuse::Count));
         if presignatures.len() != seeds.len() {
-            return Err(misfit);
+            return Err(count_error);
         }
         let one = |(index, (mut presignature, seed)): (usize, (Presignature, Seed))| {
-            let of = |party: PartyIndex| commitments.get(&party)?.get(index).copied();
-            if of(presignature.me) != Some(seed.commitment(presignature.me)) {
+            let commitment_of = |party: PartyIndex| commitments.get(&party)?.get(index).copied();
+            if commitment_of(presignature.me) != Some(seed.commitment(presignature.me)) {
                 return None;
             }
-            let commitments: Vec<_> = presignature.signers.iter().map(of).collect::<Option<_>>()?;
+            let commitments: Vec<_> = presignature.signers.iter().map(commitment_of).collect::<Option<_>>()?;
             let binding = TaggedHash::new("tally/v1/presigned").field(&presignature.binding.0);
             presignature.binding = commitments.iter().fold(binding, |hash, one| hash.field(&one.0)).finish();
             Some(Self { presignature, scheme, seed, commitments })
         };
-        presignatures.into_iter().zip(seeds).enumerate().map(one).collect::<Option<_>>().ok_or(misfit)
+        presignatures.into_iter().zip(seeds).enumerate().map(one).collect::<Option<_>>().ok_or(count_error)
     }
 
     /// The hash that votes bind to a digest, as [`Presignature::binding`]. It also covers the seed commitments.
@@ -127,17 +127,17 @@ mod tests {
     use tally_domain::{SignerSet, Threshold};
 
     /// The binding and the shift's entropy of one and the same presignature, when the second signer has this seed.
-    fn with_seed_of_the_other(byte: u8) -> (Digest, Option<Digest>) {
+    fn with_peer_seed(byte: u8) -> (Digest, Option<Digest>) {
         let [me, other] = [1, 2].map(|n| PartyIndex::new(n).unwrap());
         let signers = SignerSet::new(Threshold::new(2, 3).unwrap(), &[me, other]).unwrap();
         let (big_r, one) = (AffinePoint::GENERATOR, Scalar::ONE);
         let material = Material::Dkls(Box::new(dkls::Material { big_r, phi: one, u: one, v: one, openings: None }));
-        let made =
+        let presignatures =
             Presignatures(vec![Presignature { me, key: Vec::new(), signers, binding: Digest([5; 32]), material }]);
         let openings = BTreeMap::from([(me, [1; 32]), (other, [byte; 32])]);
         let commitments = openings.iter().map(|(party, seed)| (*party, vec![commitment(*party, seed)])).collect();
         let seeds = vec![Seed(Box::new(Zeroizing::new([1; 32])))];
-        let presigned = Presigned::all(made, Scheme::EcdsaSecp256k1, seeds, &commitments).unwrap().remove(0);
+        let presigned = Presigned::from_batch(presignatures, Scheme::EcdsaSecp256k1, seeds, &commitments).unwrap().remove(0);
         let opened = presigned.open(&openings).unwrap().0.remove(0);
         let Material::Dkls(material) = &opened.material else { panic!("of another scheme") };
         (opened.binding, material.openings)
@@ -145,8 +145,8 @@ mod tests {
 
     #[test]
     fn s_3_11_each_signers_seed_is_in_the_binding_and_in_the_shift() {
-        let (one, other) = (with_seed_of_the_other(2), with_seed_of_the_other(3));
-        assert_eq!(one, with_seed_of_the_other(2));
+        let (one, other) = (with_peer_seed(2), with_peer_seed(3));
+        assert_eq!(one, with_peer_seed(2));
         assert!(one.0 != other.0 && one.1 != other.1);
     }
 
@@ -155,10 +155,10 @@ mod tests {
     fn a_presignature_takes_4_kib_at_most() {
         use crate::frost::{Ed25519, Taproot};
         use crate::offline::frost::{Commitment, Material};
-        let of_a_signer =
+        let per_signer =
             size_of::<(PartyIndex, Commitment<Ed25519>)>().max(size_of::<(PartyIndex, Commitment<Taproot>)>());
         let own = size_of::<Presigned>() + size_of::<Material<Ed25519>>().max(size_of::<Material<Taproot>>());
         // The seed and the public key are on the heap too.
-        assert!(own + 32 + 33 + 8 * (of_a_signer + size_of::<Digest>() + 1) <= 4_096);
+        assert!(own + 32 + 33 + 8 * (per_signer + size_of::<Digest>() + 1) <= 4_096);
     }
 }

@@ -13,12 +13,12 @@ use crate::bare::BareShare;
 use crate::fault::{Fault, Misuse};
 use crate::frost::{self, Ed25519, Suite, Taproot};
 use crate::keygen::{KeygenOutput, dkls, output};
-use crate::machine::{Bodies, Machine, Messages, Outgoing, Progress, Seat, Step};
+use crate::machine::{RoundMessages, Machine, Messages, Outgoing, Progress, PartyContext, Step};
 use crate::session::SessionId;
 use crate::share::KeyShare;
 use crate::sharing::read_secret;
 use crate::wire::Kind;
-use dealing::{Dealing, Dealt};
+use dealing::{Dealing, NewShare};
 use frost_core::keys::KeyPackage;
 use rand_core::CryptoRng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +46,8 @@ pub struct Reshare {
 /// The messages that a holder waits for.
 enum Round {
     Dealings { own: Option<Dealing> },
-    DklsCommitments(dkls::Commitments, dkls::Existing),
-    DklsReveals(dkls::Reveals, dkls::Existing),
+    DklsCommitments(dkls::Commitments, dkls::ExistingKey),
+    DklsReveals(dkls::Reveals, dkls::ExistingKey),
 }
 
 impl Reshare {
@@ -68,23 +68,23 @@ impl Reshare {
         if old.len() != plan.dealers.len() || old.len() < usize::from(plan.from.threshold.t()) {
             return Err(Fault::caller(Misuse::Count));
         }
-        if plan.dealers.get(&me).copied() != share.map(BareShare::party) || share.is_some_and(|s| !s.is_of(&plan.from))
+        if plan.dealers.get(&me).copied() != share.map(BareShare::party) || share.is_some_and(|s| !s.belongs_to(&plan.from))
         {
             return Err(Fault::caller(Misuse::OtherKey));
         }
-        let holds = me.get() <= plan.to.n();
+        let is_holder = me.get() <= plan.to.n();
         let mut dealings = match (share, plan.from.scheme) {
-            (None, _) if !holds => return Ok((None, Vec::new())),
+            (None, _) if !is_holder => return Ok((None, Vec::new())),
             (None, _) => BTreeMap::new(),
             (Some(share), Scheme::Ed25519) => dealing::deal::<Ed25519, R>(&plan, share, rng)?,
             (Some(share), Scheme::EcdsaSecp256k1 | Scheme::Taproot) => dealing::deal::<Taproot, R>(&plan, share, rng)?,
         };
         let kind = if plan.from.scheme == Scheme::EcdsaSecp256k1 { Kind::ReshareDkls } else { Kind::ReshareFrost };
-        let seat = Seat { kind, session, me, peers: plan.to.parties().filter(|party| *party != me).collect() };
-        let messages = Messages::each(seat.peers.iter().copied(), |to| Ok(dealings.remove(&to)))?;
-        let (machine, outgoing) = Machine::start(seat, Round::Dealings { own: dealings.remove(&me) }, messages);
+        let ctx = PartyContext { kind, session, me, peers: plan.to.parties().filter(|party| *party != me).collect() };
+        let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(dealings.remove(&to)))?;
+        let (machine, outgoing) = Machine::start(ctx, Round::Dealings { own: dealings.remove(&me) }, messages);
         let leaving = plan.dealers.keys().copied().filter(|dealer| dealer.get() > plan.to.n()).collect();
-        Ok((holds.then(|| Self { plan, machine: machine.with_guests(leaving) }), outgoing))
+        Ok((is_holder.then(|| Self { plan, machine: machine.with_send_only(leaving) }), outgoing))
     }
 
     /// Handles a message from `from`, as identified by the channel.
@@ -92,7 +92,7 @@ impl Reshare {
     /// # Errors
     /// [`Fault`]. All but [`Fault::Caller`] end the machine. No check uses the old OT state, so none calls for a ban.
     pub fn message(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<Progress<KeygenOutput>, Fault> {
-        self.machine.message(from, bytes, |seat, round, bodies| round.step(&self.plan, seat, &bodies))
+        self.machine.message(from, bytes, |ctx, round, bodies| round.step(&self.plan, ctx, &bodies))
     }
 
     /// The parties whose message for this round is missing.
@@ -102,34 +102,34 @@ impl Reshare {
 }
 
 impl Round {
-    fn step(self, plan: &ResharePlan, seat: &Seat, bodies: &Bodies) -> Result<Step<Self, KeygenOutput>, Fault> {
+    fn step(self, plan: &ResharePlan, ctx: &PartyContext, bodies: &RoundMessages) -> Result<Step<Self, KeygenOutput>, Fault> {
         Ok(match (self, plan.from.scheme) {
-            (Self::Dealings { own }, Scheme::Ed25519) => Step::Done(frost_share::<Ed25519>(plan, seat, own, bodies)?),
-            (Self::Dealings { own }, Scheme::Taproot) => Step::Done(frost_share::<Taproot>(plan, seat, own, bodies)?),
+            (Self::Dealings { own }, Scheme::Ed25519) => Step::Done(frost_share::<Ed25519>(plan, ctx, own, bodies)?),
+            (Self::Dealings { own }, Scheme::Taproot) => Step::Done(frost_share::<Taproot>(plan, ctx, own, bodies)?),
             (Self::Dealings { own }, Scheme::EcdsaSecp256k1) => {
-                let Dealt { share, public, commitments } = dealing::receive::<Taproot>(plan, seat, own, bodies)?;
-                let (state, messages) = dkls::start_with_share(seat, plan.to, &share)?;
-                let key = dkls::Existing { public, chain_code: plan.from.chain_code, commitments };
+                let NewShare { share, public, commitments } = dealing::receive::<Taproot>(plan, ctx, own, bodies)?;
+                let (state, messages) = dkls::start_with_share(ctx, plan.to, &share)?;
+                let key = dkls::ExistingKey { public, chain_code: plan.from.chain_code, commitments };
                 Step::Next(Self::DklsCommitments(state, key), messages)
             }
             (Self::DklsCommitments(state, key), _) => {
-                let (state, messages) = state.step(seat, bodies)?;
+                let (state, messages) = state.step(ctx, bodies)?;
                 Step::Next(Self::DklsReveals(state, key), messages)
             }
-            (Self::DklsReveals(state, key), _) => Step::Done(state.finish(seat, bodies, Some(&key))?),
+            (Self::DklsReveals(state, key), _) => Step::Done(state.finish(ctx, bodies, Some(&key))?),
         })
     }
 }
 
 fn frost_share<C: Suite>(
     plan: &ResharePlan,
-    seat: &Seat,
+    ctx: &PartyContext,
     own: Option<Dealing>,
-    bodies: &Bodies,
+    bodies: &RoundMessages,
 ) -> Result<KeygenOutput, Fault> {
-    let Dealt { share, public, commitments } = dealing::receive::<C>(plan, seat, own, bodies)?;
+    let NewShare { share, public, commitments } = dealing::receive::<C>(plan, ctx, own, bodies)?;
     let (share, key) = (read_secret::<C>(share.expose())?, *frost::public_keys::<C>(&public)?.verifying_key());
-    let package = KeyPackage::new(frost::identifier(seat.me)?, *share, (*share).into(), key, u16::from(plan.to.t()));
-    let share = KeyShare::new(seat.me, public, C::secret(package))?;
-    Ok(output(seat, &[commitments], share, plan.from.chain_code))
+    let package = KeyPackage::new(frost::identifier(ctx.me)?, *share, (*share).into(), key, u16::from(plan.to.t()));
+    let share = KeyShare::new(ctx.me, public, C::wrap_secret(package))?;
+    Ok(output(ctx, &[commitments], share, plan.from.chain_code))
 }

@@ -111,7 +111,7 @@ impl SessionId {
 
     /// The id under which presignature `index` of a batch is made. No two runs of DKLs23 may share an id: they share
     /// the seeds of its OT extension.
-    pub(crate) fn of_presignature(&self, index: usize) -> Self {
+    pub(crate) fn for_presignature(&self, index: usize) -> Self {
         Self(TaggedHash::new("tally/v1/session/presignature").field(self.as_bytes()).number(index as u64).finish())
     }
 

@@ -68,7 +68,7 @@ pub(crate) struct KeyPublic {
 
 /// The public part of a stored share.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredPublic {
     me: PartyIndex,
     t: u8,
     n: u8,
@@ -77,7 +77,7 @@ struct Stored {
 }
 
 impl KeyPublic {
-    pub(crate) fn of_record(record: &KeyRecord) -> Self {
+    pub(crate) fn from_record(record: &KeyRecord) -> Self {
         Self {
             scheme: record.scheme,
             threshold: record.threshold,
@@ -129,7 +129,7 @@ impl KeyShare {
             // A FROST share has no chain code. It is stored only in the record, which all holders have signed.
             Secret::Ed25519(_) | Secret::Taproot(_) => true,
         };
-        self.me == me && self.public == KeyPublic::of_record(record) && chain_code && self.is_consistent()
+        self.me == me && self.public == KeyPublic::from_record(record) && chain_code && self.is_consistent()
     }
 
     /// Serializes the share for encryption: version, scheme, public part, secret part.
@@ -137,7 +137,7 @@ impl KeyShare {
     /// # Errors
     /// [`Fault::Bug`] when the library cannot encode its own data.
     pub fn to_bytes(&self) -> Result<SecretBytes, Fault> {
-        let stored = Stored {
+        let stored = StoredPublic {
             me: self.me,
             t: self.public.threshold.t(),
             n: self.public.threshold.n(),
@@ -165,12 +165,12 @@ impl KeyShare {
         };
         let (stored, secret) = match scheme {
             Scheme::EcdsaSecp256k1 => read(bytes, |party| Secret::Dkls(Box::new(party))),
-            Scheme::Ed25519 => read(bytes, Ed25519::secret),
-            Scheme::Taproot => read(bytes, Taproot::secret),
+            Scheme::Ed25519 => read(bytes, Ed25519::wrap_secret),
+            Scheme::Taproot => read(bytes, Taproot::wrap_secret),
         }
         .ok_or(bad)?;
         let threshold = Threshold::new(u32::from(stored.t), u32::from(stored.n)).map_err(|_| bad)?;
-        let Stored { me, public_key, public_shares, .. } = stored;
+        let StoredPublic { me, public_key, public_shares, .. } = stored;
         Self::new(me, KeyPublic { scheme, threshold, public_key, public_shares }, secret)
     }
 
@@ -187,12 +187,12 @@ impl KeyShare {
         if self.me.get() > threshold.n() || public_shares.len() != usize::from(threshold.n()) {
             return false;
         }
-        let inside = match &self.secret {
+        let secret_matches = match &self.secret {
             Secret::Dkls(party) => is_complete(party, self.me, *threshold, public_key),
-            Secret::Ed25519(share) => is_of(share.package(), self.me, *threshold, public_key),
-            Secret::Taproot(share) => is_of(share.package(), self.me, *threshold, public_key),
+            Secret::Ed25519(share) => package_matches(share.package(), self.me, *threshold, public_key),
+            Secret::Taproot(share) => package_matches(share.package(), self.me, *threshold, public_key),
         };
-        inside && self.own_public_share().as_deref() == self.public.share_of(self.me)
+        secret_matches && self.own_public_share().as_deref() == self.public.share_of(self.me)
     }
 
     /// The secret share times the generator.
@@ -211,13 +211,13 @@ impl KeyShare {
 fn read<S: Serialize + DeserializeOwned>(
     bytes: &SecretBytes,
     secret: impl Fn(S) -> Secret,
-) -> Option<(Stored, Secret)> {
-    let (_, _, stored, inner) = wire::decode::<(u8, u32, Stored, S)>(bytes.expose())?;
+) -> Option<(StoredPublic, Secret)> {
+    let (_, _, stored, inner) = wire::decode::<(u8, u32, StoredPublic, S)>(bytes.expose())?;
     Some((stored, secret(inner)))
 }
 
 /// Whether the library's package belongs to this party and key.
-fn is_of<C: Suite>(package: &KeyPackage<C>, me: PartyIndex, threshold: Threshold, public_key: &[u8]) -> bool {
+fn package_matches<C: Suite>(package: &KeyPackage<C>, me: PartyIndex, threshold: Threshold, public_key: &[u8]) -> bool {
     let same_key = package.verifying_key().serialize().is_ok_and(|key| key == *public_key);
     let same_party = frost::identifier(me).is_ok_and(|id| id == *package.identifier());
     same_key && same_party && *package.min_signers() == u16::from(threshold.t())

@@ -2,7 +2,7 @@
 //! arithmetic: the curve and the encodings are the same.
 
 use crate::fault::{Fault, Misuse};
-use crate::frost::{OldRng, Suite, identifier};
+use crate::frost::{RngCompat, Suite, identifier};
 use frost_core::keys::{SigningShare, VerifyingShare};
 use frost_core::{Ciphersuite, Element, Field as _, Group, Scalar};
 use rand_core::CryptoRng;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use tally_domain::PartyIndex;
 use zeroize::Zeroizing;
 
-type Field<C> = <<C as Ciphersuite>::Group as Group>::Field;
+type Field<C> = <<C as Ciphersuite>::Group  >::Field;
 
 /// A scalar that is wiped when dropped.
 pub(crate) type SecretScalar<C> = Zeroizing<SigningShare<C>>;
@@ -59,7 +59,7 @@ pub(crate) struct Polynomial<C: Suite>(Vec<SecretScalar<C>>);
 impl<C: Suite> Polynomial<C> {
     /// Generates a random polynomial whose `constant` term can be recovered from `t` evaluations.
     pub(crate) fn random<R: CryptoRng + ?Sized>(constant: SecretScalar<C>, t: u8, rng: &mut R) -> Self {
-        let rest = (1..t).map(|_| secret(Field::<C>::random(&mut OldRng(&mut *rng))));
+        let rest = (1..t).map(|_| secret(Field::<C>::random(&mut RngCompat(&mut *rng))));
         Self(std::iter::once(constant).chain(rest).collect())
     }
 

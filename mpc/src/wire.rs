@@ -85,7 +85,7 @@ impl Address {
     }
 
     /// Prefixes `body` with the header for this address.
-    pub(crate) fn seal(&self, body: &[u8]) -> Vec<u8> {
+    pub(crate) fn frame(&self, body: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&[VERSION, self.round]);
         bytes.extend_from_slice(self.binding().as_bytes());
@@ -107,12 +107,12 @@ pub(crate) fn round_of(kind: Kind, bytes: &[u8]) -> Result<u8, BadMessage> {
 }
 
 /// Whether all these messages name the same round.
-pub(crate) fn are_of_one_round(messages: &[&[u8]]) -> bool {
+pub(crate) fn same_round(messages: &[&[u8]]) -> bool {
     messages.iter().zip(messages.iter().skip(1)).all(|(one, next)| one.get(1) == next.get(1))
 }
 
 /// The body of a message that is for exactly this address.
-pub(crate) fn open(address: &Address, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, BadMessage> {
+pub(crate) fn unframe(address: &Address, bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, BadMessage> {
     let (header, body) = bytes.split_at_checked(HEADER_BYTES).ok_or(BadMessage::Malformed)?;
     if header.ends_with(address.binding().as_bytes()) {
         Ok(Zeroizing::new(body.to_vec()))
@@ -135,7 +135,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Zeroizing<Vec<u
 pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).ok()?;
     // A re-encoding that does not fit is longer than the input, so it cannot be equal.
-    let mut room = Zeroizing::new(vec![0; bytes.len()]);
-    let canonical = postcard::to_slice(&value, &mut room).ok()?;
+    let mut buffer = Zeroizing::new(vec![0; bytes.len()]);
+    let canonical = postcard::to_slice(&value, &mut buffer).ok()?;
     (rest.is_empty() && canonical == bytes).then_some(value)
 }

@@ -12,12 +12,12 @@ use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::facts::{Amount, Facts};
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{
-    Action, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Intent, KeyName, PersonName, Purpose, RequestId,
+    Action, ClientId, ClusterId, ContentKind, DerivationPath, Digest, Intent, KeyName, ApproverName, Purpose, RequestId,
     Scheme, Tenant, UnixMillis,
 };
 use tally_policy::{
     ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, Files, PolicyAction, charges,
-    decide_approved, shown,
+    decide_approved, approval_text,
 };
 
 const RULES: usize = 100;
@@ -36,7 +36,7 @@ fn address(i: usize) -> String {
 fn policy() -> String {
     let mut policy = String::new();
     for i in 1..=RULES {
-        let (asks, effect, most) = match i {
+        let (annotation, effect, bound) = match i {
             _ if i % 4 == 0 => ("", "forbid", format!("999999.{i:03}")),
             _ if i == RULES - 1 => ("", "permit", "1000".into()),
             _ if i % 10 == 1 => ("@approvals(\"2 of treasury, 1 of risk\") ", "permit", format!("5000.{i:03}")),
@@ -46,9 +46,9 @@ fn policy() -> String {
             if effect == "forbid" { ("blocked", "greaterThan") } else { ("vendors", "lessThanOrEqual") };
         writeln!(
             policy,
-            "@id(\"rule-{i}\") {asks}{effect} (principal in Group::\"payouts\", action == Action::\"sign\", resource == Key::\"hot\")\n\
+            "@id(\"rule-{i}\") {annotation}{effect} (principal in Group::\"payouts\", action == Action::\"sign\", resource == Key::\"hot\")\n\
              when {{ context.tx.asset == \"USDC\" && context.tx.to in List::\"{list}\"\n\
-             && context.tx.amount.{compared}(decimal(\"{most}\"))\n\
+             && context.tx.amount.{compared}(decimal(\"{bound}\"))\n\
              && context.tx.fee.lessThanOrEqual(decimal(\"0.05\")) && context.now.hour >= 6 }};"
         )
         .unwrap();
@@ -113,13 +113,13 @@ fn incoming(units: u128) -> Incoming {
 }
 
 /// A signed request after verification and decoding.
-struct Read {
+struct DecodedRequest {
     intent: Intent,
     digest: Digest,
     facts: Facts,
 }
 
-impl Read {
+impl DecodedRequest {
     fn new(incoming: &Incoming) -> Self {
         Intent::claimed_client(&incoming.envelope).unwrap();
         let intent = Intent::open(&incoming.envelope, &client().verifying_key()).unwrap();
@@ -138,17 +138,17 @@ impl Read {
             client,
             key,
             action: PolicyAction::Sign(&self.facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         }
     }
 
     fn subject(&self, bundle: &Bundle) -> ApprovalSubject<'_> {
         let Intent { tenant, request_id, client, .. } = &self.intent;
-        let summary_digest = shown(bundle, &self.request()).digest;
+        let summary_digest = approval_text(bundle, &self.request()).digest;
         ApprovalSubject { tenant, request_id: *request_id, client, intent_digest: self.digest, summary_digest }
     }
 
-    fn approved(&self, bundle: &Bundle, person: &str, seed: u8) -> Envelope {
+    fn approved(&self, bundle: &Bundle, approver: &str, seed: u8) -> Envelope {
         let subject = self.subject(bundle);
         let approval = Approval {
             cluster: self.intent.cluster.clone(),
@@ -158,7 +158,7 @@ impl Read {
             summary_digest: subject.summary_digest,
             bundle: bundle.digest(),
             verdict: Verdict::Approve,
-            person: PersonName::parse(person).unwrap(),
+            approver: ApproverName::parse(approver).unwrap(),
             expires_at: NOON.plus(3_600_000),
         };
         approval.sign(&SigningKey::ed25519(&[seed; 32]))
@@ -166,39 +166,39 @@ impl Read {
 }
 
 /// The full decision path, starting from the raw request.
-fn whole(bundle: &Bundle, incoming: &Incoming) -> Decision {
-    let read = Read::new(incoming);
+fn full_decision(bundle: &Bundle, incoming: &Incoming) -> Decision {
+    let verified = DecodedRequest::new(incoming);
     let approvals = match incoming.approvals.as_slice() {
         [] => Approvals::none(),
-        given => Approvals::collect(bundle, &read.subject(bundle), given, NOON),
+        envelopes => Approvals::collect(bundle, &verified.subject(bundle), envelopes, NOON),
     };
-    let decision = decide_approved(bundle, &read.request(), &approvals, NOON);
+    let decision = decide_approved(bundle, &verified.request(), &approvals, NOON);
     if matches!(decision, Decision::Permit { .. }) {
-        black_box(charges(bundle, &read.request())).unwrap();
+        black_box(charges(bundle, &verified.request())).unwrap();
     }
     decision
 }
 
 fn decision(c: &mut Criterion) {
     let bundle = bundle();
-    let (permitted, waiting, denied) = (incoming(900), incoming(2_000), incoming(10_000));
+    let (permitted, pending, denied) = (incoming(900), incoming(2_000), incoming(10_000));
     let mut approved = incoming(2_000);
-    let read = Read::new(&approved);
+    let verified = DecodedRequest::new(&approved);
     approved.approvals =
-        [("bob", 12), ("carol", 14), ("dave", 15)].map(|(who, seed)| read.approved(&bundle, who, seed)).into();
-    assert_eq!(whole(&bundle, &permitted), Decision::Permit { rule: "rule-99".into() });
-    assert_eq!(whole(&bundle, &approved), Decision::Permit { rule: "rule-1".into() });
-    assert!(matches!(whole(&bundle, &waiting), Decision::NeedsApproval(needs) if needs[0].paths.len() == 10));
-    assert!(matches!(whole(&bundle, &denied), Decision::Deny(d) if d.near_misses.len() == 16 && d.errors.is_empty()));
-    for (name, incoming) in [("permit", &permitted), ("wait for approvals", &waiting), ("deny", &denied)] {
-        let read = Read::new(incoming);
-        let decide = || decide_approved(&bundle, black_box(&read.request()), &Approvals::none(), NOON);
+        [("bob", 12), ("carol", 14), ("dave", 15)].map(|(name, seed)| verified.approved(&bundle, name, seed)).into();
+    assert_eq!(full_decision(&bundle, &permitted), Decision::Permit { rule: "rule-99".into() });
+    assert_eq!(full_decision(&bundle, &approved), Decision::Permit { rule: "rule-1".into() });
+    assert!(matches!(full_decision(&bundle, &pending), Decision::NeedsApproval(needs) if needs[0].paths.len() == 10));
+    assert!(matches!(full_decision(&bundle, &denied), Decision::Deny(d) if d.near_misses.len() == 16 && d.errors.is_empty()));
+    for (name, incoming) in [("permit", &permitted), ("wait for approvals", &pending), ("deny", &denied)] {
+        let verified = DecodedRequest::new(incoming);
+        let decide = || decide_approved(&bundle, black_box(&verified.request()), &Approvals::none(), NOON);
         c.bench_function(&format!("rules alone, {name}"), |b| b.iter(decide));
-        c.bench_function(&format!("whole, {name}"), |b| b.iter(|| whole(&bundle, black_box(incoming))));
+        c.bench_function(&format!("whole, {name}"), |b| b.iter(|| full_decision(&bundle, black_box(incoming))));
     }
-    c.bench_function("whole, permit with three approvals", |b| b.iter(|| whole(&bundle, black_box(&approved))));
-    let read = Read::new(&permitted);
-    c.bench_function("charges of two limits", |b| b.iter(|| charges(&bundle, black_box(&read.request()))));
+    c.bench_function("whole, permit with three approvals", |b| b.iter(|| full_decision(&bundle, black_box(&approved))));
+    let verified = DecodedRequest::new(&permitted);
+    c.bench_function("charges of two limits", |b| b.iter(|| charges(&bundle, black_box(&verified.request()))));
 }
 
 criterion_group!(benches, decision);

@@ -1,10 +1,10 @@
 //! Indexes the bank accounts in a bundle, to find those that a payment may refer to by another identifier.
 //!
-//! From edition 2 on, facts, lists and limits use one canonical form for each account ([`Account::by_one_name`]), and
+//! From edition 2 on, facts, lists and limits use one canonical form for each account ([`Account::canonical`]), and
 //! rules must too. Some identifiers still cannot be compared, such as an account number with a BIC and the same number
 //! with a clearing number.
 
-use crate::bundle::{Files, LIMITS, Limit, Listed, Lists, POLICY};
+use crate::bundle::{Files, LIMITS, Limit, ListEntry, Lists, POLICY};
 use crate::decide::EXACT_FIELDS;
 use crate::error::{BundleError, Problem};
 use crate::rules::Rules;
@@ -13,65 +13,65 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::{Account, Agent, Edition};
 
 /// Fields of payments that nodes of the first release do not know.
-const SINCE_TWO: [&str; 2] = ["debtor_currency", "banks"];
+const EDITION_TWO_FIELDS: [&str; 2] = ["debtor_currency", "banks"];
 
 /// All accounts that a bundle names, and all banks that its rules name. Empty in edition 1, which compares names as
 /// written.
 #[derive(Debug, Default)]
-pub(crate) struct Accounts {
+pub(crate) struct AccountIndex {
     /// The accounts, by the ending of their numbers.
-    by_ending: BTreeMap<String, BTreeSet<Account>>,
+    by_suffix: BTreeMap<String, BTreeSet<Account>>,
     /// The BICs of the banks.
     banks: BTreeSet<String>,
 }
 
-impl Accounts {
+impl AccountIndex {
     /// Finds the accounts and banks in rules, lists and limits.
-    pub(crate) fn of(
+    pub(crate) fn build(
         edition: Edition,
         files: &Files,
         rules: &Rules,
         lists: &Lists,
         limits: &[Limit],
     ) -> Result<Self, BundleError> {
-        let mut named = Self::default();
+        let mut index = Self::default();
         if edition < Edition::Two {
-            let of_payments = SINCE_TWO.into_iter().map(|field| ("payment", field));
-            let mut newer = of_payments.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
-            let asked =
-                newer.find(|(record, field)| rules.list().iter().any(|rule| asks(&rule.meaning, record, field)));
-            let later = |(_, field)| Err(error(files, POLICY, field, Problem::FieldOfEditionTwo { field }));
-            return asked.map_or(Ok(named), later);
+            let payment_fields = EDITION_TWO_FIELDS.into_iter().map(|field| ("payment", field));
+            let mut newer = payment_fields.chain(EXACT_FIELDS.into_iter().map(|field| ("tx", field)));
+            let used_field =
+                newer.find(|(record, field)| rules.list().iter().any(|rule| reads_field(&rule.ast, record, field)));
+            let edition_error = |(_, field)| Err(error(files, POLICY, field, Problem::FieldNeedsEditionTwo { field }));
+            return used_field.map_or(Ok(index), edition_error);
         }
-        let literals = rules.list().iter().flat_map(|rule| fields(&rule.meaning, "Value"));
-        named.banks = literals.filter(|text| Agent::bic(text).is_some()).map(str::to_owned).collect();
-        for given in rules.list().iter().flat_map(|rule| fields(&rule.meaning, "id")) {
+        let literals = rules.list().iter().flat_map(|rule| fields(&rule.ast, "Value"));
+        index.banks = literals.filter(|text| Agent::bic(text).is_some()).map(str::to_owned).collect();
+        for given in rules.list().iter().flat_map(|rule| fields(&rule.ast, "id")) {
             let Some(account) = Account::parse(given) else { continue };
-            let written = account.by_one_name();
-            if written != account && account.bad_clearing().is_none() {
-                let problem = Problem::OtherName { given: given.into(), written: written.to_string() };
+            let canonical = account.canonical();
+            if canonical != account && account.clearing_error().is_none() {
+                let problem = Problem::NonCanonicalAccount { given: given.into(), written: canonical.to_string() };
                 return Err(error(files, POLICY, given, problem));
             }
-            named.add(files, POLICY, &account)?;
+            index.add(files, POLICY, &account)?;
         }
         for (name, entries) in lists {
             let file = format!("lists/{name}.txt");
             for entry in entries {
-                if let Listed::Account(account) = entry {
-                    named.add(files, &file, account)?;
+                if let ListEntry::Account(account) = entry {
+                    index.add(files, &file, account)?;
                 }
             }
         }
         let mut payees = limits.iter().filter_map(|limit| Account::parse(limit.scope.to.as_ref()?));
-        payees.try_for_each(|account| named.add(files, LIMITS, &account))?;
-        Ok(named)
+        payees.try_for_each(|account| index.add(files, LIMITS, &account))?;
+        Ok(index)
     }
 
     /// Adds an account. Rejects an IBAN that fits no country's format: no request can contain it, so the intended
     /// account would never match.
     fn add(&mut self, files: &Files, file: &str, account: &Account) -> Result<(), BundleError> {
-        let one = account.by_one_name();
-        if let Some(want) = account.bad_clearing() {
+        let canonical = account.canonical();
+        if let Some(want) = account.clearing_error() {
             let given = account.to_string();
             return Err(error(
                 files,
@@ -80,34 +80,34 @@ impl Accounts {
                 Problem::Value { what: "bank account", given: given.clone(), want },
             ));
         }
-        if let Some(why) = one.is_iban().then(|| Account::registered_iban(one.as_str()).err()).flatten() {
+        if let Some(why) = canonical.is_iban().then(|| Account::registered_iban(canonical.as_str()).err()).flatten() {
             let given = account.to_string();
             return Err(error(files, file, &given, Problem::Iban { given: given.clone(), why: Box::new(why) }));
         }
-        self.by_ending.entry(one.ending()).or_default().insert(one);
+        self.by_suffix.entry(canonical.suffix()).or_default().insert(canonical);
         Ok(())
     }
 
     /// Returns the identifiers for which the rules are evaluated: the account's own, and every possible alias in the
     /// bundle. If the bundle lacks the account's own identifier but has a definite alias, the alias replaces it.
-    pub(crate) fn names<'a>(&'a self, account: &'a Account) -> Vec<&'a Account> {
-        let others = self.other_names(account).collect::<Vec<_>>();
-        let is_named = self.by_ending.get(&account.ending()).is_some_and(|named| named.contains(account));
-        let is_replaced = !is_named && others.iter().any(|other| other.is(account));
+    pub(crate) fn identifiers<'a>(&'a self, account: &'a Account) -> Vec<&'a Account> {
+        let others = self.aliases(account).collect::<Vec<_>>();
+        let is_named = self.by_suffix.get(&account.suffix()).is_some_and(|named| named.contains(account));
+        let is_replaced = !is_named && others.iter().any(|other| other.is_same_account(account));
         std::iter::once(account).filter(|_| !is_replaced).chain(others).collect()
     }
 
     /// Every name of an account's bank: those that the payment file gives, and BICs in rules whose letters are in its
     /// IBAN.
     pub(crate) fn banks(&self, account: &Account, given: Option<&Agent>) -> BTreeSet<String> {
-        let by_letters = self.banks.iter().filter(|bic| account.has_letters_of(bic)).cloned();
+        let by_letters = self.banks.iter().filter(|bic| account.matches_bic(bic)).cloned();
         account.banks(given).into_iter().chain(by_letters).collect()
     }
 
     /// Returns the other identifiers in the bundle that may refer to the same account.
-    pub(crate) fn other_names<'a>(&'a self, account: &'a Account) -> impl Iterator<Item = &'a Account> {
-        let alike = self.by_ending.get(&account.ending()).into_iter().flatten();
-        alike.filter(move |other| *other != account && other.may_be(account))
+    pub(crate) fn aliases<'a>(&'a self, account: &'a Account) -> impl Iterator<Item = &'a Account> {
+        let candidates = self.by_suffix.get(&account.suffix()).into_iter().flatten();
+        candidates.filter(move |other| *other != account && other.may_match(account))
     }
 }
 
@@ -116,19 +116,19 @@ fn error(files: &Files, file: &str, found: &str, problem: Problem) -> BundleErro
     let text = files.get(file).and_then(|bytes| std::str::from_utf8(bytes).ok()).unwrap_or_default();
     match text.find(found) {
         Some(byte) => BundleError::at(file, text, byte, problem),
-        None => BundleError::whole(file, problem),
+        None => BundleError::in_file(file, problem),
     }
 }
 
 /// Whether a rule refers to this field of a record.
-fn asks(rule: &Value, record: &str, field: &str) -> bool {
+fn reads_field(rule: &Value, record: &str, field: &str) -> bool {
     let attr = |of: &Value| of.get("attr").and_then(Value::as_str).map(str::to_owned);
-    let is_it = attr(rule).as_deref() == Some(field)
+    let is_match = attr(rule).as_deref() == Some(field)
         && rule.get("left").and_then(|left| left.get(".")).and_then(attr).as_deref() == Some(record);
-    is_it
+    is_match
         || match rule {
-            Value::Object(all) => all.values().any(|value| asks(value, record, field)),
-            Value::Array(items) => items.iter().any(|value| asks(value, record, field)),
+            Value::Object(all) => all.values().any(|value| reads_field(value, record, field)),
+            Value::Array(items) => items.iter().any(|value| reads_field(value, record, field)),
             _ => false,
         }
 }

@@ -10,24 +10,24 @@ pub(crate) const DECIMALS_MAX: u8 = 77;
 
 /// The amount in whole units as Cedar writes a `decimal`, rounded up. None when it is more than a `decimal` can hold.
 pub(crate) fn whole_units(amount: &Amount, decimals: u8) -> Option<String> {
-    let steps = ten_thousandths(amount, decimals)?;
-    Some(format!("{}.{:04}", steps / 10_000, steps % 10_000))
+    let scaled = ten_thousandths(amount, decimals)?;
+    Some(format!("{}.{:04}", scaled / 10_000, scaled % 10_000))
 }
 
 /// The same number as Cedar's `decimal` holds it: an `i64` that counts ten-thousandths.
 pub(crate) fn ten_thousandths(amount: &Amount, decimals: u8) -> Option<i64> {
     let mut number = amount.0;
-    let mut rest = false;
+    let mut inexact = false;
     for _ in PLACES..decimals {
-        rest |= divide_by_ten(&mut number) != 0;
+        inexact |= divide_by_ten(&mut number) != 0;
     }
     let (high, low) = number.split_last_chunk::<16>()?;
     if high.iter().any(|b| *b != 0) {
         return None;
     }
     let scale = 10u128.checked_pow(u32::from(PLACES.saturating_sub(decimals)))?;
-    let steps = u128::from_be_bytes(*low).checked_mul(scale)?.checked_add(u128::from(rest))?;
-    i64::try_from(steps).ok()
+    let scaled = u128::from_be_bytes(*low).checked_mul(scale)?.checked_add(u128::from(inexact))?;
+    i64::try_from(scaled).ok()
 }
 
 /// Parses any text that Cedar accepts as a `decimal` into ten-thousandths.
@@ -38,7 +38,7 @@ pub(crate) fn parse_decimal(text: &str) -> Option<i64> {
 
 /// The largest number that Cedar's `decimal` holds. It stands for an amount without a limit, which is more than any
 /// other.
-pub(crate) const MORE_THAN_ANY: &str = "922337203685477.5807";
+pub(crate) const DECIMAL_MAX: &str = "922337203685477.5807";
 
 /// Divides a big-endian number by ten in place and returns the remainder.
 fn divide_by_ten(number: &mut [u8; 32]) -> u16 {
@@ -80,11 +80,11 @@ mod tests {
 
     #[test]
     fn decimal_overflow_returns_none() {
-        let most = i64::MAX as u128;
-        assert_eq!(units(most, 4).as_deref(), Some("922337203685477.5807"));
-        assert_eq!(units(most + 1, 4), None);
-        assert_eq!(units(most * 100, 6).as_deref(), Some("922337203685477.5807"));
-        assert_eq!(units(most * 100 + 1, 6), None);
+        let max = i64::MAX as u128;
+        assert_eq!(units(max, 4).as_deref(), Some("922337203685477.5807"));
+        assert_eq!(units(max + 1, 4), None);
+        assert_eq!(units(max * 100, 6).as_deref(), Some("922337203685477.5807"));
+        assert_eq!(units(max * 100 + 1, 6), None);
         assert_eq!(units(u128::MAX, 0), None);
         assert_eq!(whole_units(&Amount([0xff; 32]), 18), None);
         // 2^256 - 1 with 77 decimals is 1.157920892..

@@ -1,13 +1,13 @@
 //! Determines which approvals are valid for a request, and whether they satisfy a rule (S-2.2 step 13).
 
-use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Person, Quorum, missing};
-use crate::decide::Need;
+use crate::bundle::{APPROVALS_MAX, Bundle, DAY_MS, Approver, Quorum, missing};
+use crate::decide::ApprovalRequirement;
 use std::collections::BTreeSet;
 use tally_domain::approval::{Approval, BadApproval, Verdict};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::passkey::PersonKey;
+use tally_domain::passkey::ApproverKey;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::{ClientId, Digest, Edition, PersonName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClientId, Digest, Edition, ApproverName, RequestId, Tenant, UnixMillis};
 
 /// The maximum validity of an approval (S-2.2 step 4). A request that is still unsigned after a day needs new approval.
 pub const APPROVAL_VALIDITY_MAX_MS: u64 = DAY_MS;
@@ -30,19 +30,19 @@ pub struct ApprovalSubject<'a> {
 /// The approvers who have approved a request, and those who have rejected it. Only verified decisions are included.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Approvals {
-    approved: BTreeSet<PersonName>,
-    rejected: BTreeSet<PersonName>,
+    approved: BTreeSet<ApproverName>,
+    rejected: BTreeSet<ApproverName>,
 }
 
 /// Why an approval does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum VoidApproval {
+pub enum InvalidApproval {
     /// The message is not a valid approval, or the approver did not sign it.
     #[error(transparent)]
     Bad(#[from] BadApproval),
     /// The approver is not in `groups.toml`.
     #[error("the approver is not in groups.toml of the active bundle")]
-    UnknownPerson,
+    UnknownApprover,
     /// The approver operates the requesting client.
     #[error("the approver operates the requesting client; another approver must approve")]
     Initiator,
@@ -79,33 +79,33 @@ impl Approvals {
     /// all are ignored.
     pub fn collect(bundle: &Bundle, subject: &ApprovalSubject<'_>, envelopes: &[Envelope], now: UnixMillis) -> Self {
         let mut approvals = Self::none();
-        let looked_at = if envelopes.len() > APPROVALS_MAX { &[] } else { envelopes };
-        for approval in looked_at.iter().filter_map(|e| check_approval(bundle, subject, e, now).ok()) {
+        let candidates = if envelopes.len() > APPROVALS_MAX { &[] } else { envelopes };
+        for approval in candidates.iter().filter_map(|e| check_approval(bundle, subject, e, now).ok()) {
             match approval.verdict {
-                Verdict::Approve => approvals.approved.insert(approval.person),
-                Verdict::Reject => approvals.rejected.insert(approval.person),
+                Verdict::Approve => approvals.approved.insert(approval.approver),
+                Verdict::Reject => approvals.rejected.insert(approval.approver),
             };
         }
         approvals
     }
 
     /// Assumes that these approvers have signed. Use it only to test a bundle, never for a real decision.
-    pub fn supposed(approved: BTreeSet<PersonName>, rejected: BTreeSet<PersonName>) -> Self {
+    pub fn assumed(approved: BTreeSet<ApproverName>, rejected: BTreeSet<ApproverName>) -> Self {
         Self { approved, rejected }
     }
 
     /// Returns the approvals that are still needed to satisfy all of `quorums`.
     pub(crate) fn missing(&self, bundle: &Bundle, client: &ClientId, quorums: &[Quorum]) -> Vec<Quorum> {
-        let approved = self.approved.iter().filter(|person| !operates(bundle, person, client)).collect();
+        let approved = self.approved.iter().filter(|approver| !operates(bundle, approver, client)).collect();
         missing(quorums, &bundle.groups, &approved)
     }
 
     /// Returns the members of the groups in `quorums` who have rejected the request.
-    pub(crate) fn rejected_by<'a>(&'a self, bundle: &Bundle, quorums: &[Quorum]) -> BTreeSet<&'a PersonName> {
-        let asked = |person: &PersonName| {
-            quorums.iter().any(|q| bundle.groups.group(&q.group).is_some_and(|persons| persons.contains(person)))
+    pub(crate) fn rejected_by<'a>(&'a self, bundle: &Bundle, quorums: &[Quorum]) -> BTreeSet<&'a ApproverName> {
+        let is_eligible = |approver: &ApproverName| {
+            quorums.iter().any(|q| bundle.groups.group(&q.group).is_some_and(|members| members.contains(approver)))
         };
-        self.rejected.iter().filter(|person| asked(person)).collect()
+        self.rejected.iter().filter(|approver| is_eligible(approver)).collect()
     }
 }
 
@@ -113,91 +113,91 @@ impl Approvals {
 /// summary and its own expiry.
 ///
 /// # Errors
-/// [`VoidApproval`].
+/// [`InvalidApproval`].
 pub fn check_approval(
     bundle: &Bundle,
     subject: &ApprovalSubject<'_>,
     envelope: &Envelope,
     now: UnixMillis,
-) -> Result<Approval, VoidApproval> {
-    let claimed = Approval::claimed_person(envelope)?;
-    let person = bundle.groups.person(&claimed).ok_or(VoidApproval::UnknownPerson)?;
-    let approval = Approval::open(envelope, &person.all_keys())?;
+) -> Result<Approval, InvalidApproval> {
+    let claimed = Approval::claimed_approver(envelope)?;
+    let approver = bundle.groups.approver(&claimed).ok_or(InvalidApproval::UnknownApprover)?;
+    let approval = Approval::verify(envelope, &approver.all_keys())?;
     // Nodes of the first release cannot read a reason.
     if bundle.edition() < Edition::Two && !Approval::reason(envelope).is_empty() {
-        return Err(VoidApproval::Reason);
+        return Err(InvalidApproval::Reason);
     }
-    if operates(bundle, &approval.person, subject.client) {
-        return Err(VoidApproval::Initiator);
+    if operates(bundle, &approval.approver, subject.client) {
+        return Err(InvalidApproval::Initiator);
     }
     let same_request = approval.tenant == *subject.tenant && approval.request_id == subject.request_id;
     if approval.cluster != bundle.header().cluster || !same_request {
-        return Err(VoidApproval::OtherRequest);
+        return Err(InvalidApproval::OtherRequest);
     }
     if approval.intent_digest != subject.intent_digest {
-        return Err(VoidApproval::OtherIntent);
+        return Err(InvalidApproval::OtherIntent);
     }
     match approval.verdict {
         Verdict::Reject => Ok(approval),
-        Verdict::Approve => still_counts(bundle, subject, approval, now),
+        Verdict::Approve => check_current(bundle, subject, approval, now),
     }
 }
 
-fn still_counts(
+fn check_current(
     bundle: &Bundle,
     subject: &ApprovalSubject<'_>,
     approval: Approval,
     now: UnixMillis,
-) -> Result<Approval, VoidApproval> {
+) -> Result<Approval, InvalidApproval> {
     if approval.bundle != bundle.digest() {
-        return Err(VoidApproval::OtherBundle);
+        return Err(InvalidApproval::OtherBundle);
     }
     if approval.summary_digest != subject.summary_digest {
-        return Err(VoidApproval::OtherSummary);
+        return Err(InvalidApproval::OtherSummary);
     }
     if now >= approval.expires_at {
-        return Err(VoidApproval::Expired);
+        return Err(InvalidApproval::Expired);
     }
     if approval.expires_at > now.plus(APPROVAL_VALIDITY_MAX_MS + CLOCK_TOLERANCE_MS) {
-        return Err(VoidApproval::TooLong);
+        return Err(InvalidApproval::TooLong);
     }
     Ok(approval)
 }
 
 impl Bundle {
     /// Whether any approval path in `needs` includes this approver.
-    pub fn asks(&self, needs: &[Need], person: &PersonName) -> bool {
+    pub fn needs_approver(&self, needs: &[ApprovalRequirement], approver: &ApproverName) -> bool {
         let quorums = needs.iter().flat_map(|need| &need.paths).flat_map(|path| &path.needed);
-        quorums.into_iter().any(|q| self.groups.group(&q.group).is_some_and(|persons| persons.contains(person)))
+        quorums.into_iter().any(|q| self.groups.group(&q.group).is_some_and(|members| members.contains(approver)))
     }
 
     /// Whether these approvers satisfy the rule that permitted a client's request. Several rule IDs are joined by `,`.
-    pub fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
-        let approvals = Approvals { approved: persons.clone(), rejected: BTreeSet::new() };
+    pub fn has_enough_approvals(&self, rule: &str, client: &ClientId, members: &BTreeSet<ApproverName>) -> bool {
+        let approvals = Approvals { approved: members.clone(), rejected: BTreeSet::new() };
         rule.split(',').all(|id| {
-            let rule = self.rules_in_full().iter().find(|rule| rule.id == id);
+            let rule = self.full_rules().iter().find(|rule| rule.id == id);
             rule.is_some_and(|rule| approvals.missing(self, client, &rule.approvals).is_empty())
         })
     }
 
     /// An approver's keys and passkeys.
-    pub fn keys_of(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
-        self.groups.person(person).map(Person::all_keys)
+    pub fn keys_of(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
+        self.groups.approver(approver).map(Approver::all_keys)
     }
 
     /// Returns the eligible approvers for `needs` with their file-based keys. Excludes those who operate the client.
-    pub fn approvers(&self, needs: &[Need], client: &ClientId) -> Vec<(PersonName, Vec<VerifyingKey>)> {
-        let asked = self.groups.persons().filter(|(name, p)| self.asks(needs, name) && !p.clients.contains(client));
-        asked.map(|(name, person)| (name.clone(), person.keys.clone())).collect()
+    pub fn approvers(&self, needs: &[ApprovalRequirement], client: &ClientId) -> Vec<(ApproverName, Vec<VerifyingKey>)> {
+        let eligible = self.groups.approvers().filter(|(name, p)| self.needs_approver(needs, name) && !p.clients.contains(client));
+        eligible.map(|(name, approver)| (name.clone(), approver.keys.clone())).collect()
     }
 
     /// Returns the approvers who operate a client, with their keys. They cannot approve or reject its requests.
-    pub fn operators(&self, client: &ClientId) -> Vec<(PersonName, Vec<VerifyingKey>)> {
-        let operators = self.groups.persons().filter(|(_, person)| person.clients.contains(client));
-        operators.map(|(name, person)| (name.clone(), person.keys.clone())).collect()
+    pub fn operators(&self, client: &ClientId) -> Vec<(ApproverName, Vec<VerifyingKey>)> {
+        let operators = self.groups.approvers().filter(|(_, approver)| approver.clients.contains(client));
+        operators.map(|(name, approver)| (name.clone(), approver.keys.clone())).collect()
     }
 }
 
-fn operates(bundle: &Bundle, person: &PersonName, client: &ClientId) -> bool {
-    bundle.groups.person(person).is_some_and(|p| p.clients.contains(client))
+fn operates(bundle: &Bundle, approver: &ApproverName, client: &ClientId) -> bool {
+    bundle.groups.approver(approver).is_some_and(|p| p.clients.contains(client))
 }

@@ -22,35 +22,35 @@ mod sources;
 mod spans;
 
 pub(crate) use abi::{Kind, Value};
-pub(crate) use address::{address_in, any_address, is_mistyped, no_address, read_any as read_address};
-pub(crate) use assets::{Asset, Assets, Counted};
+pub(crate) use address::{address_in, any_address, has_bad_checksum, address_problem, read_any as read_address};
+pub(crate) use assets::{Asset, Assets, AssetAmount};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use doubts::Doubts;
-pub(crate) use groups::{Groups, Person};
+pub(crate) use doubts::Warnings;
+pub(crate) use groups::{Groups, Approver};
 pub(crate) use keys::KeyNames;
-pub(crate) use limits::{By, Limit, Most, Scope, exact_units, numbers as limit_numbers};
-pub(crate) use lists::{ACCOUNT_FORM, Listed, Lists, iban};
+pub(crate) use limits::{GroupBy, Limit, Cap, Scope, exact_units, numbers as limit_numbers};
+pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban};
 pub(crate) use networks::{KeyNetwork, Networks};
 pub(crate) use quorums::{missing, parse as parse_quorums};
 pub(crate) use reading::{
-    NAME_FORM, Source, is_invisible, odd_before, odd_character, plain_name, text as file_text, toml as read_toml,
+    NAME_FORM, Source, is_invisible, confusable_in_line, confusable_character, valid_name, text as file_text, toml as read_toml,
 };
-pub(crate) use sources::{Sources, StatementSource};
+pub(crate) use sources::{RiskProviders, RiskProvider};
 pub(crate) use spans::DAY_MS;
 
 pub use admins::Admins;
-pub use console::{Console, Enrolled, Screen, Sight, View};
+pub use console::{Console, EnrolledPasskey, Screen, UserAccess, View};
 pub use header::{
-    BUNDLE_TYPE, Header, LOOSENING_DELAY_DEFAULT_MS, LOOSENING_DELAY_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX,
+    BUNDLE_TYPE, Header, TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, VALIDITY_MAX_MS, VERSION_STEP_MAX,
     Validity,
 };
 pub use limits::LIMITS_MAX;
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
 pub use signed::{SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
-pub use spans::words as span_words;
+pub use spans::format_duration as span_words;
 
-use crate::accounts::Accounts;
+use crate::accounts::AccountIndex;
 use crate::error::BundleError;
 use crate::rules::{Effect, Rule, Rules};
 use crate::vocabulary::Vocabulary;
@@ -90,23 +90,23 @@ pub struct Bundle {
     header: Header,
     edition: Edition,
     digest: Digest,
-    pub(crate) accounts: Accounts,
+    pub(crate) accounts: AccountIndex,
     roster: Roster,
     admins: Admins,
     pub(crate) lists: Lists,
     /// The names that the lists give their payees.
-    pub(crate) names: lists::Names,
+    pub(crate) payee_names: lists::PayeeNames,
     pub(crate) assets: Assets,
     pub(crate) contracts: Contracts,
     pub(crate) networks: Networks,
-    pub(crate) sources: Sources,
+    pub(crate) risk_providers: RiskProviders,
     pub(crate) groups: Groups,
     console: Option<Console>,
     pub(crate) limits: Vec<Limit>,
     pub(crate) rules: Rules,
     pub(crate) vocabulary: Vocabulary,
     pub(crate) entities: Entities,
-    doubts: Vec<BundleError>,
+    warnings: Vec<BundleError>,
 }
 
 /// A human-readable overview of a bundle.
@@ -131,7 +131,7 @@ pub struct Summary {
     /// The name and size of each approver group.
     pub groups: BTreeMap<String, usize>,
     /// Names of the risk providers whose attestations rules may read.
-    pub sources: Vec<String>,
+    pub risk_providers: Vec<String>,
     /// How many nodes take part.
     pub nodes: usize,
     /// How many clients there are.
@@ -153,7 +153,7 @@ impl Bundle {
     /// Removes the validity period, for testing the rules and not for real decisions. A draft is not valid yet, and may
     /// be evaluated against past requests.
     #[must_use]
-    pub fn timeless(mut self) -> Self {
+    pub fn without_validity(mut self) -> Self {
         self.header.validity = None;
         self
     }
@@ -175,8 +175,8 @@ impl Bundle {
 
     /// Warnings about content that the author is unlikely to intend. From edition 2 on, definite mistakes are errors
     /// instead.
-    pub fn doubts(&self) -> &[BundleError] {
-        &self.doubts
+    pub fn warnings(&self) -> &[BundleError] {
+        &self.warnings
     }
 
     /// The header, which holds the bundle's metadata.
@@ -196,7 +196,7 @@ impl Bundle {
 
     /// The CAIP-2 chain that `networks.toml` binds a key to, if it names the key.
     pub fn network_of(&self, key: &KeyName) -> Option<&str> {
-        self.networks.of(key.as_str()).map(|own| own.chain.as_str())
+        self.networks.get(key.as_str()).map(|own| own.chain.as_str())
     }
 
     /// Whether the bundle has velocity limits. If so, a quorum certificate can need more votes than those of the
@@ -211,9 +211,9 @@ impl Bundle {
     }
 
     /// How much of an asset an allowance lets the spender move, as the bundle counts it.
-    pub(crate) fn allowed(&self, chain: &str, allowance: &Allowance) -> Option<Counted<'_>> {
-        let counted = self.assets.allowed(chain, allowance)?;
-        Some(if self.revokes(chain, allowance) { Counted { amount: Amount::from(0), ..counted } } else { counted })
+    pub(crate) fn allowance_amount(&self, chain: &str, allowance: &Allowance) -> Option<AssetAmount<'_>> {
+        let resolved = self.assets.resolve_allowance(chain, allowance)?;
+        Some(if self.revokes(chain, allowance) { AssetAmount { amount: Amount::from(0), ..resolved } } else { resolved })
     }
 
     /// Whether this revokes the allowance for one NFT (ERC-721, `approve`: "The zero address indicates there is no
@@ -222,12 +222,12 @@ impl Bundle {
         self.edition() >= Edition::Two
             && allowance.spender == ZERO_ADDRESS
             && matches!(allowance.asset, AssetRef::Contract(_))
-            && self.assets.find(chain, &allowance.asset).is_some_and(|asset| asset.items)
+            && self.assets.find(chain, &allowance.asset).is_some_and(|asset| asset.is_nft)
     }
 
     /// The name that its lists give the payee with this address or account.
-    pub(crate) fn name_of(&self, payee: &str) -> Option<&str> {
-        Listed::parse(payee).and_then(|payee| self.names.get(&payee)).map(String::as_str)
+    pub(crate) fn payee_name(&self, payee: &str) -> Option<&str> {
+        ListEntry::parse(payee).and_then(|payee| self.payee_names.get(&payee)).map(String::as_str)
     }
 
     /// Every rule's id and effect, in the order of the file.
@@ -236,7 +236,7 @@ impl Bundle {
     }
 
     /// Every rule in full, in the order of the file.
-    pub fn rules_in_full(&self) -> &[Rule] {
+    pub fn full_rules(&self) -> &[Rule] {
         self.rules.list()
     }
 
@@ -258,7 +258,7 @@ impl Bundle {
             contracts: self.contracts.sizes(),
             limits: self.limit_ids().map(LimitId::to_string).collect(),
             groups: self.groups.sizes(),
-            sources: self.sources.keys().map(ToString::to_string).collect(),
+            risk_providers: self.risk_providers.keys().map(ToString::to_string).collect(),
             nodes: self.roster.nodes.len(),
             clients: self.roster.clients.len(),
             admins: self.admins.names().into_iter().map(str::to_owned).collect(),

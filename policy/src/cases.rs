@@ -4,7 +4,7 @@
 mod mutate;
 mod read;
 
-pub use mutate::{Threshold, unnoticed};
+pub use mutate::{Threshold, untested_thresholds};
 pub(crate) use read::name_of;
 
 use crate::approvals::Approvals;
@@ -12,12 +12,12 @@ use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
 use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
 use crate::error::BundleError;
-use crate::statements::Statements;
+use crate::statements::Attestations;
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;
-use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
-use tally_domain::source::SourceStatement;
+use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
+use tally_domain::source::Attestation;
 use tally_domain::{ClientId, KeyName, Reason, UnixMillis};
 
 /// A hypothetical request, and the decision that its author expects.
@@ -27,16 +27,16 @@ pub struct Case {
     client: ClientId,
     key: KeyName,
     at: UnixMillis,
-    asked: Asked,
+    action: CaseAction,
     approvals: Approvals,
-    statements: Vec<SourceStatement>,
+    attestations: Vec<Attestation>,
     expected: Expected,
 }
 
-enum Asked {
+enum CaseAction {
     Sign(Facts),
     CreateKey(KeyShape),
-    EndKey(KeyEnd, KeyFacts),
+    RetireKey(KeyRetirement, KeyFacts),
     ChangeShares(ChangeFacts),
 }
 
@@ -61,9 +61,9 @@ pub struct CaseReport {
     /// The name of the case.
     pub name: String,
     /// The actual decision, as text.
-    pub found: String,
+    pub actual: String,
     /// The expected decision, as text. `None` if the case passed.
-    pub wrong: Option<String>,
+    pub mismatch: Option<String>,
 }
 
 impl Case {
@@ -77,18 +77,18 @@ impl Case {
 
     /// Decides the case under a bundle.
     pub fn run(&self, bundle: &Bundle) -> CaseReport {
-        let action = match &self.asked {
-            Asked::Sign(facts) => PolicyAction::Sign(facts),
-            Asked::CreateKey(KeyShape::Threshold(spec)) => PolicyAction::CreateKey(spec),
-            Asked::CreateKey(KeyShape::Hsm(spec)) => PolicyAction::CreateHsmKey(spec),
-            Asked::EndKey(end, key) => PolicyAction::EndKey(*end, key),
-            Asked::ChangeShares(facts) => PolicyAction::ChangeShares(facts),
+        let action = match &self.action {
+            CaseAction::Sign(facts) => PolicyAction::Sign(facts),
+            CaseAction::CreateKey(KeyShape::Threshold(spec)) => PolicyAction::CreateKey(spec),
+            CaseAction::CreateKey(KeyShape::Hsm(spec)) => PolicyAction::CreateHsmKey(spec),
+            CaseAction::RetireKey(end, key) => PolicyAction::RetireKey(*end, key),
+            CaseAction::ChangeShares(facts) => PolicyAction::ChangeShares(facts),
         };
         let request = DecisionRequest {
             client: &self.client,
             key: &self.key,
             action,
-            statements: Statements::Supposed(&self.statements),
+            attestations: Attestations::Assumed(&self.attestations),
         };
         let decision = decide_approved(bundle, &request, &self.approvals, self.at);
         let charged = charges(bundle, &request).ok().map(|all| {
@@ -99,21 +99,21 @@ impl Case {
             }
             sums
         });
-        let found = Found::of(&decision, charged);
-        let wrong = (!found.meets(&self.expected)).then(|| self.expected.to_string());
-        CaseReport { file: self.file.clone(), name: self.name.clone(), found: found.to_string(), wrong }
+        let actual = Actual::of(&decision, charged);
+        let mismatch = (!actual.matches(&self.expected)).then(|| self.expected.to_string());
+        CaseReport { file: self.file.clone(), name: self.name.clone(), actual: actual.to_string(), mismatch }
     }
 }
 
 /// A decision as cases compare it.
-struct Found {
+struct Actual {
     verdict: &'static str,
     rules: Vec<String>,
     reason: Option<Reason>,
     charges: Option<BTreeMap<String, u128>>,
 }
 
-impl Found {
+impl Actual {
     fn of(decision: &Decision, charges: Option<BTreeMap<String, u128>>) -> Self {
         let (verdict, rules, reason) = match decision {
             Decision::Permit { rule } => (PERMIT, vec![rule.clone()], None),
@@ -129,7 +129,7 @@ impl Found {
         Self { verdict, rules, reason, charges }
     }
 
-    fn meets(&self, expected: &Expected) -> bool {
+    fn matches(&self, expected: &Expected) -> bool {
         self.verdict == expected.verdict
             && expected.rule.as_ref().is_none_or(|rule| self.rules.contains(rule))
             && expected.reason.is_none_or(|reason| self.reason == Some(reason))
@@ -137,7 +137,7 @@ impl Found {
     }
 }
 
-impl std::fmt::Display for Found {
+impl std::fmt::Display for Actual {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.verdict)?;
         if let Some(reason) = self.reason {

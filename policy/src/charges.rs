@@ -1,15 +1,15 @@
 //! Computes the exact amount that a request is charged on each matching velocity limit.
 
-use crate::bundle::{Bundle, By, CALLS, Counted, Limit, Listed, Most, Scope};
+use crate::bundle::{Bundle, GroupBy, CALLS, AssetAmount, Limit, ListEntry, Cap, Scope};
 use crate::decide::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
-use tally_domain::claim::{LINES_MAX, authorized_payment, permit_nonce, spent_coin};
+use tally_domain::claim::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
 use tally_domain::facts::{
     Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
     TransactionFacts, TypedDataFacts,
 };
-use tally_domain::ports::store::NamedLine;
-use tally_domain::{Account, Action, Charge, Digest, Edition, LimitId, LineId};
+use tally_domain::ports::store::NamedBucket;
+use tally_domain::{Account, Action, Charge, Digest, Edition, LimitId, BucketId};
 
 /// Why a limit can never allow a request, regardless of its remaining budget.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,8 +29,8 @@ pub enum OverLimit {
         limit: LimitId,
     },
     /// The request counts against too many limit buckets.
-    #[error("the request takes of more than {} lines of limits at once; split it (at limit `{limit}`)", LINES_MAX)]
-    Lines {
+    #[error("the request takes of more than {} lines of limits at once; split it (at limit `{limit}`)", BUCKETS_MAX)]
+    TooManyBuckets {
         /// The limit at which the maximum number of buckets was exceeded.
         limit: LimitId,
     },
@@ -40,7 +40,7 @@ impl OverLimit {
     /// The limit.
     pub fn limit(&self) -> &LimitId {
         match self {
-            Self::Amount { limit } | Self::Unknown { limit } | Self::Lines { limit } => limit,
+            Self::Amount { limit } | Self::Unknown { limit } | Self::TooManyBuckets { limit } => limit,
         }
     }
 }
@@ -65,74 +65,74 @@ pub fn charges(bundle: &Bundle, request: &DecisionRequest<'_>) -> Result<Vec<Cha
     if bundle.limits.is_empty() {
         return Ok(Vec::new());
     }
-    let moves = moves(bundle, request.action);
-    let mut lines: BTreeMap<LineId, Charge> = BTreeMap::new();
+    let activities = activities(bundle, request.action);
+    let mut buckets: BTreeMap<BucketId, Charge> = BTreeMap::new();
     for limit in &bundle.limits {
-        for what in moves.iter().filter(|what| matches(bundle, request, limit, what)) {
-            let amount = taken(limit, what)?;
+        for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
+            let amount = charge_amount(limit, activity)?;
             if amount == 0 {
                 continue;
             }
-            let charge = lines.entry(line(limit, request, what)).or_insert_with_key(|line| Charge {
+            let charge = buckets.entry(bucket(limit, request, activity)).or_insert_with_key(|bucket| Charge {
                 limit: limit.id.clone(),
-                line: *line,
-                max: limit.most.units(),
+                bucket: *bucket,
+                max: limit.cap.units(),
                 window_ms: limit.window_ms,
                 amount: 0,
             });
             let sum = charge.amount.checked_add(amount).filter(|sum| *sum <= charge.max);
             charge.amount = sum.ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() })?;
-            if lines.len() > LINES_MAX {
-                return Err(OverLimit::Lines { limit: limit.id.clone() });
+            if buckets.len() > BUCKETS_MAX {
+                return Err(OverLimit::TooManyBuckets { limit: limit.id.clone() });
             }
         }
     }
-    Ok(lines.into_values().collect())
+    Ok(buckets.into_values().collect())
 }
 
 /// One thing that a request does, as limits see it.
-struct Moves<'a> {
+struct Activity<'a> {
     action: &'static str,
-    what: What<'a>,
+    outflow: Outflow<'a>,
 }
 
-enum What<'a> {
+enum Outflow<'a> {
     /// Nothing of value.
     Nothing,
     /// This many cards of a token domain. They move no value.
     Cards(u32),
     /// Something unknown, which may be of any value.
-    Anything { to: &'a str },
+    Unknown { to: &'a str },
     /// An amount of an asset.
     Asset { symbol: &'a str, decimals: u8, amount: Amount, to: &'a str },
     /// A fee, which has no payee.
     Fee { symbol: &'a str, decimals: u8, amount: Amount },
 }
 
-fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
-    let one = |action, what| vec![Moves { action, what }];
+fn activities<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Activity<'a>> {
+    let one = |action, outflow| vec![Activity { action, outflow }];
     match action {
         PolicyAction::Sign(Facts::Transaction(tx)) => transaction(bundle, tx),
         PolicyAction::Sign(Facts::Payment(payment)) => transfers(payment),
         PolicyAction::Sign(Facts::TypedData(typed)) => typed_data(bundle, typed),
-        PolicyAction::Sign(Facts::Spend(spend)) => spent(bundle, spend),
-        PolicyAction::Sign(Facts::Message(_) | Facts::AddressProof(_)) => one("sign_message", What::Nothing),
-        PolicyAction::Sign(Facts::Opaque(opaque)) => unread(bundle, opaque),
-        PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", What::Anything { to: "" }),
+        PolicyAction::Sign(Facts::Spend(spend)) => from_spend(bundle, spend),
+        PolicyAction::Sign(Facts::Message(_) | Facts::AddressProof(_)) => one("sign_message", Outflow::Nothing),
+        PolicyAction::Sign(Facts::Opaque(opaque)) => from_opaque(bundle, opaque),
+        PolicyAction::Sign(Facts::Raw(_)) => one("sign_raw", Outflow::Unknown { to: "" }),
         PolicyAction::Sign(Facts::RawList(list)) => {
-            list.iter().flat_map(|_| one("sign_raw", What::Anything { to: "" })).collect()
+            list.iter().flat_map(|_| one("sign_raw", Outflow::Unknown { to: "" })).collect()
         }
-        PolicyAction::Wrap(facts) => one(facts.kind.as_str(), What::Nothing),
+        PolicyAction::Wrap(facts) => one(facts.kind.as_str(), Outflow::Nothing),
         PolicyAction::Token(facts) => match facts.action {
             // These disclose no card number, and no limit may prevent a card token from being suspended or deleted.
             Action::ShowToken | Action::SuspendToken | Action::ResumeToken | Action::DeleteToken => Vec::new(),
-            _ => one(facts.rule_action(), What::Cards(facts.rows)),
+            _ => one(facts.rule_action(), Outflow::Cards(facts.rows)),
         },
         // Limits bound the use of keys. Only rules govern creating, retiring, destroying or freezing a key, and a
         // freeze must not have to wait for a window to pass.
         PolicyAction::CreateKey(_)
         | PolicyAction::CreateHsmKey(_)
-        | PolicyAction::EndKey(..)
+        | PolicyAction::RetireKey(..)
         | PolicyAction::ChangeShares(_)
         | PolicyAction::CreateKek
         | PolicyAction::ChangeKek(..)
@@ -145,32 +145,32 @@ fn moves<'a>(bundle: &'a Bundle, action: PolicyAction<'a>) -> Vec<Moves<'a>> {
 
 /// Returns the movements of an opaque transaction. The value that a contract call moves is unknown even if its
 /// arguments are decoded. The native coin sent with the call is known.
-fn unread<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Moves<'a>> {
-    let (to, anything) = (&opaque.to, What::Anything { to: &opaque.to });
-    let Some(Ok(call)) = bundle.contracts.read(opaque) else {
-        return vec![Moves { action: "sign_opaque", what: anything }];
+fn from_opaque<'a>(bundle: &'a Bundle, opaque: &'a OpaqueFacts) -> Vec<Activity<'a>> {
+    let (to, unknown) = (&opaque.to, Outflow::Unknown { to: &opaque.to });
+    let Some(Ok(call)) = bundle.contracts.decode_call(opaque) else {
+        return vec![Activity { action: "sign_opaque", outflow: unknown }];
     };
-    let mut moves = vec![Moves { action: CALLS, what: anything }];
+    let mut activities = vec![Activity { action: CALLS, outflow: unknown }];
     if call.value != Amount::from(0) {
-        moves.push(part("sign", bundle.assets.counted(&opaque.chain, &AssetRef::Native, call.value), to, to));
+        activities.push(asset_activity("sign", bundle.assets.resolve(&opaque.chain, &AssetRef::Native, call.value), to, to));
     }
-    moves
+    activities
 }
 
 /// Returns the outflows of a Bitcoin or Solana transaction. A transaction that pays nobody counts as one request.
-fn spent<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Moves<'a>> {
-    let counted = |asset, units: u64| bundle.assets.counted(spend.network.chain(), asset, u128::from(units).into());
+fn from_spend<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Activity<'a>> {
+    let counted = |asset, units: u64| bundle.assets.resolve(spend.network.chain(), asset, u128::from(units).into());
     let paid = spend
         .payouts
         .iter()
-        .map(|one| part("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to)));
+        .map(|one| asset_activity("sign", counted(&one.asset, one.amount), &one.to, one.asset.contract().unwrap_or(&one.to)));
     let fee = match counted(&AssetRef::Native, spend.fee) {
-        Some(Counted { asset, amount, .. }) => {
-            Moves { action: "sign", what: What::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount } }
+        Some(AssetAmount { asset, amount, .. }) => {
+            Activity { action: "sign", outflow: Outflow::Fee { symbol: &asset.symbol, decimals: asset.decimals, amount } }
         }
-        None => part("sign", None, "", ""),
+        None => asset_activity("sign", None, "", ""),
     };
-    paid.chain(spend.payouts.is_empty().then_some(Moves { action: "sign", what: What::Nothing })).chain([fee]).collect()
+    paid.chain(spend.payouts.is_empty().then_some(Activity { action: "sign", outflow: Outflow::Nothing })).chain([fee]).collect()
 }
 
 /// Returns a digest that identifies the content's effect, if the content itself guarantees that the effect happens at
@@ -179,7 +179,7 @@ fn spent<'a>(bundle: &'a Bundle, spend: &'a SpendFacts) -> Vec<Moves<'a>> {
 ///
 /// Returns `None` for a contract that the bundle does not list, because it may ignore the nonce. Also returns `None`
 /// for Solana (docs/adr/0024).
-pub fn happens_once(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
+pub fn single_use_id(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
     if let Facts::Spend(SpendFacts { network, terms: SpendTerms::Bitcoin { anchor, .. }, .. }) = facts {
         return Some(spent_coin(network.chain(), anchor));
     }
@@ -187,7 +187,7 @@ pub fn happens_once(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
     let (chain, contract) = (typed.chain.as_str(), typed.contract.as_str());
     match (typed.authorization.as_deref(), typed.allowances.as_slice()) {
         (Some(Authorization::Transfer { movement, nonce, .. }), _) => {
-            bundle.assets.counted(chain, &movement.asset, movement.amount)?;
+            bundle.assets.resolve(chain, &movement.asset, movement.amount)?;
             Some(authorized_payment(chain, contract, &movement.from, nonce))
         }
         // Of all typed data, only a token's own permits (ERC-2612, DAI) have an allowance with an owner.
@@ -200,100 +200,100 @@ pub fn happens_once(bundle: &Bundle, facts: &Facts) -> Option<Digest> {
     }
 }
 
-fn typed_data<'a>(bundle: &'a Bundle, typed: &'a TypedDataFacts) -> Vec<Moves<'a>> {
+fn typed_data<'a>(bundle: &'a Bundle, typed: &'a TypedDataFacts) -> Vec<Activity<'a>> {
     let (action, contract) = ("sign_typed_data", typed.contract.as_str());
     let is_token = || bundle.assets.find(&typed.chain, &AssetRef::Contract(contract.into())).is_some();
     match typed.authorization.as_deref() {
-        Some(Authorization::Transfer { movement, .. }) => vec![moved(bundle, &typed.chain, movement)],
+        Some(Authorization::Transfer { movement, .. }) => vec![from_movement(bundle, &typed.chain, movement)],
         // Only a known ERC-20 token is certain to treat this message as a cancellation.
-        Some(Authorization::Cancelled) if is_token() => vec![Moves { action, what: What::Nothing }],
-        _ if typed.allowances.is_empty() => vec![Moves { action, what: What::Anything { to: contract } }],
-        _ => typed.allowances.iter().map(|allowance| allowed(bundle, &typed.chain, allowance)).collect(),
+        Some(Authorization::Cancelled) if is_token() => vec![Activity { action, outflow: Outflow::Nothing }],
+        _ if typed.allowances.is_empty() => vec![Activity { action, outflow: Outflow::Unknown { to: contract } }],
+        _ => typed.allowances.iter().map(|allowance| from_allowance(bundle, &typed.chain, allowance)).collect(),
     }
 }
 
-fn moved<'a>(bundle: &'a Bundle, chain: &str, m: &'a Movement) -> Moves<'a> {
-    let counted = bundle.assets.counted(chain, &m.asset, m.amount);
-    part("sign", counted, &m.to, m.asset.contract().unwrap_or(&m.to))
+fn from_movement<'a>(bundle: &'a Bundle, chain: &str, m: &'a Movement) -> Activity<'a> {
+    let counted = bundle.assets.resolve(chain, &m.asset, m.amount);
+    asset_activity("sign", counted, &m.to, m.asset.contract().unwrap_or(&m.to))
 }
 
-fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Moves<'a>> {
-    let moved = tx.movements.iter().map(|movement| moved(bundle, &tx.chain, movement));
-    moved.chain(tx.allowances.iter().map(|allowance| allowed(bundle, &tx.chain, allowance))).collect()
+fn transaction<'a>(bundle: &'a Bundle, tx: &'a TransactionFacts) -> Vec<Activity<'a>> {
+    let movements = tx.movements.iter().map(|movement| from_movement(bundle, &tx.chain, movement));
+    movements.chain(tx.allowances.iter().map(|allowance| from_allowance(bundle, &tx.chain, allowance))).collect()
 }
 
 /// Returns the movement for an allowance, which counts as a payment to the spender.
-fn allowed<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance) -> Moves<'a> {
+fn from_allowance<'a>(bundle: &'a Bundle, chain: &str, allowance: &'a Allowance) -> Activity<'a> {
     let spender = &allowance.spender;
     let contract = allowance.asset.contract().unwrap_or(spender);
-    part("sign_allowance", bundle.allowed(chain, allowance), spender, contract)
+    asset_activity("sign_allowance", bundle.allowance_amount(chain, allowance), spender, contract)
 }
 
 /// A movement of an asset to `to`. If the bundle does not know the asset, the movement is opaque, and goes to the
 /// asset's contract.
-fn part<'a>(action: &'static str, counted: Option<Counted<'a>>, to: &'a str, contract: &'a str) -> Moves<'a> {
+fn asset_activity<'a>(action: &'static str, counted: Option<AssetAmount<'a>>, to: &'a str, contract: &'a str) -> Activity<'a> {
     match counted {
-        Some(Counted { asset, amount, .. }) => {
-            let what = What::Asset { symbol: &asset.symbol, decimals: asset.decimals, amount, to };
-            Moves { action, what }
+        Some(AssetAmount { asset, amount, .. }) => {
+            let outflow = Outflow::Asset { symbol: &asset.symbol, decimals: asset.decimals, amount, to };
+            Activity { action, outflow }
         }
-        None => Moves { action: "sign_opaque", what: What::Anything { to: contract } },
+        None => Activity { action: "sign_opaque", outflow: Outflow::Unknown { to: contract } },
     }
 }
 
-fn transfers(payment: &PaymentFacts) -> Vec<Moves<'_>> {
+fn transfers(payment: &PaymentFacts) -> Vec<Activity<'_>> {
     let (symbol, decimals) = (payment.currency.code(), payment.currency.decimals());
     let transfers = payment.blocks.iter().flat_map(|block| &block.transfers);
-    let what = transfers.map(|t| What::Asset { symbol, decimals, amount: t.amount, to: t.creditor.as_str() });
-    what.map(|what| Moves { action: "sign_payment", what }).collect()
+    let outflow = transfers.map(|t| Outflow::Asset { symbol, decimals, amount: t.amount, to: t.creditor.as_str() });
+    outflow.map(|outflow| Activity { action: "sign_payment", outflow }).collect()
 }
 
-fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, moves: &Moves<'_>) -> bool {
+fn matches(bundle: &Bundle, request: &DecisionRequest<'_>, limit: &Limit, activity: &Activity<'_>) -> bool {
     let scope = &limit.scope;
-    let is = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
-    let of_domain = matches!(request.action, PolicyAction::Token(_));
-    let (named, other) = if of_domain { (&scope.domain, &scope.key) } else { (&scope.key, &scope.domain) };
-    let asked = other.is_none()
-        && is(named, request.subject())
-        && is(&scope.client, request.client.as_str())
-        && is(&scope.action, moves.action);
-    asked
-        && match &moves.what {
-            What::Nothing | What::Cards(_) => scope.asset.is_none() && scope.to.is_none() && scope.list.is_none(),
-            What::Anything { .. } => true,
-            What::Asset { symbol, to, .. } => is(&scope.asset, symbol) && is_payee_of(bundle, scope, to),
-            What::Fee { symbol, .. } => {
-                let by_payee = scope.to.is_some() || scope.list.is_some() || limit.by.contains(&By::To);
-                is(&scope.asset, symbol) && !by_payee && matches!(limit.most, Most::Amount { .. })
+    let field_matches = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
+    let is_domain = matches!(request.action, PolicyAction::Token(_));
+    let (named, other) = if is_domain { (&scope.domain, &scope.key) } else { (&scope.key, &scope.domain) };
+    let in_scope = other.is_none()
+        && field_matches(named, request.subject())
+        && field_matches(&scope.client, request.client.as_str())
+        && field_matches(&scope.action, activity.action);
+    in_scope
+        && match &activity.outflow {
+            Outflow::Nothing | Outflow::Cards(_) => scope.asset.is_none() && scope.to.is_none() && scope.list.is_none(),
+            Outflow::Unknown { .. } => true,
+            Outflow::Asset { symbol, to, .. } => field_matches(&scope.asset, symbol) && is_payee_of(bundle, scope, to),
+            Outflow::Fee { symbol, .. } => {
+                let by_payee = scope.to.is_some() || scope.list.is_some() || limit.by.contains(&GroupBy::To);
+                field_matches(&scope.asset, symbol) && !by_payee && matches!(limit.cap, Cap::Amount { .. })
             }
         }
 }
 
 /// Whether a limit is for payments to this address or account.
 pub(crate) fn is_payee_of(bundle: &Bundle, scope: &Scope, to: &str) -> bool {
-    let one_name = |named: &str| Account::parse(named).is_some_and(|account| account.by_one_name().as_str() == to);
-    let is = |named: &String| named == to || bundle.edition() >= Edition::Two && one_name(named);
+    let is_same_account = |named: &str| Account::parse(named).is_some_and(|account| account.canonical().as_str() == to);
+    let field_matches = |named: &String| named == to || bundle.edition() >= Edition::Two && is_same_account(named);
     let listed =
         |list: &String| is_listed(bundle, list, to) || bundle.vocabulary.has_account(&bundle.entities, list, to);
-    scope.to.as_ref().is_none_or(is) && scope.list.as_ref().is_none_or(listed)
+    scope.to.as_ref().is_none_or(field_matches) && scope.list.as_ref().is_none_or(listed)
 }
 
 fn is_listed(bundle: &Bundle, list: &str, to: &str) -> bool {
-    let entry = Listed::parse(to);
+    let entry = ListEntry::parse(to);
     // A missing list would be our bug. Then everything counts as listed, so that the limit still holds.
     bundle.lists.get(list).is_none_or(|entries| entry.is_some_and(|entry| entries.contains(&entry)))
 }
 
 /// Returns one movement's charge on a matching limit.
-fn taken(limit: &Limit, moves: &Moves<'_>) -> Result<u128, OverLimit> {
-    match (limit.most, &moves.what) {
-        (Most::Count(_), What::Cards(cards)) => Ok((*cards).into()),
-        (Most::Count(_), _) => Ok(1),
-        (Most::Amount { .. }, What::Nothing | What::Cards(_)) => Ok(0),
-        (Most::Amount { .. }, What::Anything { .. }) => Err(OverLimit::Unknown { limit: limit.id.clone() }),
+fn charge_amount(limit: &Limit, activity: &Activity<'_>) -> Result<u128, OverLimit> {
+    match (limit.cap, &activity.outflow) {
+        (Cap::Count(_), Outflow::Cards(cards)) => Ok((*cards).into()),
+        (Cap::Count(_), _) => Ok(1),
+        (Cap::Amount { .. }, Outflow::Nothing | Outflow::Cards(_)) => Ok(0),
+        (Cap::Amount { .. }, Outflow::Unknown { .. }) => Err(OverLimit::Unknown { limit: limit.id.clone() }),
         (
-            Most::Amount { decimals: counted, .. },
-            What::Asset { decimals, amount, .. } | What::Fee { decimals, amount, .. },
+            Cap::Amount { decimals: counted, .. },
+            Outflow::Asset { decimals, amount, .. } | Outflow::Fee { decimals, amount, .. },
         ) => in_units(*amount, *decimals, counted).ok_or_else(|| OverLimit::Amount { limit: limit.id.clone() }),
     }
 }
@@ -309,36 +309,36 @@ fn in_units(amount: Amount, decimals: u8, counted: u8) -> Option<u128> {
 }
 
 /// Returns the names of the limit buckets that a request counts against.
-pub fn lines(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<NamedLine> {
-    let moves = moves(bundle, request.action);
-    let mut lines = BTreeMap::new();
+pub fn buckets(bundle: &Bundle, request: &DecisionRequest<'_>) -> Vec<NamedBucket> {
+    let activities = activities(bundle, request.action);
+    let mut buckets = BTreeMap::new();
     for limit in &bundle.limits {
-        for what in moves.iter().filter(|what| matches(bundle, request, limit, what)) {
-            let by = counted_by(limit, request, what);
+        for activity in activities.iter().filter(|activity| matches(bundle, request, limit, activity)) {
+            let by = bucket_key(limit, request, activity);
             let by = by.into_iter().map(|(field, value)| (field.to_owned(), value.to_owned())).collect();
-            let line = line(limit, request, what);
-            lines.insert(line, NamedLine { line, limit: limit.id.clone(), by });
+            let bucket = bucket(limit, request, activity);
+            buckets.insert(bucket, NamedBucket { bucket, limit: limit.id.clone(), by });
         }
     }
-    lines.into_values().collect()
+    buckets.into_values().collect()
 }
 
-fn line(limit: &Limit, request: &DecisionRequest<'_>, moves: &Moves<'_>) -> LineId {
-    LineId::of(&limit.id, &counted_by(limit, request, moves))
+fn bucket(limit: &Limit, request: &DecisionRequest<'_>, activity: &Activity<'_>) -> BucketId {
+    BucketId::of(&limit.id, &bucket_key(limit, request, activity))
 }
 
 /// The fields that a limit counts separately by, with their values for one movement.
-fn counted_by<'a>(limit: &Limit, request: &DecisionRequest<'a>, moves: &Moves<'a>) -> Vec<(&'static str, &'a str)> {
-    let value = |by: &By| match (by, &moves.what) {
-        (By::Key, What::Cards(_)) => "",
-        (By::Key, _) => request.subject(),
-        (By::Domain, What::Cards(_)) => request.subject(),
-        (By::Client, _) => request.client.as_str(),
-        (By::Action, _) => moves.action,
-        (By::Asset, What::Asset { symbol, .. } | What::Fee { symbol, .. }) => symbol,
-        (By::To, What::Asset { to, .. } | What::Anything { to }) => to,
-        (By::Domain, _) => "",
-        (By::Asset | By::To, What::Nothing | What::Cards(_) | What::Anything { .. } | What::Fee { .. }) => "",
+fn bucket_key<'a>(limit: &Limit, request: &DecisionRequest<'a>, activity: &Activity<'a>) -> Vec<(&'static str, &'a str)> {
+    let value = |by: &GroupBy| match (by, &activity.outflow) {
+        (GroupBy::Key, Outflow::Cards(_)) => "",
+        (GroupBy::Key, _) => request.subject(),
+        (GroupBy::Domain, Outflow::Cards(_)) => request.subject(),
+        (GroupBy::Client, _) => request.client.as_str(),
+        (GroupBy::Action, _) => activity.action,
+        (GroupBy::Asset, Outflow::Asset { symbol, .. } | Outflow::Fee { symbol, .. }) => symbol,
+        (GroupBy::To, Outflow::Asset { to, .. } | Outflow::Unknown { to }) => to,
+        (GroupBy::Domain, _) => "",
+        (GroupBy::Asset | GroupBy::To, Outflow::Nothing | Outflow::Cards(_) | Outflow::Unknown { .. } | Outflow::Fee { .. }) => "",
     };
     limit.by.iter().map(|by| (by.as_str(), value(by))).collect()
 }

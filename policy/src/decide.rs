@@ -10,7 +10,7 @@ mod token;
 mod waiting;
 mod wrap;
 
-pub use waiting::{ApprovalPath, Need};
+pub use waiting::{ApprovalPath, ApprovalRequirement};
 
 pub(crate) use exact::FIELDS as EXACT_FIELDS;
 
@@ -19,17 +19,17 @@ use crate::approvals::Approvals;
 use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
 use crate::rules::Effect;
-use crate::statements::{Checked, MissingStatement, Statements};
-use crate::summary::MESSAGE_SHOWN_MAX_BYTES;
+use crate::statements::{VerifiedAttestations, MissingAttestation, Attestations};
+use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
-use exact::Exact;
+use exact::ExactFields;
 use records::{bundle_record, hsm_spec_record, key_record, message_record, raw_record, scope_record, spec_record};
 use tally_domain::facts::{AddressProof, Amount, AssetRef, Facts, Movement, OpaqueFacts, TransactionFacts};
 use tally_domain::key::change::ChangeFacts;
-use tally_domain::key::end::{KeyEnd, KeyFacts};
+use tally_domain::key::end::{KeyRetirement, KeyFacts};
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{
-    ClientId, Edition, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, PersonName,
+    ClientId, Edition, HsmKeySpec, Intent, KekChange, KekNumber, KeyName, KeySpec, LimitId, Network, ApproverName,
     Reason, Scope, UnixMillis, WrapFacts,
 };
 
@@ -47,15 +47,15 @@ pub enum Decision {
         rule: String,
     },
     /// The request is denied.
-    Deny(Denied),
+    Deny(Denial),
     /// The request is pending approval. For each need, one of its paths must be complete. A request with several
     /// movements or transfers can have several needs.
-    NeedsApproval(Vec<Need>),
+    NeedsApproval(Vec<ApprovalRequirement>),
 }
 
 /// Why a request is denied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Denied {
+pub struct Denial {
     /// The error code. It is [`Reason::TxOpaque`] when the transaction cannot be decoded and no rule permits that,
     /// [`Reason::VelocityLimit`] when a limit can never allow it, [`Reason::Rejected`] when an approver rejected it,
     /// and [`Reason::BundleExpired`] when the bundle has expired. A built-in check that rules cannot override has its
@@ -73,15 +73,15 @@ pub struct Denied {
     pub why_opaque: Option<String>,
     /// Why a message does not count as text, if a rule may have denied it for that. The caller fills this in, because
     /// it has the message.
-    pub no_text: Option<String>,
+    pub why_not_text: Option<String>,
     /// The payment in a Bitcoin or Solana transaction that the rules did not permit: its number (from 1) and its payee.
     pub payment: Option<String>,
     /// The limit that never allows it.
     pub limit: Option<LimitId>,
     /// The missing attestation that caused the denial, with [`Reason::StatementMissing`].
-    pub statement: Option<Box<MissingStatement>>,
+    pub attestation: Option<Box<MissingAttestation>>,
     /// The approvers who rejected the request.
-    pub rejected_by: Vec<PersonName>,
+    pub rejected_by: Vec<ApproverName>,
 }
 
 /// A permit that does not match because of a condition.
@@ -103,7 +103,7 @@ pub struct DecisionRequest<'a> {
     /// The requested action.
     pub action: PolicyAction<'a>,
     /// The risk providers' attestations about the request.
-    pub statements: Statements<'a>,
+    pub attestations: Attestations<'a>,
 }
 
 /// The action that a request asks for.
@@ -116,7 +116,7 @@ pub enum PolicyAction<'a> {
     /// Create an HSM key with this specification.
     CreateHsmKey(&'a HsmKeySpec),
     /// Retire or destroy this key.
-    EndKey(KeyEnd, &'a KeyFacts),
+    RetireKey(KeyRetirement, &'a KeyFacts),
     /// Make new shares of this key.
     ChangeShares(&'a ChangeFacts),
     /// Use a KEK to generate, wrap, unwrap or rewrap a data key.
@@ -144,7 +144,7 @@ const EVERY_KEY: &str = "*";
 impl<'a> DecisionRequest<'a> {
     /// The request of an intent, with the action that was read from it.
     pub fn of(intent: &'a Intent, action: PolicyAction<'a>) -> Self {
-        Self { client: &intent.client, key: &intent.key, action, statements: Statements::Of(intent) }
+        Self { client: &intent.client, key: &intent.key, action, attestations: Attestations::FromIntent(intent) }
     }
 
     /// The key as rules and limits see it.
@@ -174,20 +174,20 @@ pub fn decide_approved(
     approvals: &Approvals,
     now: UnixMillis,
 ) -> Decision {
-    let protects = matches!(request.action, PolicyAction::Freeze(_) | PolicyAction::VetoPolicy(_));
-    if let Err(e) = bundle.check_time(now).or_else(|e| if protects { Ok(()) } else { Err(e) }) {
-        return Decision::Deny(Denied { errors: vec![e.to_string()], ..Denied::because(Reason::BundleExpired) });
+    let is_protective = matches!(request.action, PolicyAction::Freeze(_) | PolicyAction::VetoPolicy(_));
+    if let Err(e) = bundle.check_time(now).or_else(|e| if is_protective { Ok(()) } else { Err(e) }) {
+        return Decision::Deny(Denial { errors: vec![e.to_string()], ..Denial::with_reason(Reason::BundleExpired) });
     }
     let by_rules = by_rules(bundle, request, approvals, now);
     match (by_rules, charges(bundle, request)) {
         (denied @ Decision::Deny(_), _) => denied,
-        (_, Err(over)) => Decision::Deny(Denied {
+        (_, Err(over)) => Decision::Deny(Denial {
             errors: vec![over.to_string()],
             limit: Some(over.limit().clone()),
-            ..Denied::because(Reason::VelocityLimit)
+            ..Denial::with_reason(Reason::VelocityLimit)
         }),
-        (Decision::NeedsApproval(_), Ok(_)) if is_too_long_to_show(bundle, request) => inexpressible(format!(
-            "persons must approve this message, and see all of one up to {MESSAGE_SHOWN_MAX_BYTES} bytes: sign a short text with \
+        (Decision::NeedsApproval(_), Ok(_)) if is_too_long_to_show(bundle, request) => deny_with_error(format!(
+            "persons must approve this message, and see all of one up to {MESSAGE_DISPLAY_MAX_BYTES} bytes: sign a short text with \
              its SHA-256 instead"
         )),
         (decision, Ok(_)) => decision,
@@ -200,108 +200,108 @@ fn is_too_long_to_show(bundle: &Bundle, request: &DecisionRequest<'_>) -> bool {
     else {
         return false;
     };
-    bundle.edition() >= Edition::Two && message.bytes > MESSAGE_SHOWN_MAX_BYTES
+    bundle.edition() >= Edition::Two && message.bytes > MESSAGE_DISPLAY_MAX_BYTES
 }
 
 fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approvals, now: UnixMillis) -> Decision {
-    let of_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
-    let statements = Checked::at(bundle, request.statements, now);
-    let case = Case { bundle, client: request.client, key: request.subject(), of_domain, approvals, statements, now };
+    let is_domain = matches!(request.action, PolicyAction::Token(_) | PolicyAction::ManageDomain(_));
+    let attestations = VerifiedAttestations::at(bundle, request.attestations, now);
+    let evaluator = Evaluator { bundle, client: request.client, key: request.subject(), is_domain, approvals, attestations, now };
     if let PolicyAction::Sign(facts) = request.action
-        && let Err(denied) = case.check_network(facts)
+        && let Err(denied) = evaluator.check_network(facts)
     {
         return Decision::Deny(*denied);
     }
     match request.action {
-        PolicyAction::Sign(Facts::Transaction(tx)) => case.transaction(tx),
-        PolicyAction::Sign(Facts::Spend(spend)) => case.spend(spend),
+        PolicyAction::Sign(Facts::Transaction(tx)) => evaluator.transaction(tx),
+        PolicyAction::Sign(Facts::Spend(spend)) => evaluator.spend(spend),
         PolicyAction::Sign(Facts::Message(message) | Facts::AddressProof(AddressProof { message, .. })) => {
-            case.ask("sign_message", "message", message_record(message))
+            evaluator.evaluate("sign_message", "message", message_record(message))
         }
-        PolicyAction::Sign(Facts::Opaque(opaque)) => case.opaque(opaque),
-        PolicyAction::Sign(Facts::Raw(raw)) => case.ask("sign_raw", "raw", raw_record(raw)),
+        PolicyAction::Sign(Facts::Opaque(opaque)) => evaluator.opaque(opaque),
+        PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", "raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
-            let each = list.iter().map(|raw| case.ask("sign_raw", "raw", raw_record(raw)));
-            waiting::all(each).unwrap_or_else(|| inexpressible("the list has no digests".into()))
+            let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", "raw", raw_record(raw)));
+            waiting::combine(each).unwrap_or_else(|| deny_with_error("the list has no digests".into()))
         }
-        PolicyAction::Sign(Facts::Payment(payment)) => case.payment(payment),
-        PolicyAction::Sign(Facts::TypedData(typed)) => case.typed_data(typed),
-        PolicyAction::CreateKey(spec) => case.ask("create_key", "spec", spec_record(spec)),
-        PolicyAction::CreateHsmKey(spec) => case.ask("create_key", "spec", hsm_spec_record(spec)),
-        PolicyAction::EndKey(end, key) => case.ask(end.action().as_str(), "key", key_record(&key.shape)),
+        PolicyAction::Sign(Facts::Payment(payment)) => evaluator.payment(payment),
+        PolicyAction::Sign(Facts::TypedData(typed)) => evaluator.typed_data(typed),
+        PolicyAction::CreateKey(spec) => evaluator.evaluate("create_key", "spec", spec_record(spec)),
+        PolicyAction::CreateHsmKey(spec) => evaluator.evaluate("create_key", "spec", hsm_spec_record(spec)),
+        PolicyAction::RetireKey(end, key) => evaluator.evaluate(end.action().as_str(), "key", key_record(&key.shape)),
         PolicyAction::ChangeShares(facts) => {
-            case.ask(facts.order.change.action().as_str(), "shares", records::shares_record(facts))
+            evaluator.evaluate(facts.params.change.action().as_str(), "shares", records::shares_record(facts))
         }
-        PolicyAction::Wrap(facts) => case.wrap(&facts),
-        PolicyAction::CreateKek => case.create_kek(),
-        PolicyAction::ChangeKek(change, version) => case.change_kek(change, version),
-        PolicyAction::Token(facts) => case.token(&facts),
-        PolicyAction::ManageDomain(facts) => case.manage_domain(&facts),
-        PolicyAction::Freeze(scope) => case.ask("freeze", "freeze", scope_record(scope)),
-        PolicyAction::Unfreeze(scope) => case.ask("unfreeze", "freeze", scope_record(scope)),
-        PolicyAction::VetoPolicy(version) => case.ask("veto_policy", "bundle", bundle_record(version)),
+        PolicyAction::Wrap(facts) => evaluator.wrap(&facts),
+        PolicyAction::CreateKek => evaluator.create_kek(),
+        PolicyAction::ChangeKek(change, version) => evaluator.change_kek(change, version),
+        PolicyAction::Token(facts) => evaluator.token(&facts),
+        PolicyAction::ManageDomain(facts) => evaluator.manage_domain(&facts),
+        PolicyAction::Freeze(scope) => evaluator.evaluate("freeze", "freeze", scope_record(scope)),
+        PolicyAction::Unfreeze(scope) => evaluator.evaluate("unfreeze", "freeze", scope_record(scope)),
+        PolicyAction::VetoPolicy(version) => evaluator.evaluate("veto_policy", "bundle", bundle_record(version)),
     }
 }
 
 type Fields = Vec<(String, RestrictedExpression)>;
 
-struct Case<'a> {
+struct Evaluator<'a> {
     bundle: &'a Bundle,
     client: &'a ClientId,
     key: &'a str,
     /// Whether `key` is the name of a token domain.
-    of_domain: bool,
+    is_domain: bool,
     approvals: &'a Approvals,
-    statements: Checked<'a>,
+    attestations: VerifiedAttestations<'a>,
     now: UnixMillis,
 }
 
-impl Case<'_> {
+impl Evaluator<'_> {
     /// Each movement and each allowance is decided alone, and all must be permitted.
     fn transaction(&self, tx: &TransactionFacts) -> Decision {
         let movements = tx.movements.iter().map(|movement| self.movement(tx, movement));
         let all = movements.chain(tx.allowances.iter().map(|allowance| self.allowance_of_transaction(tx, allowance)));
-        waiting::all(all).unwrap_or_else(|| inexpressible("the transaction does nothing".into()))
+        waiting::combine(all).unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
     }
 
     fn movement(&self, tx: &TransactionFacts, movement: &Movement) -> Decision {
         let Some(native) = self.native(&tx.chain) else {
             return self.opaque(&unknown_asset(&tx.chain, &movement.asset, &movement.to));
         };
-        let alike = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
-        let counted = alike.filter_map(|other| self.bundle.assets.counted(&tx.chain, &other.asset, other.amount));
-        let exact = Exact::of_evm(counted.map(|counted| counted.amount), tx.movements.len(), tx.fee_max);
-        self.moved(&tx.chain, &tx.method, in_units("fee", &tx.fee_max, native), movement, &exact)
+        let same_asset = tx.movements.iter().filter(|other| other.asset.contract() == movement.asset.contract());
+        let counted = same_asset.filter_map(|other| self.bundle.assets.resolve(&tx.chain, &other.asset, other.amount));
+        let exact = ExactFields::for_evm(counted.map(|counted| counted.amount), tx.movements.len(), tx.fee_max);
+        self.decide_movement(&tx.chain, &tx.method, in_units("fee", &tx.fee_max, native), movement, &exact)
     }
 
     /// Decides one movement, of a transaction or of typed data.
-    fn moved(
+    fn decide_movement(
         &self,
         chain: &str,
         method: &str,
         fee: Result<RestrictedExpression, String>,
         movement: &Movement,
-        exact: &Exact<'_>,
+        exact: &ExactFields<'_>,
     ) -> Decision {
-        let Some(moved) = self.bundle.assets.counted(chain, &movement.asset, movement.amount) else {
+        let Some(resolved) = self.bundle.assets.resolve(chain, &movement.asset, movement.amount) else {
             return self.opaque(&unknown_asset(chain, &movement.asset, &movement.to));
         };
-        let (amount, fee) = match (in_units("amount", &moved.amount, moved.asset), fee) {
+        let (amount, fee) = match (in_units("amount", &resolved.amount, resolved.asset), fee) {
             (Ok(amount), Ok(fee)) => (amount, fee),
-            (Err(too_large), _) | (_, Err(too_large)) => return inexpressible(too_large),
+            (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
         };
         let mut record = vec![
             ("chain".into(), text(chain)),
             ("method".into(), text(method)),
-            ("asset".into(), text(&moved.asset.symbol)),
-            ("item".into(), text(&moved.item)),
+            ("asset".into(), text(&resolved.asset.symbol)),
+            ("item".into(), text(&resolved.item)),
             ("amount".into(), amount),
             ("from".into(), self.address(&movement.from)),
             ("to".into(), self.address(&movement.to)),
             ("fee".into(), fee),
         ];
-        record.extend(exact.fields(&moved.amount));
-        self.ask("sign", "tx", record)
+        record.extend(exact.fields(&resolved.amount));
+        self.evaluate("sign", "tx", record)
     }
 
     fn native(&self, chain: &str) -> Option<&Asset> {
@@ -309,24 +309,24 @@ impl Case<'_> {
     }
 
     fn opaque(&self, facts: &OpaqueFacts) -> Decision {
-        let why = match self.bundle.contracts.read(facts) {
+        let why = match self.bundle.contracts.decode_call(facts) {
             Some(Ok(call)) => return self.call(&call),
             Some(Err(why)) => why,
             None if facts.call.is_some() => format!(
                 "{}, and contracts.toml does not name {} on {}: add the contract there with its ABI, which has this function, \
                  and a rule for the call",
-                facts.why, facts.to, facts.chain
+                facts.description, facts.to, facts.chain
             ),
-            None => facts.why.clone(),
+            None => facts.description.clone(),
         };
         let record = vec![("chain".into(), text(&facts.chain)), ("to".into(), self.address(&facts.to))];
-        match self.ask("sign_opaque", "opaque", record) {
+        match self.evaluate("sign_opaque", "opaque", record) {
             permitted @ (Decision::Permit { .. } | Decision::NeedsApproval(_)) => permitted,
             Decision::Deny(denied) => {
                 let denials = (denied.forbidden_by.len(), denied.errors.len(), denied.rejected_by.len());
-                let unpermitted = denials == (0, 0, 0) && denied.statement.is_none();
+                let unpermitted = denials == (0, 0, 0) && denied.attestation.is_none();
                 let reason = if unpermitted { Reason::TxOpaque } else { denied.reason };
-                Decision::Deny(Denied { reason, why_opaque: Some(why), ..denied })
+                Decision::Deny(Denial { reason, why_opaque: Some(why), ..denied })
             }
         }
     }
@@ -335,31 +335,31 @@ impl Case<'_> {
         RestrictedExpression::new_entity_uid(self.bundle.vocabulary.address(address))
     }
 
-    fn ask(&self, action: &str, record: &str, fields: Fields) -> Decision {
+    fn evaluate(&self, action: &str, record: &str, fields: Fields) -> Decision {
         let Some(request) = self.request(action, record, fields) else {
-            return inexpressible(format!("the facts do not fit the schema of action `{action}`"));
+            return deny_with_error(format!("the facts do not fit the schema of action `{action}`"));
         };
         let Bundle { rules, entities, .. } = self.bundle;
-        let answer = rules.ask(&request, entities, |record| self.statements.is_missing(record));
-        let of = |effect| answer.unread.iter().filter(move |(rule, _)| rule.effect == effect);
-        let matched = answer.decided_by.iter().filter(|_| !answer.permitted);
-        let forbids: Vec<_> = matched.chain(of(Effect::Forbid).map(|(rule, _)| rule)).collect();
-        if answer.permitted && answer.errors.is_empty() && forbids.is_empty() {
-            return self.approved(&answer.decided_by);
+        let result = rules.evaluate(&request, entities, |record| self.attestations.is_missing(record));
+        let unattested = |effect| result.missing_attestation.iter().filter(move |(rule, _)| rule.effect == effect);
+        let matched = result.decided_by.iter().filter(|_| !result.permitted);
+        let forbids: Vec<_> = matched.chain(unattested(Effect::Forbid).map(|(rule, _)| rule)).collect();
+        if result.permitted && result.errors.is_empty() && forbids.is_empty() {
+            return self.choose_permit(&result.decided_by);
         }
         // Do not blame a missing attestation if a forbid matches or a rule fails to evaluate.
-        let could_help = answer.errors.is_empty() && (answer.permitted || answer.decided_by.is_empty());
-        let missing = of(Effect::Forbid).chain(of(Effect::Permit)).next().filter(|_| could_help);
-        let statement = missing.and_then(|(rule, source)| self.statements.missing(rule, source)).map(Box::new);
-        let reason = if statement.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
-        let near = rules.near_misses(&answer, &request, entities).into_iter().take(NEAR_MISSES_MAX);
-        Decision::Deny(Denied {
+        let could_help = result.errors.is_empty() && (result.permitted || result.decided_by.is_empty());
+        let missing = unattested(Effect::Forbid).chain(unattested(Effect::Permit)).next().filter(|_| could_help);
+        let attestation = missing.and_then(|(rule, source)| self.attestations.missing(rule, source)).map(Box::new);
+        let reason = if attestation.is_some() { Reason::StatementMissing } else { Reason::PolicyDenied };
+        let near = rules.near_misses(&result, &request, entities).into_iter().take(NEAR_MISSES_MAX);
+        Decision::Deny(Denial {
             forbidden_by: forbids.iter().map(|rule| rule.id.clone()).collect(),
             near_misses: near.map(|(rule, c)| NearMiss { rule: rule.into(), condition: c.into() }).collect(),
-            errors: answer.errors.clone(),
+            errors: result.errors.clone(),
             action: Some(action.into()),
-            statement,
-            ..Denied::because(reason)
+            attestation,
+            ..Denial::with_reason(reason)
         })
     }
 
@@ -374,25 +374,25 @@ impl Case<'_> {
             (record.into(), RestrictedExpression::new_record(fields).ok()?),
             ("now".into(), RestrictedExpression::new_record(now).ok()?),
         ];
-        let context = Context::from_pairs(facts.into_iter().chain(self.statements.records()));
+        let context = Context::from_pairs(facts.into_iter().chain(self.attestations.records()));
         Request::new(
             vocabulary.client(self.client.as_str()),
             vocabulary.action(action),
-            if self.of_domain { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
+            if self.is_domain { vocabulary.domain(self.key) } else { vocabulary.key(self.key) },
             context.ok()?,
-            Some(vocabulary.of_requests()),
+            Some(vocabulary.request_schema()),
         )
         .ok()
     }
 }
 
-impl Denied {
+impl Denial {
     /// Whether `errors` says why no rule could permit the request, and not why a rule failed.
-    pub fn is_beyond_rules(&self) -> bool {
+    pub fn is_builtin_check(&self) -> bool {
         [Reason::TxUnsafe, Reason::FeeTooHigh, Reason::ChainMismatch, Reason::BlockhashExpired].contains(&self.reason)
     }
 
-    fn because(reason: Reason) -> Self {
+    fn with_reason(reason: Reason) -> Self {
         Self {
             reason,
             action: None,
@@ -400,17 +400,17 @@ impl Denied {
             near_misses: vec![],
             errors: vec![],
             why_opaque: None,
-            no_text: None,
+            why_not_text: None,
             payment: None,
             limit: None,
-            statement: None,
+            attestation: None,
             rejected_by: vec![],
         }
     }
 }
 
-fn inexpressible(error: String) -> Decision {
-    Decision::Deny(Denied { errors: vec![error], ..Denied::because(Reason::PolicyDenied) })
+fn deny_with_error(error: String) -> Decision {
+    Decision::Deny(Denial { errors: vec![error], ..Denial::with_reason(Reason::PolicyDenied) })
 }
 
 /// Returns opaque facts for an asset that assets.toml omits or lists as another kind, so that its value is unknown.
@@ -418,17 +418,17 @@ fn unknown_asset(chain: &str, asset: &AssetRef, to: &str) -> OpaqueFacts {
     let name = Network::of_chain(chain).map_or(chain, |network| network.name());
     let (to, what) = match asset.contract() {
         None => (to, format!("the native coin of `{name}`")),
-        Some(contract) if chain.is_empty() => (contract, format!("{} {contract}", sort(asset))),
-        Some(contract) => (contract, format!("{} {contract} of `{name}`", sort(asset))),
+        Some(contract) if chain.is_empty() => (contract, format!("{} {contract}", asset_kind(asset))),
+        Some(contract) => (contract, format!("{} {contract} of `{name}`", asset_kind(asset))),
     };
     let why = match chain {
         "" => format!("{what}, of whichever chain: the domain names none, so that nobody knows what it is worth"),
         _ => format!("{what} is not in assets.toml"),
     };
-    OpaqueFacts { chain: chain.into(), to: to.into(), why, call: None }
+    OpaqueFacts { chain: chain.into(), to: to.into(), description: why, call: None }
 }
 
-fn sort(asset: &AssetRef) -> &'static str {
+fn asset_kind(asset: &AssetRef) -> &'static str {
     match asset {
         AssetRef::Native | AssetRef::Contract(_) => "token contract",
         AssetRef::Item { .. } | AssetRef::Collection(_) => "contract of pieces (`items = true`)",

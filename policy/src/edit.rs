@@ -1,7 +1,7 @@
 //! Routine edits to a bundle's files. Only the changed bytes are replaced, so comments and order are preserved.
 //! Validation is left to loading the result.
 
-use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, plain_name};
+use crate::bundle::{BUNDLE, CONSOLE, Files, GROUPS, LIMITS, file_text, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use toml::{Spanned, Value};
@@ -47,14 +47,14 @@ impl Edit {
             Self::SetLimit { id, max } => change(&mut files, LIMITS, |text| set_limit(text, id, max.trim()))?,
             Self::Enrol { entry, groups } => enrol(&mut files, entry, groups)?,
             Self::RemovePasskey { id } => change(&mut files, CONSOLE, |text| {
-                Some(without(text, "passkey", ("id", id)))
-                    .filter(|left| left != text)
-                    .ok_or_else(|| absent("passkey", id))
+                Some(without_tables(text, "passkey", ("id", id)))
+                    .filter(|remaining| remaining != text)
+                    .ok_or_else(|| not_found("passkey", id))
             })?,
-            Self::RemovePerson { name } => remove_person(&mut files, name)?,
+            Self::RemovePerson { name } => remove_approver(&mut files, name)?,
             Self::Version { version } => change(&mut files, BUNDLE, |text| {
                 let fields: Fields = toml::from_str(text).unwrap_or_default();
-                fields.get("version").map(|old| replaced(text, old, version)).ok_or_else(|| absent("field", "version"))
+                fields.get("version").map(|old| replaced(text, old, version)).ok_or_else(|| not_found("field", "version"))
             })?,
         }
         Ok(files)
@@ -69,23 +69,23 @@ fn change(
     edit: impl FnOnce(&str) -> Result<String, Problem>,
 ) -> Result<(), BundleError> {
     let before = if files.contains_key(path) { file_text(files, path)? } else { "" };
-    let after = edit(before).map_err(|problem| BundleError::whole(path, problem))?;
+    let after = edit(before).map_err(|problem| BundleError::in_file(path, problem))?;
     files.insert(path.into(), after.into_bytes());
     Ok(())
 }
 
-fn absent(what: &'static str, name: &str) -> Problem {
+fn not_found(what: &'static str, name: &str) -> Problem {
     Problem::UnknownName { what, name: name.into(), known: "if it exists, edit the file by hand" }
 }
 
 fn list_path(list: &str) -> Result<String, BundleError> {
-    let name = plain_name(list).ok_or_else(|| BundleError::whole("lists", absent("list", list)))?;
+    let name = valid_name(list).ok_or_else(|| BundleError::in_file("lists", not_found("list", list)))?;
     Ok(format!("lists/{name}.txt"))
 }
 
 fn one_line<'a>(text: &'a str, what: &'static str) -> Result<&'a str, Problem> {
-    let wrong = || Problem::Value { what, given: text.into(), want: "one line without `#`" };
-    Some(text.trim()).filter(|text| !text.chars().any(|c| c.is_control() || c == '#')).ok_or_else(wrong)
+    let invalid = || Problem::Value { what, given: text.into(), want: "one line without `#`" };
+    Some(text.trim()).filter(|text| !text.chars().any(|c| c.is_control() || c == '#')).ok_or_else(invalid)
 }
 
 fn appended(text: &str, more: &str) -> String {
@@ -93,75 +93,75 @@ fn appended(text: &str, more: &str) -> String {
 }
 
 fn without_line(text: &str, address: &str) -> Result<String, Problem> {
-    let has_it = |line: &&str| {
+    let has_address = |line: &&str| {
         let entry = line.split('#').next().unwrap_or_default();
         let mut words = entry.split(|c: char| c.is_whitespace() || "=,;\"".contains(c));
         !address.is_empty() && words.any(|word| word.eq_ignore_ascii_case(address))
     };
-    let left: String = text.split_inclusive('\n').filter(|line| !has_it(line)).collect();
-    Some(left).filter(|left| left != text).ok_or_else(|| absent("payee", address))
+    let remaining: String = text.split_inclusive('\n').filter(|line| !has_address(line)).collect();
+    Some(remaining).filter(|remaining| remaining != text).ok_or_else(|| not_found("payee", address))
 }
 
 fn set_limit(text: &str, id: &str, max: &str) -> Result<String, Problem> {
     let count = max.replace('_', "").parse::<i64>().map_or_else(|_| Value::from(max), Value::from);
     let mut found = false;
-    let after = each(text, "limit", |block, fields| {
+    let after = map_tables(text, "limit", |block, fields| {
         let (old, new) =
             fields.get("max").map(|old| (old, Value::from(max))).or(fields.get("count").zip(Some(count.clone())))?;
         has(fields, ("id", id)).then(|| replaced(block, old, &new)).inspect(|_| found = true)
     });
-    if found { Ok(after) } else { Err(absent("limit", id)) }
+    if found { Ok(after) } else { Err(not_found("limit", id)) }
 }
 
 fn enrol(files: &mut Files, entry: &str, groups: &BTreeSet<String>) -> Result<(), BundleError> {
     let entry = format!("{}\n", entry.trim());
-    let person = fields_of(&entry, "passkey").and_then(|fields| plain_name(fields.get("person")?.get_ref().as_str()?));
+    let approver = fields_of(&entry, "passkey").and_then(|fields| valid_name(fields.get("person")?.get_ref().as_str()?));
     let message =
         "paste exactly one [[passkey]] entry, unchanged from the passkey enrolment page".into();
-    let person = person.ok_or(BundleError::whole(CONSOLE, Problem::Toml { message }))?;
+    let approver = approver.ok_or(BundleError::in_file(CONSOLE, Problem::Toml { message }))?;
     change(files, CONSOLE, |text| Ok(appended(text, &format!("\n{entry}"))))?;
     change(files, GROUPS, |text| {
-        let is_new = without(text, "person", ("name", &person)) == text;
+        let is_new = without_tables(text, "person", ("name", &approver)) == text;
         let text = if is_new {
-            appended(text, &format!("\n[[person]]\nname = \"{person}\"\nkeys = []\n"))
+            appended(text, &format!("\n[[person]]\nname = \"{approver}\"\nkeys = []\n"))
         } else {
             text.into()
         };
         let is_chosen = |fields: &Fields| groups.iter().any(|group| has(fields, ("name", group)));
-        Ok(members(&text, |fields, persons| {
-            if is_chosen(fields) && !persons.contains(&Value::from(person.as_str())) {
-                persons.push(person.as_str().into());
+        Ok(edit_members(&text, |fields, approvers| {
+            if is_chosen(fields) && !approvers.contains(&Value::from(approver.as_str())) {
+                approvers.push(approver.as_str().into());
             }
         }))
     })
 }
 
-fn remove_person(files: &mut Files, name: &str) -> Result<(), BundleError> {
+fn remove_approver(files: &mut Files, name: &str) -> Result<(), BundleError> {
     change(files, GROUPS, |text| {
-        let left = Some(without(text, "person", ("name", name))).filter(|left| left != text);
-        let left = left.ok_or_else(|| absent("approver", name))?;
-        Ok(members(&left, |_, persons| persons.retain(|person| person.as_str() != Some(name))))
+        let remaining = Some(without_tables(text, "person", ("name", name))).filter(|remaining| remaining != text);
+        let remaining = remaining.ok_or_else(|| not_found("approver", name))?;
+        Ok(edit_members(&remaining, |_, approvers| approvers.retain(|approver| approver.as_str() != Some(name))))
     })?;
     if files.contains_key(CONSOLE) {
-        change(files, CONSOLE, |text| Ok(without(text, "passkey", ("person", name))))
+        change(files, CONSOLE, |text| Ok(without_tables(text, "passkey", ("person", name))))
     } else {
         Ok(())
     }
 }
 
-/// Applies `edit` to the `persons` array of each group in the text.
-fn members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
-    each(text, "group", |block, fields| {
+/// Applies `edit` to the `approvers` array of each group in the text.
+fn edit_members(text: &str, edit: impl Fn(&Fields, &mut Vec<Value>)) -> String {
+    map_tables(text, "group", |block, fields| {
         let old = fields.get("persons")?;
-        let mut persons = old.get_ref().as_array()?.clone();
-        edit(fields, &mut persons);
-        Some(Value::from(persons)).filter(|new| new != old.get_ref()).map(|new| replaced(block, old, &new))
+        let mut approvers = old.get_ref().as_array()?.clone();
+        edit(fields, &mut approvers);
+        Some(Value::from(approvers)).filter(|new| new != old.get_ref()).map(|new| replaced(block, old, &new))
     })
 }
 
 /// The text without the tables `[[kind]]` that have this field. Comments after one belong to the next, and stay.
-fn without(text: &str, kind: &str, field: (&str, &str)) -> String {
-    each(text, kind, |block, fields| {
+fn without_tables(text: &str, kind: &str, field: (&str, &str)) -> String {
+    map_tables(text, kind, |block, fields| {
         let end = fields.values().map(|value| value.span().end).max().filter(|_| has(fields, field))?;
         Some(
             block.get(end..)?.split_once('\n').map_or("", |(_, rest)| rest.trim_start_matches(['\r', '\n'])).to_owned(),
@@ -170,7 +170,7 @@ fn without(text: &str, kind: &str, field: (&str, &str)) -> String {
 }
 
 /// Replaces each `[[kind]]` table for which `edit` returns a new text.
-fn each(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Option<String>) -> String {
+fn map_tables(text: &str, kind: &str, mut edit: impl FnMut(&str, &Fields) -> Option<String>) -> String {
     let mut blocks = vec![String::new()];
     for line in text.split_inclusive('\n') {
         match blocks.last_mut().filter(|_| !line.trim_start().starts_with('[')) {

@@ -3,7 +3,7 @@
 mod open;
 mod problem;
 
-pub use open::OpenError;
+pub use open::BundleVerifyError;
 pub use problem::Problem;
 
 use std::fmt;
@@ -14,7 +14,7 @@ pub struct BundleError {
     /// The file, by its path in the bundle.
     pub file: String,
     /// Where in the file; none when it is about the file as a whole.
-    pub place: Option<SourceLocation>,
+    pub location: Option<SourceLocation>,
     /// The cause.
     pub problem: Problem,
 }
@@ -30,7 +30,7 @@ pub struct SourceLocation {
 
 impl fmt::Display for BundleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.place {
+        match self.location {
             Some(SourceLocation { line, column }) => write!(f, "{}:{line}:{column}: {}", self.file, self.problem),
             None => write!(f, "{}: {}", self.file, self.problem),
         }
@@ -41,13 +41,13 @@ impl std::error::Error for BundleError {}
 
 impl BundleError {
     /// An error about the file as a whole.
-    pub(crate) fn whole(file: &str, problem: Problem) -> Self {
-        Self { file: file.into(), place: None, problem }
+    pub(crate) fn in_file(file: &str, problem: Problem) -> Self {
+        Self { file: file.into(), location: None, problem }
     }
 
     /// An error at a byte offset in the file's text.
     pub(crate) fn at(file: &str, text: &str, byte: usize, problem: Problem) -> Self {
-        Self { file: file.into(), place: Some(SourceLocation::of_byte(text, byte)), problem }
+        Self { file: file.into(), location: Some(SourceLocation::of_byte(text, byte)), problem }
     }
 }
 

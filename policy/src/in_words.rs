@@ -1,9 +1,9 @@
 //! A bundle's rules, lists and approvers, prepared for display.
 
-use crate::bundle::{Bundle, Listed};
-use crate::summary::plain;
+use crate::bundle::{Bundle, ListEntry};
+use crate::summary::sanitize;
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, PersonName};
+use tally_domain::{ClientId, ApproverName};
 
 /// Characters at each end of an address that wallets show and people compare.
 const ENDS_CHARS: usize = 4;
@@ -19,9 +19,9 @@ pub struct Payee {
 
 /// An approver or console user from `groups.toml`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PersonShown {
+pub struct ApproverSummary {
     /// The name.
-    pub name: PersonName,
+    pub name: ApproverName,
     /// The user's groups.
     pub groups: BTreeSet<String>,
     /// The clients that the user operates.
@@ -30,7 +30,7 @@ pub struct PersonShown {
 
 /// Returns the first and last characters of an address, without its format prefix. Addresses that share them look alike
 /// at a glance. An address poisoning attack creates such a lookalike and waits for somebody to copy it.
-pub fn likeness(address: &str) -> Option<String> {
+pub fn lookalike_key(address: &str) -> Option<String> {
     let lower = address.to_ascii_lowercase();
     let prefixes = ["0x", "bc1q", "bc1p", "tb1q", "tb1p", "bcrt1q", "bcrt1p"];
     let rest = prefixes.iter().find_map(|prefix| lower.strip_prefix(prefix)).unwrap_or(&lower);
@@ -40,29 +40,29 @@ pub fn likeness(address: &str) -> Option<String> {
 
 impl Bundle {
     /// Each list with its entries.
-    pub fn lists_shown(&self) -> impl Iterator<Item = (&str, impl ExactSizeIterator<Item = Payee>)> {
+    pub fn payee_lists(&self) -> impl Iterator<Item = (&str, impl ExactSizeIterator<Item = Payee>)> {
         self.lists
             .iter()
             .map(move |(name, entries)| (name.as_str(), entries.iter().map(move |entry| self.payee(entry))))
     }
 
     /// The entries of all lists that have one of these [likenesses](likeness).
-    pub fn listed_like(&self, likenesses: &BTreeSet<String>) -> Vec<Payee> {
-        let is_like = |entry: &&Listed| likeness(entry.as_str()).is_some_and(|own| likenesses.contains(&own));
-        self.lists.values().flatten().filter(is_like).map(|entry| self.payee(entry)).collect()
+    pub fn listed_lookalikes(&self, lookalike_keys: &BTreeSet<String>) -> Vec<Payee> {
+        let is_lookalike = |entry: &&ListEntry| lookalike_key(entry.as_str()).is_some_and(|own| lookalike_keys.contains(&own));
+        self.lists.values().flatten().filter(is_lookalike).map(|entry| self.payee(entry)).collect()
     }
 
-    fn payee(&self, entry: &Listed) -> Payee {
-        Payee { address: entry.as_str().into(), name: self.names.get(entry).map(|name| plain(name)) }
+    fn payee(&self, entry: &ListEntry) -> Payee {
+        Payee { address: entry.as_str().into(), name: self.payee_names.get(entry).map(|name| sanitize(name)) }
     }
 
     /// All approvers and console users, sorted by name.
-    pub fn persons_shown(&self) -> Vec<PersonShown> {
-        let each = self.groups.persons();
-        each.map(|(name, person)| PersonShown {
+    pub fn approver_summaries(&self) -> Vec<ApproverSummary> {
+        let approvers = self.groups.approvers();
+        approvers.map(|(name, approver)| ApproverSummary {
             name: name.clone(),
-            groups: self.groups.of(name),
-            clients: person.clients.clone(),
+            groups: self.groups.groups_of(name),
+            clients: approver.clients.clone(),
         })
         .collect()
     }

@@ -8,7 +8,7 @@
 //!
 //! The crate also verifies a bundle's signatures and predecessor ([`SignedBundle`]), and verifies approvals
 //! ([`check_approval`]). It computes a request's charge on each limit ([`charges`]) and its summary for approvers
-//! ([`shown`]). It classifies policy changes as restrictive or permissive ([`changes`]).
+//! ([`approval_text`]). It classifies policy changes as restrictive or permissive ([`changes`]).
 //!
 //! Does not: read files or the clock, track a limit's remaining budget, or contact approvers.
 //!
@@ -43,29 +43,29 @@ mod sweeping;
 mod unmet;
 mod vocabulary;
 
-pub use approvals::{APPROVAL_VALIDITY_MAX_MS, ApprovalSubject, Approvals, VoidApproval, check_approval};
+pub use approvals::{APPROVAL_VALIDITY_MAX_MS, ApprovalSubject, Approvals, InvalidApproval, check_approval};
 pub use bundle::{
     APPROVALS_MAX, Admins, BUNDLE_MAX_BYTES, BUNDLE_TYPE, Bundle, FILES_MAX, Files, Header, LIMITS_MAX,
-    LOOSENING_DELAY_DEFAULT_MS, LOOSENING_DELAY_MIN_MS, Quorum, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, Trust,
+    TIME_LOCK_DEFAULT_MS, TIME_LOCK_MIN_MS, Quorum, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Summary, Trust,
     VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity, earlier_entry, read_roster, span_words, with_nodes,
     with_nodes_and_voting,
 };
-pub use bundle::{Console, Enrolled, Screen, Sight, View};
-pub use cases::{Case, CaseReport, Threshold, unnoticed};
-pub use charges::{OverLimit, charges, happens_once, lines};
+pub use bundle::{Console, EnrolledPasskey, Screen, UserAccess, View};
+pub use cases::{Case, CaseReport, Threshold, untested_thresholds};
+pub use charges::{OverLimit, charges, single_use_id, buckets};
 pub use decide::{
-    ApprovalPath, Decision, DecisionRequest, Denied, NEAR_MISSES_MAX, NearMiss, Need, PolicyAction, decide,
+    ApprovalPath, Decision, DecisionRequest, Denial, NEAR_MISSES_MAX, NearMiss, ApprovalRequirement, PolicyAction, decide,
     decide_approved,
 };
-pub use diff::{Change, Direction, Taken, changes, node_change, takes_only_from, tightened_for_0_1, tightens_only};
+pub use diff::{Change, Direction, RevokedRight, changes, node_change, revokes_only_from, was_restrictive_in_0_1, is_restrictive};
 pub use edit::Edit;
-pub use error::{BundleError, OpenError, Problem, SourceLocation};
+pub use error::{BundleError, BundleVerifyError, Problem, SourceLocation};
 pub use example::EXAMPLE;
-pub use in_words::{Payee, PersonShown, likeness};
-pub use limits_shown::LimitShown;
+pub use in_words::{Payee, ApproverSummary, lookalike_key};
+pub use limits_shown::LimitSummary;
 pub use payouts::{Payout, payouts};
 pub use rules::{DEPTH_MAX, Effect, RULE_MAX_BYTES, RULES_MAX, Rule};
-pub use statements::{MissingStatement, Statements, Unfounded, VoidStatement};
-pub use summary::{MESSAGE_SHOWN_MAX_BYTES, Shown, Words, shown, shown_with, summary, summary_digest};
-pub use unmet::Unmet;
+pub use statements::{MissingAttestation, Attestations, UnjustifiedPermit, InvalidAttestation};
+pub use summary::{MESSAGE_DISPLAY_MAX_BYTES, ApprovalText, ClientText, approval_text, approval_text_with, summary, summary_digest};
+pub use unmet::UnsatisfiableQuorum;
 pub use vocabulary::SCHEMA;

@@ -1,11 +1,11 @@
 //! Velocity limits, prepared for display.
 
-use crate::bundle::{Bundle, By, Limit, Most};
+use crate::bundle::{Bundle, GroupBy, Limit, Cap};
 use tally_domain::LimitId;
 
 /// A limit of a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LimitShown {
+pub struct LimitSummary {
     /// Its id.
     pub id: LimitId,
     /// The budget of each limit bucket within the window, in accounting units.
@@ -22,21 +22,21 @@ pub struct LimitShown {
 
 impl Bundle {
     /// All limits, in the order of the file.
-    pub fn limits_shown(&self) -> Vec<LimitShown> {
-        self.limits.iter().map(shown).collect()
+    pub fn limit_summaries(&self) -> Vec<LimitSummary> {
+        self.limits.iter().map(summarize).collect()
     }
 }
 
-fn shown(limit: &Limit) -> LimitShown {
-    LimitShown {
+fn summarize(limit: &Limit) -> LimitSummary {
+    LimitSummary {
         id: limit.id.clone(),
-        max: limit.most.units(),
-        decimals: match limit.most {
-            Most::Amount { decimals, .. } => Some(decimals),
-            Most::Count(_) => None,
+        max: limit.cap.units(),
+        decimals: match limit.cap {
+            Cap::Amount { decimals, .. } => Some(decimals),
+            Cap::Count(_) => None,
         },
         window_ms: limit.window_ms,
         scope: limit.scope.fields().map(|(name, value)| (name, value.to_owned())).collect(),
-        by: limit.by.iter().copied().map(By::as_str).collect(),
+        by: limit.by.iter().copied().map(GroupBy::as_str).collect(),
     }
 }

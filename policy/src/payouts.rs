@@ -2,7 +2,7 @@
 //! not.
 
 use crate::bundle::Bundle;
-use crate::summary::{exact, plain};
+use crate::summary::{format_amount, sanitize};
 use tally_domain::facts::{Amount, AssetRef, Authorization, Facts};
 
 /// One payment.
@@ -26,15 +26,15 @@ pub struct Payout {
 
 /// Returns all outgoing payments of a request, excluding change, fees and allowances.
 pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
-    let payee = |to: &str| bundle.name_of(to).map(plain);
+    let payee = |to: &str| bundle.payee_name(to).map(sanitize);
     let on_chain = |asset: &AssetRef, amount: Amount, to: &str| {
-        let counted = bundle.assets.counted(facts.chain(), asset, amount);
+        let resolved = bundle.assets.resolve(facts.chain(), asset, amount);
         Payout {
-            asset: counted.as_ref().map(|counted| counted.asset.symbol.clone()),
-            amount: counted.as_ref().map(|counted| exact(&counted.amount, counted.asset.decimals)),
+            asset: resolved.as_ref().map(|resolved| resolved.asset.symbol.clone()),
+            amount: resolved.as_ref().map(|resolved| format_amount(&resolved.amount, resolved.asset.decimals)),
             contract: asset.contract().map(str::to_owned),
-            item: counted.as_ref().map(|counted| counted.item.clone()).filter(|item| !item.is_empty()),
-            units: counted.map_or(amount, |counted| counted.amount),
+            item: resolved.as_ref().map(|resolved| resolved.item.clone()).filter(|item| !item.is_empty()),
+            units: resolved.map_or(amount, |resolved| resolved.amount),
             to: to.into(),
             payee: payee(to),
         }
@@ -54,7 +54,7 @@ pub fn payouts(bundle: &Bundle, facts: &Facts) -> Vec<Payout> {
             let transfers = file.blocks.iter().flat_map(|block| &block.transfers);
             let each = transfers.map(|one| Payout {
                 asset: Some(file.currency.code().into()),
-                amount: Some(file.currency.units(&one.amount)),
+                amount: Some(file.currency.format_amount(&one.amount)),
                 contract: None,
                 item: None,
                 units: one.amount,

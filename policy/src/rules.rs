@@ -14,10 +14,10 @@ mod sources;
 pub(crate) mod spelling;
 
 pub(crate) use literals::{Band, Literals};
-pub(crate) use references::Known;
+pub(crate) use references::Definitions;
 pub(crate) use source::numbers as rule_numbers;
 
-use crate::bundle::{Groups, NAME_FORM, Quorum, is_call, odd_before, odd_character, parse_quorums, plain_name};
+use crate::bundle::{Groups, NAME_FORM, Quorum, is_call, confusable_in_line, confusable_character, parse_quorums, valid_name};
 use crate::error::{BundleError, Problem};
 use cedar_policy::ffi::DetailedError;
 use cedar_policy::{
@@ -25,7 +25,7 @@ use cedar_policy::{
 };
 use conditions::Conditions;
 use scopes::Scopes;
-use source::{Readable, Token};
+use source::{NormalizedText, Token};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -76,7 +76,7 @@ pub struct Rule {
     /// Its text in the file, from its first annotation on.
     pub text: String,
     /// The rule as Cedar JSON, without annotations.
-    pub meaning: serde_json::Value,
+    pub ast: serde_json::Value,
     /// Its scope's number in [`Scopes`].
     scope: usize,
     /// The numbers of its conditions in [`Conditions`], in its order.
@@ -84,7 +84,7 @@ pub struct Rule {
 }
 
 /// Cedar's answer to a request.
-pub(crate) struct Answer<'a> {
+pub(crate) struct Evaluation<'a> {
     /// Whether a permit matched and no forbid did.
     pub(crate) permitted: bool,
     /// The permits or forbids that decided, in the order of the file.
@@ -92,7 +92,7 @@ pub(crate) struct Answer<'a> {
     /// Rules that could not be evaluated.
     pub(crate) errors: Vec<String>,
     /// The rules that read a missing attestation, in file order, each with the risk provider's name.
-    pub(crate) unread: Vec<(&'a Rule, String)>,
+    pub(crate) missing_attestation: Vec<(&'a Rule, String)>,
     /// Numbers of the scopes that match.
     scopes: BTreeSet<usize>,
 }
@@ -109,39 +109,39 @@ impl File<'_> {
     }
 
     /// Cedar's error about text that starts at `base`.
-    fn cedar(&self, base: usize, readable: &Readable, e: &DetailedError) -> BundleError {
-        let byte = e.source_locations.first().map_or(0, |label| readable.original(label.loc.start));
+    fn cedar(&self, base: usize, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
+        let byte = e.source_locations.first().map_or(0, |label| normalized.original(label.loc.start));
         self.error(base + byte, Problem::Cedar { message: e.message.clone(), help: e.help.clone() })
     }
 
     /// Converts a Cedar syntax error. The usual cause is an invisible character, in which case the error says so.
-    fn syntax(&self, readable: &Readable, e: &DetailedError) -> BundleError {
-        let byte = e.source_locations.first().map_or(0, |label| readable.original(label.loc.start));
-        match odd_before(self.text, byte, "//") {
-            Some((byte, character)) => self.error(byte, Problem::OddCharacter { character }),
-            None => self.cedar(0, readable, e),
+    fn syntax(&self, normalized: &NormalizedText, e: &DetailedError) -> BundleError {
+        let byte = e.source_locations.first().map_or(0, |label| normalized.original(label.loc.start));
+        match confusable_in_line(self.text, byte, "//") {
+            Some((byte, character)) => self.error(byte, Problem::ConfusableCharacter { character }),
+            None => self.cedar(0, normalized, e),
         }
     }
 }
 
 /// One rule while it is checked.
-struct Draft<'a> {
+struct ParsedRule<'a> {
     tokens: &'a [Token<'a>],
     start: usize,
-    readable: Readable,
+    normalized: NormalizedText,
     id: String,
     approvals: Vec<Quorum>,
     policy: Policy,
 }
 
 impl Rules {
-    pub(crate) fn load(name: &str, text: &str, schema: &Schema, known: &Known<'_>) -> Result<Self, BundleError> {
+    pub(crate) fn load(name: &str, text: &str, schema: &Schema, definitions: &Definitions<'_>) -> Result<Self, BundleError> {
         let file = File { name, text };
         let tokens = source::tokens(text);
-        let pieces = source::rules(&tokens);
-        check_sizes(&file, &pieces)?;
-        check_syntax(&file, &tokens, pieces.len())?;
-        let drafts = pieces.into_iter().map(|p| draft(&file, known.approvers, p)).collect::<Result<Vec<_>, _>>()?;
+        let rule_tokens = source::rules(&tokens);
+        check_sizes(&file, &rule_tokens)?;
+        check_syntax(&file, &tokens, rule_tokens.len())?;
+        let drafts = rule_tokens.into_iter().map(|p| draft(&file, definitions.approvers, p)).collect::<Result<Vec<_>, _>>()?;
         let mut ids = BTreeSet::new();
         let mut policies = PolicySet::new();
         for d in &drafts {
@@ -152,11 +152,11 @@ impl Rules {
             policies.add(d.policy.clone()).map_err(|_| file.error(d.start, duplicate()))?;
         }
         validate(&file, schema, &policies, &drafts)?;
-        check_references(&file, known, &drafts)?;
+        check_references(&file, definitions, &drafts)?;
         let mut rules = Self::default();
         for d in &drafts {
             let rule = rules.rule(text, d).map_err(|problem| file.error(d.start, problem))?;
-            rules.literals.add(&rule.meaning);
+            rules.literals.add(&rule.ast);
             rules.list.push(rule);
         }
         Ok(rules)
@@ -173,12 +173,12 @@ impl Rules {
 
     /// A rule's conditions in its author's words.
     pub(crate) fn conditions_of(&self, rule: &Rule) -> Vec<&str> {
-        rule.conditions.iter().map(|number| self.conditions.shown(*number)).collect()
+        rule.conditions.iter().map(|number| self.conditions.display(*number)).collect()
     }
 
     /// The keys that rules name, once per mention.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.list.iter().flat_map(|rule| references::named("Key", &rule.meaning))
+        self.list.iter().flat_map(|rule| references::entity_ids("Key", &rule.ast))
     }
 
     /// Whether any permit's scope lets somebody use the key. Also true for a bundle without permits, which is only a
@@ -190,12 +190,12 @@ impl Rules {
 
     /// Evaluates the rules, with the same result as [`cedar_policy::Authorizer`] on the whole set: deny by default, and
     /// a forbid wins. `is_missing` identifies the records of risk providers whose attestation is missing.
-    pub(crate) fn ask(&self, request: &Request, entities: &Entities, is_missing: impl Fn(&str) -> bool) -> Answer<'_> {
-        let matched = self.scopes.ask(request, entities);
-        let (lacking, others): (Vec<_>, Vec<_>) =
-            matched.failed.into_iter().partition(|failed| failed.absent.as_deref().is_some_and(&is_missing));
-        let source_of = |rule: &Rule| lacking.iter().find(|failed| failed.rule == rule.id)?.absent.clone();
-        let unread = self.list.iter().filter_map(|rule| Some((rule, source_of(rule)?))).collect();
+    pub(crate) fn evaluate(&self, request: &Request, entities: &Entities, is_missing: impl Fn(&str) -> bool) -> Evaluation<'_> {
+        let matched = self.scopes.evaluate(request, entities);
+        let (unattested, others): (Vec<_>, Vec<_>) =
+            matched.failed.into_iter().partition(|failed| failed.missing_attribute.as_deref().is_some_and(&is_missing));
+        let provider_of = |rule: &Rule| unattested.iter().find(|failed| failed.rule == rule.id)?.missing_attribute.clone();
+        let missing_attestation = self.list.iter().filter_map(|rule| Some((rule, provider_of(rule)?))).collect();
         let mut errors: Vec<_> = others.into_iter().map(|failed| failed.message).collect();
         errors.sort();
         let is = |effect| move |rule: &&Rule| rule.effect == effect;
@@ -203,44 +203,44 @@ impl Rules {
         let forbids: Vec<_> = rules.clone().filter(is(Effect::Forbid)).collect();
         let permitted = forbids.is_empty() && rules.clone().next().is_some();
         let decided_by = if forbids.is_empty() { rules.collect() } else { forbids };
-        Answer { permitted, decided_by, errors, unread, scopes: matched.scopes }
+        Evaluation { permitted, decided_by, errors, missing_attestation, scopes: matched.scopes }
     }
 
     /// A condition of the rule that cannot hold, whatever facts the request's context leaves out.
-    pub(crate) fn refuted(
+    pub(crate) fn refuted_condition(
         &self,
         rule: &Rule,
         request: &Request,
         entities: &Entities,
         is_missing: impl Fn(&str) -> bool,
     ) -> Option<&str> {
-        let asked = self.conditions.ask(request, entities);
-        let refuted = rule.conditions.iter().find(|number| asked.is_refuted(**number, &is_missing));
-        refuted.filter(|_| !rule.tests_presence()).map(|number| self.conditions.shown(*number))
+        let cache = self.conditions.for_request(request, entities);
+        let refuted = rule.conditions.iter().find(|number| cache.is_refuted(**number, &is_missing));
+        refuted.filter(|_| !rule.tests_presence()).map(|number| self.conditions.display(*number))
     }
 
     /// Returns (rule, first failed condition) for every permit whose scope matches. Permits that met more conditions
     /// before the failed one come first.
-    pub(crate) fn near_misses(&self, answer: &Answer<'_>, request: &Request, entities: &Entities) -> Vec<(&str, &str)> {
-        let mut asked = self.conditions.ask(request, entities);
-        let near = self.list.iter().filter(|r| r.effect == Effect::Permit && answer.scopes.contains(&r.scope));
+    pub(crate) fn near_misses(&self, evaluation: &Evaluation<'_>, request: &Request, entities: &Entities) -> Vec<(&str, &str)> {
+        let mut cache = self.conditions.for_request(request, entities);
+        let near = self.list.iter().filter(|r| r.effect == Effect::Permit && evaluation.scopes.contains(&r.scope));
         let mut misses: Vec<_> = near
             .filter_map(|rule| {
-                let (met, failed) = rule.conditions.iter().enumerate().find(|(_, c)| !asked.holds(**c))?;
-                Some((met, (rule.id.as_str(), self.conditions.shown(*failed))))
+                let (met, failed) = rule.conditions.iter().enumerate().find(|(_, c)| !cache.holds(**c))?;
+                Some((met, (rule.id.as_str(), self.conditions.display(*failed))))
             })
             .collect();
         misses.sort_by_key(|(met, _)| Reverse(*met));
         misses.into_iter().map(|(_, miss)| miss).collect()
     }
 
-    fn rule(&mut self, file: &str, draft: &Draft<'_>) -> Result<Rule, Problem> {
+    fn rule(&mut self, file: &str, draft: &ParsedRule<'_>) -> Result<Rule, Problem> {
         let effect = match draft.policy.effect() {
             cedar_policy::Effect::Permit => Effect::Permit,
             cedar_policy::Effect::Forbid => Effect::Forbid,
         };
-        let mut meaning = draft.policy.to_json().map_err(|_| Problem::Internal { what: "rule as JSON" })?;
-        if let Some(fields) = meaning.as_object_mut() {
+        let mut ast = draft.policy.to_json().map_err(|_| Problem::Internal { what: "rule as JSON" })?;
+        if let Some(fields) = ast.as_object_mut() {
             fields.remove("annotations");
         }
         let conditions = source::conditions(draft.tokens).into_iter().map(|c| self.conditions.add(c));
@@ -250,7 +250,7 @@ impl Rules {
             approvals: draft.approvals.clone(),
             description: draft.policy.annotation("description").unwrap_or_default().into(),
             text: source::span(file, draft.tokens).to_owned(),
-            meaning,
+            ast,
             conditions: conditions.collect::<Result<_, _>>()?,
             scope: self.scopes.add(&draft.policy)?,
         })
@@ -262,28 +262,28 @@ impl Rule {
     /// unconstrained.
     pub fn names_in(&self, part: &str) -> Vec<&str> {
         let kinds = ["Client", "Group", "Action", "Key", "Domain"];
-        self.meaning
+        self.ast
             .get(part)
             .iter()
-            .flat_map(|scope| kinds.map(|kind| references::named(kind, scope)))
+            .flat_map(|scope| kinds.map(|kind| references::entity_ids(kind, scope)))
             .flatten()
             .collect()
     }
 
     /// The actions that its scope names.
     pub(crate) fn actions(&self) -> Vec<&str> {
-        self.meaning.get("action").map(|scope| references::named("Action", scope)).unwrap_or_default()
+        self.ast.get("action").map(|scope| references::entity_ids("Action", scope)).unwrap_or_default()
     }
 
     /// Whether the rule tests for the presence of an attribute.
     pub(crate) fn tests_presence(&self) -> bool {
-        sources::tests_presence(&self.meaning)
+        sources::tests_presence(&self.ast)
     }
 
     /// Whether its scope has an action that uses keys, and this key.
     fn may_use(&self, key: &str) -> bool {
         let named = |kind: &str, part: &str| {
-            self.meaning.get(part).map(|scope| references::named(kind, scope)).unwrap_or_default()
+            self.ast.get(part).map(|scope| references::entity_ids(kind, scope)).unwrap_or_default()
         };
         let uses = |action: &&str| {
             action.starts_with("sign")
@@ -296,13 +296,13 @@ impl Rule {
 }
 
 /// Bounds the input to Cedar's recursive parser.
-fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleError> {
+fn check_sizes(file: &File<'_>, rule_tokens: &[&[Token<'_>]]) -> Result<(), BundleError> {
     let start = |tokens: &[Token<'_>]| tokens.first().map_or(0, |t| t.start);
-    if let Some(first_too_many) = pieces.get(RULES_MAX) {
+    if let Some(first_excess) = rule_tokens.get(RULES_MAX) {
         let problem = Problem::TooLarge { what: "the number of rules", limit: RULES_MAX };
-        return Err(file.error(start(first_too_many), problem));
+        return Err(file.error(start(first_excess), problem));
     }
-    for tokens in pieces {
+    for tokens in rule_tokens {
         if source::span(file.text, tokens).len() > RULE_MAX_BYTES {
             let problem = Problem::TooLarge { what: "the rule's size in bytes", limit: RULE_MAX_BYTES };
             return Err(file.error(start(tokens), problem));
@@ -317,35 +317,35 @@ fn check_sizes(file: &File<'_>, pieces: &[&[Token<'_>]]) -> Result<(), BundleErr
 }
 
 /// Lets Cedar read the file as a whole, so that a syntax error is placed where the author made it.
-fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], pieces: usize) -> Result<(), BundleError> {
+fn check_syntax(file: &File<'_>, tokens: &[Token<'_>], rule_count: usize) -> Result<(), BundleError> {
     // Cedar also rejects such a number, but cannot suggest an alternative.
-    let too_fine = |window: &&[Token<'_>]| {
+    let too_precise = |window: &&[Token<'_>]| {
         let [name, _, number] = window else { return false };
         let places = number.text.trim_matches('"').split_once('.').map_or("", |(_, places)| places);
         name.text == "decimal" && places.len() > 4 && places.bytes().all(|digit| digit.is_ascii_digit())
     };
-    if let Some([_, _, number]) = tokens.windows(3).find(too_fine) {
+    if let Some([_, _, number]) = tokens.windows(3).find(too_precise) {
         let want = "at most 4 places; `context.tx.units` and `context.tx.fee_units` are exact, in satoshis or lamports";
         let problem = Problem::Value { what: "decimal", given: number.text.trim_matches('"').into(), want };
         return Err(file.error(number.start, problem));
     }
-    let readable = Readable::new(file.text);
-    let set = PolicySet::from_str(&readable.text).map_err(|e| file.syntax(&readable, &DetailedError::from(&e)))?;
+    let normalized = NormalizedText::new(file.text);
+    let set = PolicySet::from_str(&normalized.text).map_err(|e| file.syntax(&normalized, &DetailedError::from(&e)))?;
     if set.num_of_templates() > 0 {
         let slot = tokens.iter().find(|t| t.text == "?").map_or(0, |t| t.start);
         return Err(file.error(slot, Problem::Template));
     }
-    if set.num_of_policies() != pieces {
-        return Err(BundleError::whole(file.name, Problem::Internal { what: "rules are counted differently" }));
+    if set.num_of_policies() != rule_count {
+        return Err(BundleError::in_file(file.name, Problem::Internal { what: "rules are counted differently" }));
     }
     Ok(())
 }
 
-fn draft<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Result<Draft<'a>, BundleError> {
+fn draft<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Result<ParsedRule<'a>, BundleError> {
     let start = tokens.first().map_or(0, |t| t.start);
-    let readable = Readable::new(source::span(file.text, tokens));
+    let normalized = NormalizedText::new(source::span(file.text, tokens));
     let policy =
-        Policy::parse(None, &readable.text).map_err(|e| file.cedar(start, &readable, &DetailedError::from(&e)))?;
+        Policy::parse(None, &normalized.text).map_err(|e| file.cedar(start, &normalized, &DetailedError::from(&e)))?;
     for (name, _) in policy.annotations() {
         if !matches!(name, "id" | "description" | "approvals") {
             let at = source::annotation(tokens, name).unwrap_or(start);
@@ -353,26 +353,26 @@ fn draft<'a>(file: &File<'_>, approvers: &Groups, tokens: &'a [Token<'a>]) -> Re
         }
     }
     let id = policy.annotation("id").ok_or_else(|| file.error(start, Problem::NoId))?;
-    let id = plain_name(id).ok_or_else(|| {
+    let id = valid_name(id).ok_or_else(|| {
         let problem = Problem::Value { what: "rule id", given: id.into(), want: NAME_FORM };
         file.error(source::annotation(tokens, "id").unwrap_or(start), problem)
     })?;
-    let permits_all = policy.effect() == cedar_policy::Effect::Permit;
-    if permits_all && policy.action_constraint() == ActionConstraint::Any {
+    let is_permit = policy.effect() == cedar_policy::Effect::Permit;
+    if is_permit && policy.action_constraint() == ActionConstraint::Any {
         return Err(file.error(start, Problem::PermitAnyAction));
     }
     let approvals = approvals(&policy, approvers)
         .map_err(|problem| file.error(source::annotation(tokens, "approvals").unwrap_or(start), problem))?;
     let policy = policy.new_id(PolicyId::new(&id));
-    Ok(Draft { tokens, start, readable, id, approvals, policy })
+    Ok(ParsedRule { tokens, start, normalized, id, approvals, policy })
 }
 
 fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem> {
     match policy.annotation("approvals") {
         None => Ok(Vec::new()),
         Some(_) if policy.effect() == cedar_policy::Effect::Forbid => Err(Problem::ForbidWithApprovals),
-        Some(text) => match unsigned_action(policy) {
-            Some(action) => Err(Problem::ApprovalsOfAction { action }),
+        Some(text) => match unapprovable_action(policy) {
+            Some(action) => Err(Problem::ApprovalsUnsupported { action }),
             None => parse_quorums(text, approvers),
         },
     }
@@ -381,22 +381,22 @@ fn approvals(policy: &Policy, approvers: &Groups) -> Result<Vec<Quorum>, Problem
 /// Returns an action of the permit that cannot wait for approval, if there is one. A request to sign, to reveal, or to
 /// retire, destroy or reshare a key fully describes the operation, so it can run later. Other requests run while the client is
 /// connected, or not at all.
-fn unsigned_action(policy: &Policy) -> Option<String> {
+fn unapprovable_action(policy: &Policy) -> Option<String> {
     let actions = match policy.action_constraint() {
         ActionConstraint::Any => Vec::new(),
         ActionConstraint::Eq(action) => vec![action],
         ActionConstraint::In(actions) => actions,
     };
     let mut names = actions.iter().map(|action| action.id().unescaped().to_owned());
-    let waits = |name: &str| name == "reveal" || key_ends::ACTIONS.contains(&name);
-    names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && !waits(name))
+    let is_approvable = |name: &str| name == "reveal" || key_ends::ACTIONS.contains(&name);
+    names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && !is_approvable(name))
 }
 
 /// Strict validation. A warning is an error here: a rule that can never match does not do what its author meant.
-fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[Draft<'_>]) -> Result<(), BundleError> {
+fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
     let result = Validator::new(schema.clone()).validate(set, ValidationMode::Strict);
     let mut invalid: BTreeSet<_> = result.validation_errors().map(|e| e.policy_id()).collect();
-    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_ends::is_valid_for_the_others(rule, schema)));
+    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_ends::is_valid_for_other_actions(rule, schema)));
     let errors = result.validation_errors().filter(|e| invalid.contains(e.policy_id()));
     let errors = errors.map(|e| (e.policy_id(), DetailedError::from(e)));
     let warnings = result.validation_warnings().map(|w| (w.policy_id(), DetailedError::from(w)));
@@ -404,34 +404,34 @@ fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[Draft<'
         let position = drafts.iter().position(|d| PolicyId::new(&d.id) == *id)?;
         let draft = drafts.get(position)?;
         let breadth = e.source_locations.first().map_or(usize::MAX, |l| l.loc.end.saturating_sub(l.loc.start));
-        Some(((position, breadth), file.cedar(draft.start, &draft.readable, &e)))
+        Some(((position, breadth), file.cedar(draft.start, &draft.normalized, &e)))
     });
     // Report the first invalid rule, and its most precisely located error, so that the result is deterministic.
-    let first = found.min_by_key(|(order, e)| (*order, e.place.map(|p| (p.line, p.column))));
+    let first = found.min_by_key(|(order, e)| (*order, e.location.map(|p| (p.line, p.column))));
     match first {
         Some((_, e)) => Err(e),
         None if invalid.is_empty() => Ok(()),
-        None => Err(BundleError::whole(file.name, Problem::Internal { what: "validation" })),
+        None => Err(BundleError::in_file(file.name, Problem::Internal { what: "validation" })),
     }
 }
 
-fn check_references(file: &File<'_>, known: &Known<'_>, drafts: &[Draft<'_>]) -> Result<(), BundleError> {
-    let json = |draft: &Draft<'_>| {
+fn check_references(file: &File<'_>, definitions: &Definitions<'_>, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
+    let json = |draft: &ParsedRule<'_>| {
         draft.policy.to_json().map_err(|_| file.error(draft.start, Problem::Internal { what: "rule as JSON" }))
     };
     let rules = drafts.iter().map(json).collect::<Result<Vec<_>, _>>()?;
-    let named = rules.iter().flat_map(|rule| references::named("Key", rule));
-    let known = Known { keys: known.keys.with(named), ..*known };
+    let named = rules.iter().flat_map(|rule| references::entity_ids("Key", rule));
+    let definitions = Definitions { keys: definitions.keys.with(named), ..*definitions };
     for (draft, rule) in drafts.iter().zip(&rules) {
-        for wrong in references::all_wrong(rule, &known) {
-            let at = source::literal(draft.tokens, &wrong.literal).unwrap_or(draft.start);
+        for finding in references::findings(rule, &definitions) {
+            let at = source::literal(draft.tokens, &finding.literal).unwrap_or(draft.start);
             // A name with such a character looks like one that exists.
-            let odd = odd_character(&wrong.literal).filter(|_| wrong.since.is_some());
-            let error = file.error(at, odd.map_or(wrong.problem, |(_, character)| Problem::OddCharacter { character }));
-            match wrong.since {
+            let confusable = confusable_character(&finding.literal).filter(|_| finding.error_since.is_some());
+            let error = file.error(at, confusable.map_or(finding.problem, |(_, character)| Problem::ConfusableCharacter { character }));
+            match finding.error_since {
                 Some(Edition::One) => return Err(error),
-                Some(_) => known.doubts.refuse(error)?,
-                None => known.doubts.warn(error),
+                Some(_) => definitions.warnings.error_or_warn(error)?,
+                None => definitions.warnings.warn(error),
             }
         }
     }

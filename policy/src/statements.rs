@@ -3,34 +3,34 @@
 //! An invalid attestation is omitted from the context, so Cedar fails exactly where a rule reads it. Such a permit does
 //! not match, and such a forbid denies. Omitting an attestation therefore never helps the requester.
 
-use crate::bundle::{Bundle, StatementSource};
+use crate::bundle::{Bundle, RiskProvider};
 use crate::rules::{Effect, Rule};
 use cedar_policy::{Context, Request, RestrictedExpression};
 use std::collections::BTreeMap;
 use std::fmt;
-use tally_domain::source::{SourceStatement, is_signed_by};
-use tally_domain::{Intent, ModelName, SourceName, UnixMillis};
+use tally_domain::source::{Attestation, is_signed_by};
+use tally_domain::{Intent, ModelName, RiskProviderName, UnixMillis};
 
 /// The attestations that accompany a request.
 #[derive(Debug, Clone, Copy)]
-pub enum Statements<'a> {
+pub enum Attestations<'a> {
     /// No attestations.
     None,
     /// The attestations in this intent. The decision verifies them.
-    Of(&'a Intent),
+    FromIntent(&'a Intent),
     /// Attestations that are assumed to be signed for this request, for a bundle's test cases.
-    Supposed(&'a [SourceStatement]),
+    Assumed(&'a [Attestation]),
 }
 
 /// Why rules cannot read a risk provider's attestation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum VoidStatement {
+pub enum InvalidAttestation {
     /// The request has no attestation from this provider.
     #[error("the request has none")]
     Absent,
     /// The request has no attestation from this provider, but has one from a provider that the bundle does not list.
     #[error("the request has none, but one of `{0}`, which sources.toml does not name")]
-    OfUnknown(SourceName),
+    UnknownProvider(RiskProviderName),
     /// The signature does not verify, so it may be forged.
     #[error("none of the source's keys in sources.toml has signed it")]
     Signature,
@@ -50,55 +50,55 @@ pub enum VoidStatement {
 
 /// An attestation that a rule reads, but that is missing or invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MissingStatement {
+pub struct MissingAttestation {
     /// The rule.
     pub rule: String,
     /// The risk provider.
-    pub source: SourceName,
+    pub provider: RiskProviderName,
     /// Why its attestation cannot be used.
-    pub why: VoidStatement,
+    pub why: InvalidAttestation,
 }
 
-impl fmt::Display for MissingStatement {
+impl fmt::Display for MissingAttestation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a statement of source `{}` is needed: {}", self.source, self.why)
+        write!(f, "a statement of source `{}` is needed: {}", self.provider, self.why)
     }
 }
 
 /// For each of a bundle's risk providers, its valid attestation or the reason that there is none.
-pub(crate) struct Checked<'a>(BTreeMap<&'a SourceName, (&'a StatementSource, Result<SourceStatement, VoidStatement>)>);
+pub(crate) struct VerifiedAttestations<'a>(BTreeMap<&'a RiskProviderName, (&'a RiskProvider, Result<Attestation, InvalidAttestation>)>);
 
-impl<'a> Checked<'a> {
-    pub(crate) fn at(bundle: &'a Bundle, statements: Statements<'_>, now: UnixMillis) -> Self {
-        let check = |(name, source)| {
-            let valid = |said: SourceStatement| match said.expires_at {
-                end if now >= end => Err(VoidStatement::Expired(end)),
-                _ => Ok(said),
+impl<'a> VerifiedAttestations<'a> {
+    pub(crate) fn at(bundle: &'a Bundle, attestations: Attestations<'_>, now: UnixMillis) -> Self {
+        let check = |(name, provider)| {
+            let valid = |attestation: Attestation| match attestation.expires_at {
+                end if now >= end => Err(InvalidAttestation::Expired(end)),
+                _ => Ok(attestation),
             };
-            let hint = |void| match (void, statements) {
-                (VoidStatement::Absent, Statements::Of(intent)) => {
+            let hint = |error| match (error, attestations) {
+                (InvalidAttestation::Absent, Attestations::FromIntent(intent)) => {
                     let mut named =
-                        intent.statements.iter().filter_map(SourceStatement::claimed).map(|said| said.source);
+                        intent.statements.iter().filter_map(Attestation::claimed).map(|attestation| attestation.source);
                     named
-                        .find(|name| !bundle.sources.contains_key(name))
-                        .map_or(VoidStatement::Absent, VoidStatement::OfUnknown)
+                        .find(|name| !bundle.risk_providers.contains_key(name))
+                        .map_or(InvalidAttestation::Absent, InvalidAttestation::UnknownProvider)
                 }
-                (void, _) => void,
+                (error, _) => error,
             };
-            (name, (source, admitted(name, source, statements).and_then(valid).map_err(hint)))
+            (name, (provider, verify_attestation(name, provider, attestations).and_then(valid).map_err(hint)))
         };
-        Self(bundle.sources.iter().map(check).collect())
+        Self(bundle.risk_providers.iter().map(check).collect())
     }
 
     /// Returns the context records for the valid attestations.
     pub(crate) fn records(&self) -> impl Iterator<Item = (String, RestrictedExpression)> {
-        self.0.iter().filter_map(|(name, (source, said))| {
-            let said = said.as_ref().ok()?;
+        self.0.iter().filter_map(|(name, (provider, attestation))| {
+            let attestation = attestation.as_ref().ok()?;
             let text = |word: &str| RestrictedExpression::new_string(word.into());
-            let score = said.score.filter(|_| source.max_score.is_some());
-            let verdict = said.verdict.as_ref().filter(|_| !source.verdicts.is_empty());
+            let score = attestation.score.filter(|_| provider.max_score.is_some());
+            let verdict = attestation.verdict.as_ref().filter(|_| !provider.verdicts.is_empty());
             let fields = [
-                Some(("model".into(), text(said.model.as_str()))),
+                Some(("model".into(), text(attestation.model.as_str()))),
                 score.map(|score| ("score".into(), RestrictedExpression::new_long(score.into()))),
                 verdict.map(|verdict| ("verdict".into(), text(verdict.as_str()))),
             ];
@@ -108,61 +108,61 @@ impl<'a> Checked<'a> {
 
     /// Whether the named record belongs to a risk provider that has no valid attestation.
     pub(crate) fn is_missing(&self, record: &str) -> bool {
-        self.0.iter().any(|(name, (_, said))| name.as_str() == record && said.is_err())
+        self.0.iter().any(|(name, (_, attestation))| name.as_str() == record && attestation.is_err())
     }
 
     /// Describes the missing attestation, if the record on which a rule failed belongs to a risk provider.
-    pub(crate) fn missing(&self, rule: &Rule, record: &str) -> Option<MissingStatement> {
-        let (name, (_, said)) = self.0.iter().find(|(name, _)| name.as_str() == record)?;
-        Some(MissingStatement { rule: rule.id.clone(), source: (*name).clone(), why: said.clone().err()? })
+    pub(crate) fn missing(&self, rule: &Rule, record: &str) -> Option<MissingAttestation> {
+        let (name, (_, attestation)) = self.0.iter().find(|(name, _)| name.as_str() == record)?;
+        Some(MissingAttestation { rule: rule.id.clone(), provider: (*name).clone(), why: attestation.clone().err()? })
     }
 
     /// Returns one line of text for each valid attestation.
     pub(crate) fn lines(&self) -> Vec<String> {
-        let line = |(source, said): &(&StatementSource, Result<SourceStatement, _>)| {
-            let said = said.as_ref().ok()?;
-            let score = said.score.zip(source.max_score).map(|(score, most)| format!("score {score} of {most}"));
-            let verdict = said.verdict.as_ref().filter(|_| !source.verdicts.is_empty()).map(ToString::to_string);
-            let says = score.into_iter().chain(verdict).collect::<Vec<_>>().join(", ");
-            Some(format!("source {} says: {says} (model {}, until {})", said.source, said.model, said.expires_at))
+        let line = |(provider, attestation): &(&RiskProvider, Result<Attestation, _>)| {
+            let attestation = attestation.as_ref().ok()?;
+            let score = attestation.score.zip(provider.max_score).map(|(score, max)| format!("score {score} of {max}"));
+            let verdict = attestation.verdict.as_ref().filter(|_| !provider.verdicts.is_empty()).map(ToString::to_string);
+            let result = score.into_iter().chain(verdict).collect::<Vec<_>>().join(", ");
+            Some(format!("source {} says: {result} (model {}, until {})", attestation.source, attestation.model, attestation.expires_at))
         };
         self.0.values().filter_map(line).collect()
     }
 }
 
 /// Returns the provider's attestation if the bundle accepts it for this request. Expiry is not checked here.
-fn admitted(
-    name: &SourceName,
-    source: &StatementSource,
-    statements: Statements<'_>,
-) -> Result<SourceStatement, VoidStatement> {
-    let said = match statements {
-        Statements::None => return Err(VoidStatement::Absent),
-        Statements::Supposed(all) => all.iter().find(|said| said.source == *name).ok_or(VoidStatement::Absent)?.clone(),
-        Statements::Of(intent) => {
-            let mut all = intent.statements.iter().filter_map(|e| Some((e, SourceStatement::claimed(e)?)));
-            let (envelope, said) = all.find(|(_, said)| said.source == *name).ok_or(VoidStatement::Absent)?;
-            if !is_signed_by(envelope, source.keys.values()) {
-                return Err(VoidStatement::Signature);
+fn verify_attestation(
+    name: &RiskProviderName,
+    provider: &RiskProvider,
+    attestations: Attestations<'_>,
+) -> Result<Attestation, InvalidAttestation> {
+    let attestation = match attestations {
+        Attestations::None => return Err(InvalidAttestation::Absent),
+        Attestations::Assumed(all) => all.iter().find(|attestation| attestation.source == *name).ok_or(InvalidAttestation::Absent)?.clone(),
+        Attestations::FromIntent(intent) => {
+            let mut all = intent.statements.iter().filter_map(|e| Some((e, Attestation::claimed(e)?)));
+            let (envelope, attestation) = all.find(|(_, attestation)| attestation.source == *name).ok_or(InvalidAttestation::Absent)?;
+            if !is_signed_by(envelope, provider.keys.values()) {
+                return Err(InvalidAttestation::Signature);
             }
-            if said.subject != intent.subject_digest() {
-                return Err(VoidStatement::OtherRequest);
+            if attestation.subject != intent.subject_digest() {
+                return Err(InvalidAttestation::OtherRequest);
             }
-            said
+            attestation
         }
     };
-    if !source.models.contains(&said.model) {
-        return Err(VoidStatement::Model(said.model));
+    if !provider.models.contains(&attestation.model) {
+        return Err(InvalidAttestation::Model(attestation.model));
     }
-    let has_score = source.max_score.is_none_or(|most| said.score.is_some_and(|score| score <= most));
+    let has_score = provider.max_score.is_none_or(|max| attestation.score.is_some_and(|score| score <= max));
     let has_verdict =
-        source.verdicts.is_empty() || said.verdict.as_ref().is_some_and(|verdict| source.verdicts.contains(verdict));
-    if has_score && has_verdict { Ok(said) } else { Err(VoidStatement::Values) }
+        provider.verdicts.is_empty() || attestation.verdict.as_ref().is_some_and(|verdict| provider.verdicts.contains(verdict));
+    if has_score && has_verdict { Ok(attestation) } else { Err(InvalidAttestation::Values) }
 }
 
 /// A permit in an audit log that contradicts the request's attestations.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unfounded {
+pub enum UnjustifiedPermit {
     /// A condition of the permit cannot have held.
     #[error("rule {rule} needs {condition}")]
     Condition {
@@ -185,38 +185,38 @@ impl Bundle {
     /// follow from the client, key and attestations.
     ///
     /// # Errors
-    /// [`Unfounded`].
-    pub fn audit_statements(&self, rules: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, Unfounded> {
-        if self.sources.is_empty() {
+    /// [`UnjustifiedPermit`].
+    pub fn audit_attestations(&self, rules: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, UnjustifiedPermit> {
+        if self.risk_providers.is_empty() {
             return Ok(Vec::new());
         }
-        let checked = Checked::at(self, Statements::Of(intent), at);
+        let verified = VerifiedAttestations::at(self, Attestations::FromIntent(intent), at);
         let request = |action: &str| {
             let (client, key) = (self.vocabulary.client(intent.client.as_str()), intent.key.as_str());
-            let context = Context::from_pairs(checked.records()).ok()?;
+            let context = Context::from_pairs(verified.records()).ok()?;
             Request::new(client, self.vocabulary.action(action), self.vocabulary.key(key), context, None).ok()
         };
         for permit in self.rules.list().iter().filter(|rule| rules.split(',').any(|id| id == rule.id)) {
-            let against = |action| self.against(permit, &request(action)?, &checked);
+            let contradiction = |action| self.contradiction(permit, &request(action)?, &verified);
             // A permit may name several actions, and the log does not say which one it was.
-            let each: Option<Vec<_>> = permit.actions().into_iter().map(against).collect();
-            if let Some(unfounded) = each.and_then(|each| each.into_iter().next()) {
-                return Err(unfounded);
+            let each: Option<Vec<_>> = permit.actions().into_iter().map(contradiction).collect();
+            if let Some(unjustified) = each.and_then(|each| each.into_iter().next()) {
+                return Err(unjustified);
             }
         }
-        Ok(checked.lines())
+        Ok(verified.lines())
     }
 
     /// Looks for a contradiction of the permit, using a context that holds only attestations. A rule that reads another
     /// fact fails to evaluate and proves nothing. A rule that tests for another fact is skipped.
-    fn against(&self, permit: &Rule, request: &Request, checked: &Checked<'_>) -> Option<Unfounded> {
-        let is_missing = |record: &str| checked.is_missing(record);
-        if let Some(condition) = self.rules.refuted(permit, request, &self.entities, is_missing) {
-            return Some(Unfounded::Condition { rule: permit.id.clone(), condition: condition.into() });
+    fn contradiction(&self, permit: &Rule, request: &Request, verified: &VerifiedAttestations<'_>) -> Option<UnjustifiedPermit> {
+        let is_missing = |record: &str| verified.is_missing(record);
+        if let Some(condition) = self.rules.refuted_condition(permit, request, &self.entities, is_missing) {
+            return Some(UnjustifiedPermit::Condition { rule: permit.id.clone(), condition: condition.into() });
         }
-        let answer = self.rules.ask(request, &self.entities, is_missing);
-        let mut denying = answer.decided_by.iter().copied().chain(answer.unread.iter().map(|(rule, _)| *rule));
+        let evaluation = self.rules.evaluate(request, &self.entities, is_missing);
+        let mut denying = evaluation.decided_by.iter().copied().chain(evaluation.missing_attestation.iter().map(|(rule, _)| *rule));
         let forbid = denying.find(|rule| rule.effect == Effect::Forbid && !rule.tests_presence())?;
-        Some(Unfounded::Forbidden { rule: forbid.id.clone() })
+        Some(UnjustifiedPermit::Forbidden { rule: forbid.id.clone() })
     }
 }

@@ -7,11 +7,11 @@ mod safe;
 mod spend;
 mod words;
 
-pub use words::{MESSAGE_SHOWN_MAX_BYTES, Words};
+pub use words::{MESSAGE_DISPLAY_MAX_BYTES, ClientText};
 
 use crate::bundle::Bundle;
 use crate::decide::{DecisionRequest, PolicyAction};
-use crate::statements::Checked;
+use crate::statements::VerifiedAttestations;
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{
@@ -22,7 +22,7 @@ use tally_domain::{Digest, Edition, Network, UnixMillis};
 
 /// The summary that an approver sees, and the digest that the approval signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shown {
+pub struct ApprovalText {
     /// The text, line by line.
     pub text: String,
     /// Its digest.
@@ -30,12 +30,12 @@ pub struct Shown {
 }
 
 /// Returns a request's summary without the client-supplied text.
-pub fn shown(bundle: &Bundle, request: &DecisionRequest<'_>) -> Shown {
-    shown_with(bundle, request, &Words::default())
+pub fn approval_text(bundle: &Bundle, request: &DecisionRequest<'_>) -> ApprovalText {
+    approval_text_with(bundle, request, &ClientText::default())
 }
 
 /// Returns a request's summary, including the client-supplied text from edition 2 on.
-pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<'_>) -> Shown {
+pub fn approval_text_with(bundle: &Bundle, request: &DecisionRequest<'_>, client_text: &ClientText<'_>) -> ApprovalText {
     let (client, key) = (request.client, request.key);
     let mut text = match request.action {
         PolicyAction::Sign(facts) => {
@@ -49,17 +49,17 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
             let (scheme, home, purpose) = (spec.scheme, &spec.home, spec.purpose);
             format!("client {client} asks to create key {key}\n{scheme} in the HSM of {home} for {purpose}")
         }
-        PolicyAction::EndKey(end, facts) => {
+        PolicyAction::RetireKey(end, facts) => {
             format!("client {client} asks to {} key {key}\n{facts}\n{}", end.as_str(), end.consequence())
         }
         PolicyAction::ChangeShares(facts) => {
-            format!("client {client} asks to {} key {key}\n{facts}", facts.order.change.as_str())
+            format!("client {client} asks to {} key {key}\n{facts}", facts.params.change.as_str())
         }
         PolicyAction::Wrap(facts) => {
             let (call, version) = (facts.kind.as_str(), facts.version);
-            let seen = if facts.plaintext { ", and to see what is inside" } else { "" };
-            let about = format!("{} bytes for {}", facts.bytes, plain(&facts.context.to_string()));
-            format!("client {client} asks to {call} with version {version} of KEK {key}{seen}\n{about}")
+            let plaintext_note = if facts.plaintext { ", and to see what is inside" } else { "" };
+            let about = format!("{} bytes for {}", facts.bytes, sanitize(&facts.context.to_string()));
+            format!("client {client} asks to {call} with version {version} of KEK {key}{plaintext_note}\n{about}")
         }
         PolicyAction::CreateKek => format!("client {client} asks to create KEK {key}"),
         PolicyAction::ChangeKek(change, version) => {
@@ -90,12 +90,12 @@ pub fn shown_with(bundle: &Bundle, request: &DecisionRequest<'_>, words: &Words<
     };
     if bundle.edition() >= Edition::Two {
         // Check at time zero, so that the text and its digest do not change when an attestation expires.
-        let said = Checked::at(bundle, request.statements, UnixMillis(0)).lines();
-        said.iter().for_each(|line| text.extend(["\n", line]));
-        text.push_str(&words.lines());
+        let attestations = VerifiedAttestations::at(bundle, request.attestations, UnixMillis(0)).lines();
+        attestations.iter().for_each(|line| text.extend(["\n", line]));
+        text.push_str(&client_text.lines());
     }
     let digest = summary_digest(&text);
-    Shown { text, digest }
+    ApprovalText { text, digest }
 }
 
 /// The digest of a summary. Programs that display the text to an approver recompute it.
@@ -120,30 +120,30 @@ pub fn summary(bundle: &Bundle, facts: &Facts) -> String {
         Facts::RawList(list) => format!("{} raw digests, each of something that is not known", list.len()),
         Facts::Payment(payment) => payment_file(bundle, payment),
         Facts::TypedData(typed) => allowance::typed_data(bundle, typed),
-        Facts::Opaque(o) => match bundle.contracts.read(o) {
+        Facts::Opaque(o) => match bundle.contracts.decode_call(o) {
             Some(Ok(call)) => call::call(bundle, &call),
             Some(Err(why)) => opaque(o, &why),
-            None => opaque(o, &o.why),
+            None => opaque(o, &o.description),
         },
     }
 }
 
 fn opaque(facts: &OpaqueFacts, why: &str) -> String {
     match Network::of_chain(&facts.chain) {
-        Some(network) => format!("opaque on {network}: {}", plain(why)),
-        None => format!("opaque on {}, to {}: {}", plain(&facts.chain), plain(&facts.to), plain(why)),
+        Some(network) => format!("opaque on {network}: {}", sanitize(why)),
+        None => format!("opaque on {}, to {}: {}", sanitize(&facts.chain), sanitize(&facts.to), sanitize(why)),
     }
 }
 
 fn transaction(bundle: &Bundle, tx: &TransactionFacts) -> String {
     if tx.method == CANCEL_NONCE {
-        let (chain, nonce) = (plain(&tx.chain), tx.nonce);
+        let (chain, nonce) = (sanitize(&tx.chain), tx.nonce);
         let fee = amount_of(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
         return format!("cancels what else has nonce {nonce} on {chain}, and moves nothing; fee at most {fee}");
     }
-    let (method, chain, effects) = (plain(&tx.method), plain(&tx.chain), effects(bundle, tx));
+    let (method, chain, effects) = (sanitize(&tx.method), sanitize(&tx.chain), effects(bundle, tx));
     let fee = amount_of(bundle, &tx.chain, &AssetRef::Native, tx.fee_max);
-    format!("{method} on {chain}{effects}; fee at most {fee}{}", attributed(&tx.attribution))
+    format!("{method} on {chain}{effects}; fee at most {fee}{}", attribution_suffix(&tx.attribution))
 }
 
 /// Everything that a transaction moves, and that it allows others to move.
@@ -151,7 +151,7 @@ fn effects(bundle: &Bundle, tx: &TransactionFacts) -> String {
     let mut text = String::new();
     for movement in &tx.movements {
         // Writing to a string does not fail.
-        let _ = write!(text, "; {}", moved(bundle, &tx.chain, movement));
+        let _ = write!(text, "; {}", movement_text(bundle, &tx.chain, movement));
     }
     for allowance in &tx.allowances {
         let _ = write!(text, "; {}", allowance::allowance(bundle, &tx.chain, allowance));
@@ -160,26 +160,26 @@ fn effects(bundle: &Bundle, tx: &TransactionFacts) -> String {
 }
 
 /// The attribution of a transaction, which changes nothing but is signed too.
-fn attributed(to: &str) -> String {
-    if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", plain(to)) }
+fn attribution_suffix(to: &str) -> String {
+    if to.is_empty() { String::new() } else { format!("; attributed to {} (ERC-8021)", sanitize(to)) }
 }
 
-fn moved(bundle: &Bundle, chain: &str, movement: &Movement) -> String {
-    let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", plain(&movement.from)) };
-    let (amount, to) = (amount_of(bundle, chain, &movement.asset, movement.amount), plain(&movement.to));
-    format!("{amount}{from} to {to}{}", called(bundle, &movement.to))
+fn movement_text(bundle: &Bundle, chain: &str, movement: &Movement) -> String {
+    let from = if movement.from.is_empty() { String::new() } else { format!(" from {}", sanitize(&movement.from)) };
+    let (amount, to) = (amount_of(bundle, chain, &movement.asset, movement.amount), sanitize(&movement.to));
+    format!("{amount}{from} to {to}{}", payee_suffix(bundle, &movement.to))
 }
 
 fn amount_of(bundle: &Bundle, chain: &str, asset: &AssetRef, amount: Amount) -> String {
     let name = contract(asset);
-    let Some(counted) = bundle.assets.counted(chain, asset, amount) else {
+    let Some(resolved) = bundle.assets.resolve(chain, asset, amount) else {
         return match asset {
             AssetRef::Item { id, .. } => format!("{amount} of piece {id} of {name}"),
             _ => format!("{amount} smallest units of {name}"),
         };
     };
-    let (amount, symbol) = (exact(&counted.amount, counted.asset.decimals), &counted.asset.symbol);
-    match (asset, counted.item.as_str()) {
+    let (amount, symbol) = (format_amount(&resolved.amount, resolved.asset.decimals), &resolved.asset.symbol);
+    match (asset, resolved.item.as_str()) {
         (AssetRef::Native, _) => format!("{amount} {symbol}"),
         (_, "") => format!("{amount} {symbol} ({name})"),
         (_, item) => format!("{amount} {symbol} number {item} ({name})"),
@@ -191,19 +191,19 @@ fn contract(asset: &AssetRef) -> String {
         None => "the native coin".into(),
         // Typed data may name no contract.
         Some("") => "any contract".into(),
-        Some(contract) => plain(contract),
+        Some(contract) => sanitize(contract),
     }
 }
 
 /// The name that the lists give a payee. Bundles of the first edition have no names.
-fn called(bundle: &Bundle, payee: &str) -> String {
-    bundle.name_of(payee).map_or_else(String::new, |name| format!(", which the policy calls {}", plain(name)))
+fn payee_suffix(bundle: &Bundle, payee: &str) -> String {
+    bundle.payee_name(payee).map_or_else(String::new, |name| format!(", which the policy calls {}", sanitize(name)))
 }
 
 /// A warning that the signature may be worth nothing, if the content is for another account than the key's.
 fn on_behalf(other: Option<&OnBehalf>) -> String {
     let Some(OnBehalf { account, signer }) = other else { return String::new() };
-    let (account, signer) = (plain(account), plain(signer));
+    let (account, signer) = (sanitize(account), sanitize(signer));
     format!(
         "; NOT THIS KEY'S ACCOUNT: it is for {account}, and this key's address is {signer}. The signature is worth nothing \
          unless {account} is a contract that accepts this key (EIP-1271)"
@@ -211,22 +211,22 @@ fn on_behalf(other: Option<&OnBehalf>) -> String {
 }
 
 fn payment_file(bundle: &Bundle, p: &PaymentFacts) -> String {
-    let (count, total) = (p.count(), p.currency.units(&p.total));
-    let mut text = format!("payment file {} of {count} transfers, {total} {} in all", plain(&p.message_id), p.currency);
+    let (count, total) = (p.count(), p.currency.format_amount(&p.total));
+    let mut text = format!("payment file {} of {count} transfers, {total} {} in all", sanitize(&p.message_id), p.currency);
     for block in &p.blocks {
         for t in &block.transfers {
-            let amount = p.currency.units(&t.amount);
-            let (day, name) = (plain(&block.execution), plain(&t.creditor_name));
+            let amount = p.currency.format_amount(&t.amount);
+            let (day, name) = (sanitize(&block.execution), sanitize(&t.creditor_name));
             // Writing to a string does not fail.
             let _ = write!(text, "; {amount} on {day} from {} to {} ({name})", block.debtor, t.creditor);
-            text.push_str(&called(bundle, t.creditor.as_str()));
+            text.push_str(&payee_suffix(bundle, t.creditor.as_str()));
         }
     }
     text
 }
 
 /// The amount in whole units, with as many places as it needs.
-pub(crate) fn exact(amount: &Amount, decimals: u8) -> String {
+pub(crate) fn format_amount(amount: &Amount, decimals: u8) -> String {
     let places = usize::from(decimals);
     let digits = format!("{:0>width$}", amount.to_string(), width = places + 1);
     let (whole, part) = digits.split_at_checked(digits.len() - places).unwrap_or((&digits, ""));
@@ -238,12 +238,12 @@ pub(crate) fn exact(amount: &Amount, decimals: u8) -> String {
 
 /// Sanitizes untrusted text. Replaces characters that could break a line, hide part of it, change its direction or fake
 /// another line of the summary.
-pub(crate) fn plain(text: &str) -> String {
-    let shows = |c: char| {
+pub(crate) fn sanitize(text: &str) -> String {
+    let is_safe = |c: char| {
         !c.is_control()
             && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}' | ';')
     };
-    text.chars().map(|c| if shows(c) { c } else { '\u{fffd}' }).collect()
+    text.chars().map(|c| if is_safe(c) { c } else { '\u{fffd}' }).collect()
 }
 
 #[cfg(test)]
@@ -260,13 +260,13 @@ mod tests {
             (7, 0, "7"),
             (u128::MAX, 18, "340282366920938463463.374607431768211455"),
         ] {
-            assert_eq!(exact(&Amount::from(n), decimals), text);
+            assert_eq!(format_amount(&Amount::from(n), decimals), text);
         }
     }
 
     #[test]
     fn untrusted_text_cannot_alter_the_display_of_surrounding_text() {
-        assert_eq!(plain("Müller & Co"), "Müller & Co");
-        assert_eq!(plain("a\nb; c\u{202e}d\u{200b}\0"), "a\u{fffd}b\u{fffd} c\u{fffd}d\u{fffd}\u{fffd}");
+        assert_eq!(sanitize("Müller & Co"), "Müller & Co");
+        assert_eq!(sanitize("a\nb; c\u{202e}d\u{200b}\0"), "a\u{fffd}b\u{fffd} c\u{fffd}d\u{fffd}\u{fffd}");
     }
 }

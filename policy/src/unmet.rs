@@ -6,44 +6,44 @@ use crate::bundle::{Bundle, Quorum};
 use crate::rules::Rule;
 use cedar_policy::{EntityUid, Policy, PrincipalConstraint};
 use std::collections::BTreeSet;
-use tally_domain::{ClientId, PersonName};
+use tally_domain::{ClientId, ApproverName};
 
 /// A permit that a client can never use, whoever approves.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unmet {
+pub struct UnsatisfiableQuorum {
     /// The permit.
     pub rule: String,
     /// The requesting client.
     pub client: ClientId,
     /// The approvals that the permit requires from one group.
-    pub asked: Quorum,
+    pub required: Quorum,
     /// The number still missing after every eligible approver has approved.
     pub missing: usize,
     /// The approvers who are ineligible only because they operate the client.
-    pub operators: Vec<PersonName>,
+    pub operators: Vec<ApproverName>,
 }
 
 impl Bundle {
     /// Returns every combination of permit, client and group with too few eligible approvers. Only a rule's scope is
     /// considered, so a rule is reported even if its conditions exclude the client.
-    pub fn unmet(&self) -> Vec<Unmet> {
-        let asking = self.rules_in_full().iter().filter(|rule| !rule.approvals.is_empty());
-        asking.flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unmet_for(rule, client))).collect()
+    pub fn unsatisfiable_quorums(&self) -> Vec<UnsatisfiableQuorum> {
+        let with_approvals = self.full_rules().iter().filter(|rule| !rule.approvals.is_empty());
+        with_approvals.flat_map(|rule| self.clients_of(rule).flat_map(|client| self.unsatisfiable_for(rule, client))).collect()
     }
 
-    fn unmet_for(&self, rule: &Rule, client: &ClientId) -> Vec<Unmet> {
-        let everyone: BTreeSet<_> = self.groups.persons().map(|(name, _)| name.clone()).collect();
-        let missing = Approvals::supposed(everyone, BTreeSet::new()).missing(self, client, &rule.approvals);
-        let is_asked = |name: &PersonName| {
-            let mut groups = rule.approvals.iter().filter_map(|asked| self.groups.group(&asked.group));
-            groups.any(|persons| persons.contains(name))
+    fn unsatisfiable_for(&self, rule: &Rule, client: &ClientId) -> Vec<UnsatisfiableQuorum> {
+        let everyone: BTreeSet<_> = self.groups.approvers().map(|(name, _)| name.clone()).collect();
+        let missing = Approvals::assumed(everyone, BTreeSet::new()).missing(self, client, &rule.approvals);
+        let is_member = |name: &ApproverName| {
+            let mut groups = rule.approvals.iter().filter_map(|required| self.groups.group(&required.group));
+            groups.any(|members| members.contains(name))
         };
         let operators: Vec<_> =
-            self.operators(client).into_iter().map(|(name, _)| name).filter(|name| is_asked(name)).collect();
+            self.operators(client).into_iter().map(|(name, _)| name).filter(|name| is_member(name)).collect();
         let unmet = |missing: Quorum| {
-            let asked = rule.approvals.iter().find(|asked| asked.group == missing.group)?.clone();
+            let required = rule.approvals.iter().find(|required| required.group == missing.group)?.clone();
             let (rule, client, operators) = (rule.id.clone(), client.clone(), operators.clone());
-            Some(Unmet { rule, client, asked, missing: missing.needed, operators })
+            Some(UnsatisfiableQuorum { rule, client, required, missing: missing.needed, operators })
         };
         missing.into_iter().filter_map(unmet).collect()
     }
@@ -51,11 +51,11 @@ impl Bundle {
     /// Returns the clients in a rule's scope. If the scope cannot be read, returns all of them, because the result is
     /// only used for warnings.
     fn clients_of(&self, rule: &Rule) -> impl Iterator<Item = &ClientId> {
-        let policy = Policy::from_json(None, rule.meaning.clone());
+        let policy = Policy::from_json(None, rule.ast.clone());
         let scope = policy.map_or(PrincipalConstraint::Any, |policy| policy.principal_constraint());
         let is_in =
             |client: &EntityUid, group: &EntityUid| client == group || self.entities.is_ancestor_of(group, client);
-        let takes_in = move |id: &ClientId| {
+        let in_scope = move |id: &ClientId| {
             let client = self.vocabulary.client(id.as_str());
             match &scope {
                 PrincipalConstraint::Any => true,
@@ -65,6 +65,6 @@ impl Bundle {
                 PrincipalConstraint::IsIn(kind, group) => client.type_name() == kind && is_in(&client, group),
             }
         };
-        self.roster().clients.iter().map(|client| &client.id).filter(move |id| takes_in(id))
+        self.roster().clients.iter().map(|client| &client.id).filter(move |id| in_scope(id))
     }
 }

@@ -2,9 +2,9 @@
 
 mod fields;
 
-pub(crate) use fields::{Form, GIVING_LEAVE, MOVING, SERVICES, TYPES, form_of};
+pub(crate) use fields::{Form, ALLOWANCE_METHODS, TRANSFER_METHODS, SERVICES, TYPES, form_of};
 
-use crate::bundle::{Contracts, Listed, Lists, Sources};
+use crate::bundle::{Contracts, ListEntry, Lists, RiskProviders};
 use crate::error::Problem;
 use cedar_policy::{Entities, Entity, EntityId, EntityTypeName, EntityUid, Schema};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -19,7 +19,7 @@ pub const SCHEMA: &str = include_str!("schema.cedarschema");
 
 /// Marks the start of the non-signing actions in the schema. They get no attestations, above all so that no risk
 /// provider can block a freeze.
-const NOT_SIGNING: &str = "action \"create_key\"";
+const FIRST_NON_SIGNING_ACTION: &str = "action \"create_key\"";
 
 /// The field that every context has.
 const NOW: &str = "now: Now";
@@ -47,7 +47,7 @@ pub(crate) const METHODS: &[&str] = &[
 ];
 
 /// The methods that only Bitcoin and Solana have.
-pub(crate) const SPENDING: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT];
+pub(crate) const SPEND_METHODS: &[&str] = &[CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT];
 
 /// The schema, read once, and its entity types.
 pub(crate) struct Vocabulary {
@@ -77,17 +77,17 @@ fn parse_schema(text: &str) -> Option<Arc<Schema>> {
 }
 
 impl Vocabulary {
-    pub(crate) fn new(contracts: &Contracts, sources: &Sources) -> Result<Self, Problem> {
+    pub(crate) fn new(contracts: &Contracts, providers: &RiskProviders) -> Result<Self, Problem> {
         let internal = |what| Problem::Internal { what };
-        let (signing, others) = SCHEMA.split_once(NOT_SIGNING).ok_or(internal("schema"))?;
+        let (signing, others) = SCHEMA.split_once(FIRST_NON_SIGNING_ACTION).ok_or(internal("schema"))?;
         let text = |optional: &str| {
-            let records = sources.iter().map(|(name, source)| format!("{name}{optional}: {}, ", source.record_type()));
+            let records = providers.iter().map(|(name, provider)| format!("{name}{optional}: {}, ", provider.record_type()));
             let fields = records.collect::<String>() + NOW;
             let (signing, calls) = (signing.replace(NOW, &fields), contracts.schema().replace(NOW, &fields));
-            format!("{signing}{NOT_SIGNING}{others}{calls}")
+            format!("{signing}{FIRST_NON_SIGNING_ACTION}{others}{calls}")
         };
         let read = |text: &str| parse_schema(text).ok_or(internal("schema"));
-        let lenient = (!sources.is_empty()).then(|| read(&text("?"))).transpose()?;
+        let lenient = (!providers.is_empty()).then(|| read(&text("?"))).transpose()?;
         let text = text("");
         let kind = |name| EntityTypeName::from_str(name).map_err(|_| internal("entity type"));
         Ok(Self {
@@ -106,7 +106,7 @@ impl Vocabulary {
     }
 
     /// The schema that the facts of a request must fit.
-    pub(crate) fn of_requests(&self) -> &Schema {
+    pub(crate) fn request_schema(&self) -> &Schema {
         self.lenient.as_ref().unwrap_or(&self.schema)
     }
 
@@ -154,24 +154,24 @@ impl Vocabulary {
         lists: &Lists,
     ) -> Result<Entities, Problem> {
         let mut lists_of: BTreeMap<EntityUid, HashSet<EntityUid>> = BTreeMap::new();
-        let listed = |entry: &Listed| match entry {
-            Listed::Address(address) => self.address(address),
-            Listed::Account(account) if edition >= Edition::Two => self.account(account.by_one_name().as_str()),
-            Listed::Account(account) => self.account(account.as_str()),
+        let listed = |entry: &ListEntry| match entry {
+            ListEntry::Address(address) => self.address(address),
+            ListEntry::Account(account) if edition >= Edition::Two => self.account(account.canonical().as_str()),
+            ListEntry::Account(account) => self.account(account.as_str()),
         };
         for (name, entries) in lists {
             for entry in entries {
                 lists_of.entry(listed(entry)).or_default().insert(uid(&self.list, name));
             }
         }
-        let alone = |id| Entity::new_no_attrs(id, HashSet::new());
+        let without_parents = |id| Entity::new_no_attrs(id, HashSet::new());
         let clients = roster.clients.iter().map(|c| {
             let parents = c.groups.iter().map(|g| uid(&self.group, g)).collect();
             Entity::new_no_attrs(self.client(c.id.as_str()), parents)
         });
         let all = clients
-            .chain(groups.iter().map(|g| alone(uid(&self.group, g))))
-            .chain(lists.keys().map(|l| alone(uid(&self.list, l))))
+            .chain(groups.iter().map(|g| without_parents(uid(&self.group, g))))
+            .chain(lists.keys().map(|l| without_parents(uid(&self.list, l))))
             .chain(lists_of.into_iter().map(|(entry, parents)| Entity::new_no_attrs(entry, parents)));
         Entities::from_entities(all, Some(&self.schema)).map_err(|_| Problem::Internal { what: "entities" })
     }

@@ -8,11 +8,11 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::convert::Infallible;
 use std::hint::black_box;
-use tally_domain::claim::{Claimant, LineMemory, horizon_ms};
-use tally_domain::{Charge, Digest, Interval, LimitId, LineClaim, LineId, RequestId, Tenant, UnixMillis};
-use tally_signer::claims::{LinePart, LineSearch, Room, RoomSearch, find_conflict};
+use tally_domain::claim::{Claimant, BucketLedger, horizon_ms};
+use tally_domain::{Charge, Digest, Interval, LimitId, BucketReservation, BucketId, RequestId, Tenant, UnixMillis};
+use tally_signer::claims::{Partition, BucketSearch, FreeBudget, BudgetSearch, find_conflict};
 
-const CLAIMS: [u32; 3] = [100, 10_000, 100_000];
+const RESERVATION_COUNTS: [u32; 3] = [100, 10_000, 100_000];
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
 const WINDOW_MS: u64 = 24 * 3_600_000;
 
@@ -20,94 +20,94 @@ const WINDOW_MS: u64 = 24 * 3_600_000;
 const AMOUNT: u128 = 10;
 
 /// A bucket with twice the reserved budget. Every second range is taken, so it has as many gaps as reservations.
-fn charge(claims: u32) -> Charge {
-    let max = 2 * AMOUNT * u128::from(claims);
+fn charge(count: u32) -> Charge {
+    let max = 2 * AMOUNT * u128::from(count);
     let limit = LimitId::parse("day").unwrap();
-    Charge { limit, line: LineId(Digest([1; 32])), max, window_ms: WINDOW_MS, amount: AMOUNT }
+    Charge { limit, bucket: BucketId(Digest([1; 32])), max, window_ms: WINDOW_MS, amount: AMOUNT }
 }
 
-fn who(n: u32) -> Claimant {
+fn claimant(n: u32) -> Claimant {
     let mut request = [0; 16];
     // Request IDs are random, so consecutive requests must not sort next to each other.
     request[..4].copy_from_slice(&n.wrapping_mul(0x9e37_79b1).to_be_bytes());
     Claimant::of_intent(&Tenant::parse("acme").unwrap(), RequestId(request), &Digest([0; 32]))
 }
 
-fn claim(charge: &Charge, place: u32) -> LineClaim {
-    let from = AMOUNT * u128::from(place);
-    LineClaim::new(charge, vec![Interval::new(from, from + AMOUNT).unwrap()]).unwrap()
+fn reservation(charge: &Charge, position: u32) -> BucketReservation {
+    let from = AMOUNT * u128::from(position);
+    BucketReservation::new(charge, vec![Interval::new(from, from + AMOUNT).unwrap()]).unwrap()
 }
 
 /// The interval between reservations, chosen so that a range expires just before it is reused.
-fn pace(claims: u32) -> u64 {
-    horizon_ms(WINDOW_MS) / u64::from(claims) + 1
+fn interval_ms(count: u32) -> u64 {
+    horizon_ms(WINDOW_MS) / u64::from(count) + 1
 }
 
 /// A bucket after a window of steady use, in which each further vote expires one reservation.
-fn memory(claims: u32) -> LineMemory {
-    let charge = charge(claims);
-    let mut memory = LineMemory::default();
-    for n in 0..claims {
-        let at = NOW.minus(u64::from(claims - n) * pace(claims));
-        let voted = memory.consider(&who(n), &claim(&charge, 2 * n), at).unwrap();
-        memory.keep(voted, WINDOW_MS);
+fn ledger(count: u32) -> BucketLedger {
+    let charge = charge(count);
+    let mut ledger = BucketLedger::default();
+    for n in 0..count {
+        let at = NOW.minus(u64::from(count - n) * interval_ms(count));
+        let voted = ledger.evaluate(&claimant(n), &reservation(&charge, 2 * n), at).unwrap();
+        ledger.record(voted, WINDOW_MS);
     }
-    memory
+    ledger
 }
 
 fn bench(c: &mut Criterion) {
-    for claims in CLAIMS {
-        let (memory, charge, by) = (memory(claims), charge(claims), who(claims + 1));
-        let free = claim(&charge, claims | 1);
-        c.bench_function(&format!("voter checks a reservation/{claims}"), |b| {
-            b.iter(|| memory.consider(black_box(&by), &free, NOW).unwrap());
+    for count in RESERVATION_COUNTS {
+        let (ledger, charge, by) = (ledger(count), charge(count), claimant(count + 1));
+        let free = reservation(&charge, count | 1);
+        c.bench_function(&format!("voter checks a reservation/{count}"), |b| {
+            b.iter(|| ledger.evaluate(black_box(&by), &free, NOW).unwrap());
         });
-        let taken = claim(&charge, claims & !1);
-        c.bench_function(&format!("voter reports conflicts/{claims}"), |b| {
-            b.iter(|| find_conflict(black_box(&by), &taken, NOW, &memory).unwrap().unwrap());
+        let taken = reservation(&charge, count & !1);
+        c.bench_function(&format!("voter reports conflicts/{count}"), |b| {
+            b.iter(|| find_conflict(black_box(&by), &taken, NOW, &ledger).unwrap().unwrap());
         });
         // Half of the reserved units lie beyond the lowered limit, and half within it.
-        let lowered = Charge { max: AMOUNT * u128::from(claims) + AMOUNT, ..charge.clone() };
-        let lowered = claim(&lowered, 1);
-        c.bench_function(&format!("voter checks a lowered limit/{claims}"), |b| {
-            b.iter(|| memory.consider(black_box(&by), &lowered, NOW).unwrap());
+        let lowered = Charge { max: AMOUNT * u128::from(count) + AMOUNT, ..charge.clone() };
+        let lowered = reservation(&lowered, 1);
+        c.bench_function(&format!("voter checks a lowered limit/{count}"), |b| {
+            b.iter(|| ledger.evaluate(black_box(&by), &lowered, NOW).unwrap());
         });
-        c.bench_function(&format!("voter stores a reservation/{claims}"), |b| {
-            let mut memory = memory.clone();
-            let mut n = claims;
+        c.bench_function(&format!("voter stores a reservation/{count}"), |b| {
+            let mut ledger = ledger.clone();
+            let mut n = count;
             b.iter(|| {
                 n += 1;
-                let at = NOW.plus(u64::from(n - claims) * pace(claims));
-                let voted = memory.consider(&who(n), &claim(&charge, 2 * (n % claims)), at).unwrap();
-                memory.keep(voted, WINDOW_MS);
+                let at = NOW.plus(u64::from(n - count) * interval_ms(count));
+                let voted = ledger.evaluate(&claimant(n), &reservation(&charge, 2 * (n % count)), at).unwrap();
+                ledger.record(voted, WINDOW_MS);
             });
         });
-        leader(c, claims, &memory, &charge);
+        leader(c, count, &ledger, &charge);
     }
 }
 
-fn leader(c: &mut Criterion, claims: u32, memory: &LineMemory, charge: &Charge) {
-    let by = who(claims + 1);
-    let mut room = Room::of(memory, charge, NOW);
-    let room_search = RoomSearch::new(std::slice::from_ref(charge)).beginning_with(LinePart { number: 1, of: 3 });
+fn leader(c: &mut Criterion, count: u32, ledger: &BucketLedger, charge: &Charge) {
+    let by = claimant(count + 1);
+    let mut budget = FreeBudget::of(ledger, charge, NOW);
+    let budget_search = BudgetSearch::new(std::slice::from_ref(charge)).starting_in(Partition { index: 1, count: 3 });
     let mut rng = StdRng::seed_from_u64(1);
-    c.bench_function(&format!("leader searches for budget/{claims}"), |b| {
+    c.bench_function(&format!("leader searches for budget/{count}"), |b| {
         b.iter(|| {
-            let see = |search: &LineSearch<'_>, rng: &mut StdRng| {
-                Ok::<_, Infallible>(room.see(memory, &by, search, std::iter::empty(), rng))
+            let view = |search: &BucketSearch<'_>, rng: &mut StdRng| {
+                Ok::<_, Infallible>(budget.view(ledger, &by, search, std::iter::empty(), rng))
             };
-            room_search.find_room(see, NOW, &mut rng).unwrap().unwrap()
+            budget_search.find_budget(view, NOW, &mut rng).unwrap().unwrap()
         });
     });
     let more = Charge { amount: 9 * AMOUNT, ..charge.clone() };
-    c.bench_function(&format!("leader computes the retry time/{claims}"), |b| {
-        b.iter(|| room.room_at(memory, &by, &more));
+    c.bench_function(&format!("leader computes the retry time/{count}"), |b| {
+        b.iter(|| budget.available_at(ledger, &by, &more));
     });
-    c.bench_function(&format!("bucket is loaded at startup/{claims}"), |b| {
-        let voted: Vec<_> = memory.voted().cloned().collect();
+    c.bench_function(&format!("bucket is loaded at startup/{count}"), |b| {
+        let voted: Vec<_> = ledger.voted().cloned().collect();
         b.iter_batched(
             || voted.clone(),
-            |voted| Room::of(&LineMemory::new(UnixMillis(0), voted), charge, NOW),
+            |voted| FreeBudget::of(&BucketLedger::new(UnixMillis(0), voted), charge, NOW),
             BatchSize::PerIteration,
         );
     });

@@ -8,10 +8,10 @@ mod create;
 pub(crate) mod payload;
 
 pub use checks::check_sign_times;
-pub(crate) use checks::{check_bundle_version, check_short, check_times, expect_action};
+pub(crate) use checks::{check_bundle_version, check_short_validity, check_times, expect_action};
 pub use create::admit_create;
 
-use crate::approval::{PermittedBy, Question};
+use crate::approval::{PermittedBy, ApprovalQuery};
 use crate::claims;
 use crate::freeze::Freezes;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::reason::Cause;
 use tally_domain::{Action, Charge, Digest, Edition, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
-use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, Need};
-use tally_tokenization::plain::card_field;
+use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, ApprovalRequirement};
+use tally_tokenization::plain::field_with_pan;
 
 /// An intent from a known client, whose signature has been verified over the received bytes. The policy has not been
 /// evaluated yet.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct Opened {
+pub struct VerifiedIntent {
     /// Shared by clones: its content may have megabytes.
     intent: Arc<Intent>,
     envelope: Envelope,
@@ -41,7 +41,7 @@ pub struct Opened {
     edition: Edition,
 }
 
-impl Opened {
+impl VerifiedIntent {
     /// The client's intent.
     pub fn intent(&self) -> &Intent {
         &self.intent
@@ -87,7 +87,7 @@ impl Opened {
     }
 
     /// Adopts the edition of the deciding bundle, which may have changed since the intent was verified.
-    pub(crate) fn under(self, bundle: &Bundle) -> Self {
+    pub(crate) fn with_edition_of(self, bundle: &Bundle) -> Self {
         Self { edition: bundle.edition(), ..self }
     }
 }
@@ -97,10 +97,10 @@ impl Opened {
 ///
 /// # Errors
 /// `OVERSIZED`, `MALFORMED`, `UNKNOWN_CLIENT`, `INTENT_SIGNATURE`, `ACL`, `CARD_IN_TEXT`.
-pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
-    let claimed = Intent::claimed_client(&envelope)?;
-    let client = bundle.roster().client(&claimed).ok_or(Reason::UnknownClient)?;
-    let intent = client.open_intent(&envelope)?;
+pub fn verify_intent(bundle: &Bundle, envelope: Envelope) -> Result<VerifiedIntent, Refusal> {
+    let client_id = Intent::claimed_client(&envelope)?;
+    let client = bundle.roster().client(&client_id).ok_or(Reason::UnknownClient)?;
+    let intent = client.verify_intent(&envelope)?;
     if intent.cluster != bundle.roster().cluster {
         return Err(Refusal::new(Reason::Acl).with("field", "cluster"));
     }
@@ -111,11 +111,11 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
     if bundle.edition() < Edition::Two && !intent.statements.is_empty() {
         return Err(Refusal::malformed("statements").with("detail", "the active policy bundle lists no risk provider"));
     }
-    if let Some(field) = card_field(&intent) {
+    if let Some(field) = field_with_pan(&intent) {
         return Err(Refusal::new(Reason::CardInText).with("field", field));
     }
     let digest = dsse::content_digest(&envelope);
-    Ok(Opened {
+    Ok(VerifiedIntent {
         intent: Arc::new(intent),
         envelope,
         digest,
@@ -129,30 +129,30 @@ pub fn open(bundle: &Bundle, envelope: Envelope) -> Result<Opened, Refusal> {
 /// evaluated yet.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct Subject {
-    opened: Opened,
+pub struct SignRequest {
+    verified: VerifiedIntent,
     record: KeyRecord,
     facts: Facts,
     jobs: Jobs,
     account_nonce: Option<u64>,
     /// Id of the charged effect, if it can happen only once, whichever request asks for it.
-    once: Option<Digest>,
+    exclusion_key: Option<Digest>,
 }
 
-impl Subject {
+impl SignRequest {
     /// The same request under another epoch of its key.
     pub(crate) fn in_epoch(&self, record: &KeyRecord) -> Self {
         Self { record: record.clone(), ..self.clone() }
     }
 
     /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
+    pub fn verified(&self) -> &VerifiedIntent {
+        &self.verified
     }
 
     /// The intent.
     pub fn intent(&self) -> &Intent {
-        &self.opened.intent
+        &self.verified.intent
     }
 
     /// The key.
@@ -176,9 +176,9 @@ impl Subject {
     }
 
     /// Id of the effect that this request can cause only once, if there is one.
-    fn happens_once(&self, bundle: &Bundle) -> Option<Digest> {
+    fn derive_exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || sender(&self.record, self.intent());
-        claims::once(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        claims::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 
@@ -192,29 +192,29 @@ pub(crate) fn sender(record: &KeyRecord, intent: &Intent) -> Option<Vec<u8>> {
 /// # Errors
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `KEY_PURPOSE`, `KEY_SCHEME`, `PARAMETER_RANGE`, `TX_UNPARSEABLE`, `TX_TYPE`,
 /// `TYPED_DATA_INVALID`, `CHAIN_MISMATCH`, `MALFORMED`.
-pub fn subject(opened: Opened, key: Option<(&KeyRecord, KeyState)>) -> Result<Subject, Refusal> {
-    let intent = &opened.intent;
+pub fn subject(verified: VerifiedIntent, key: Option<(&KeyRecord, KeyState)>) -> Result<SignRequest, Refusal> {
+    let intent = &verified.intent;
     expect_action(intent, Action::Sign)?;
-    let (record, state) = own(intent, key)?;
+    let (record, state) = owned_key(intent, key)?;
     if state != KeyState::Active {
         return Err(Reason::KeyNotActive.into());
     }
-    let Decoded { facts, jobs, account_nonce } = payload::for_threshold_key(opened.edition, intent, record)?;
-    Ok(Subject { record: record.clone(), facts, jobs, account_nonce, once: None, opened })
+    let Decoded { facts, jobs, account_nonce } = payload::for_threshold_key(verified.edition, intent, record)?;
+    Ok(SignRequest { record: record.clone(), facts, jobs, account_nonce, exclusion_key: None, verified })
 }
 
 /// The key, if the intent names it and the intent's tenant owns it. Another tenant's key is refused as if it did not
 /// exist.
-fn own<'a>(intent: &Intent, key: Option<(&'a KeyRecord, KeyState)>) -> Result<(&'a KeyRecord, KeyState), Refusal> {
-    let own = key.filter(|(record, _)| record.tenant == intent.tenant && record.name == intent.key);
-    own.ok_or_else(|| Reason::KeyNotFound.into())
+fn owned_key<'a>(intent: &Intent, key: Option<(&'a KeyRecord, KeyState)>) -> Result<(&'a KeyRecord, KeyState), Refusal> {
+    let owned_key = key.filter(|(record, _)| record.tenant == intent.tenant && record.name == intent.key);
+    owned_key.ok_or_else(|| Reason::KeyNotFound.into())
 }
 
 /// This node's permission for a signature, with the rule and the bundle that gave it. Only [`admit_sign`] mints it.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Permit {
-    subject: Subject,
+    subject: SignRequest,
     rule: String,
     approvals: Vec<Envelope>,
     bundle: Digest,
@@ -223,7 +223,7 @@ pub struct Permit {
 
 impl Permit {
     /// The permitted request.
-    pub fn subject(&self) -> &Subject {
+    pub fn subject(&self) -> &SignRequest {
         &self.subject
     }
 
@@ -248,15 +248,15 @@ impl Permit {
     }
 
     /// Id of the charged effect, if it can happen only once, whichever request asks for it.
-    pub fn once(&self) -> Option<Digest> {
-        self.subject.once
+    pub fn exclusion_key(&self) -> Option<Digest> {
+        self.subject.exclusion_key
     }
 
     /// The owner of this request's limit reservations.
     pub fn claimant(&self) -> Claimant {
-        let Opened { intent, digest, .. } = &self.subject.opened;
+        let VerifiedIntent { intent, digest, .. } = &self.subject.verified;
         let request = Claimant::of_intent(&intent.tenant, intent.request_id, digest);
-        Claimant { once: self.once().unwrap_or(request.once), ..request }
+        Claimant { exclusion_key: self.exclusion_key().unwrap_or(request.exclusion_key), ..request }
     }
 }
 
@@ -266,24 +266,24 @@ impl Permit {
 /// A [`Refusal`]; `POLICY_DENIED` and `TX_OPAQUE` carry the rule and condition in their metadata, `APPROVALS_REQUIRED`
 /// the missing approvals. Refusals of `charges` are passed on.
 pub fn admit_sign(
-    opened: Opened,
+    verified: VerifiedIntent,
     key: Option<(&KeyRecord, KeyState)>,
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
-    charges: impl FnOnce(&Subject) -> Result<Vec<Charge>, Refusal>,
+    charges: impl FnOnce(&SignRequest) -> Result<Vec<Charge>, Refusal>,
 ) -> Result<Permit, Refusal> {
-    expect_action(&opened.intent, Action::Sign)?;
+    expect_action(&verified.intent, Action::Sign)?;
     // Before the checks below, so that another tenant's key gets the same refusal as a key that does not exist.
-    own(&opened.intent, key)?;
-    check_sign_times(&opened.intent, now)?;
-    check_bundle_version(&opened.intent, bundle)?;
-    let subject = subject(opened.under(bundle), key)?;
+    owned_key(&verified.intent, key)?;
+    check_sign_times(&verified.intent, now)?;
+    check_bundle_version(&verified.intent, bundle)?;
+    let subject = subject(verified.with_edition_of(bundle), key)?;
     freezes.check(&subject.intent().key)?;
-    let PermittedBy { rule, approvals } = Question::new(&subject.opened, &subject.facts).decide(bundle, now)?;
+    let PermittedBy { rule, approvals } = ApprovalQuery::new(&subject.verified, &subject.facts).decide(bundle, now)?;
     let charges = charges(&subject)?;
-    let once = if charges.is_empty() { None } else { subject.happens_once(bundle) };
-    let subject = Subject { once, ..subject };
+    let exclusion_key = if charges.is_empty() { None } else { subject.derive_exclusion_key(bundle) };
+    let subject = SignRequest { exclusion_key, ..subject };
     Ok(Permit { subject, rule, approvals, bundle: bundle.digest(), charges })
 }
 
@@ -303,7 +303,7 @@ pub fn verdict(outcome: Result<&str, &Refusal>) -> Verdict {
 }
 
 /// Lists the missing approvals: for each need, those of the path that lacks fewest.
-fn approvals_required(needs: &[Need]) -> Refusal {
+fn approvals_required(needs: &[ApprovalRequirement]) -> Refusal {
     let paths = needs.iter().filter_map(|need| need.paths.first()).take(NEAR_MISSES_MAX);
     paths.enumerate().fold(Refusal::new(Reason::ApprovalsRequired), |refusal, (i, path)| {
         let missing: Vec<_> = path.missing.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect();
@@ -315,15 +315,15 @@ fn approvals_required(needs: &[Need]) -> Refusal {
 /// Detail of a denial when no rule comes close to permitting the action.
 pub const NO_RULE: &str = "no rule permits this action on this key";
 
-pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
+pub(crate) fn permitting_rule(decision: Decision) -> Result<String, Refusal> {
     match decision {
         Decision::Permit { rule } => Ok(rule),
         Decision::Deny(denied) => {
-            let is_beyond_rules = denied.is_beyond_rules();
+            let is_beyond_rules = denied.is_builtin_check();
             let mut refusal = Refusal::new(denied.reason);
-            if let Some(missing) = &denied.statement {
+            if let Some(missing) = &denied.attestation {
                 refusal = refusal.with("rule", &missing.rule).with("condition", missing.to_string());
-                refusal = refusal.with("source", missing.source.as_str());
+                refusal = refusal.with("source", missing.provider.as_str());
             } else if let Some(first) = denied.forbidden_by.first() {
                 refusal = refusal.with("rule", first).with("condition", "this rule forbids it");
             } else if let Some(miss) = denied.near_misses.first() {
@@ -340,14 +340,14 @@ pub(crate) fn decided(decision: Decision) -> Result<String, Refusal> {
             if let Some(why) = denied.why_opaque {
                 refusal = refusal.with("opaque", why);
             }
-            if let Some(why) = denied.no_text {
+            if let Some(why) = denied.why_not_text {
                 refusal = refusal.with("detail", why);
             }
-            if let Some(person) = denied.rejected_by.first() {
-                refusal = refusal.with("rejected_by", person.as_str());
+            if let Some(approver) = denied.rejected_by.first() {
+                refusal = refusal.with("rejected_by", approver.as_str());
             }
             if let Some(id) = denied.limit {
-                refusal = refusal.because(Cause::Limit { id, room_in_s: None });
+                refusal = refusal.with_cause(Cause::Limit { id, available_in_s: None });
             }
             if let Some(payment) = &denied.payment {
                 refusal = refusal.with("payment", payment);

@@ -1,7 +1,7 @@
 //! The node's identity for the current run: a boot key that exists only in memory, certified by the identity key in the
 //! HSM.
 
-use tally_audit::event::{Event, What};
+use tally_audit::event::{Event, EventBody};
 use tally_domain::boot::BootCert;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, pae};
 use tally_domain::restored::Start;
@@ -20,12 +20,12 @@ pub struct BootIdentity {
 }
 
 /// A boot key that the HSM identity has not certified yet.
-pub struct Uncertified {
+pub struct UncertifiedBootKey {
     cert: BootCert,
     key: SigningKey,
 }
 
-impl Uncertified {
+impl UncertifiedBootKey {
     /// Takes 32 fresh random bytes as the boot key of this start.
     pub fn new(cluster: ClusterId, node: NodeName, incarnation: Incarnation, seed: &[u8; 32]) -> Self {
         let key = SigningKey::ed25519(seed);
@@ -38,7 +38,7 @@ impl Uncertified {
     }
 
     /// Adds the identity's signature; peers check it against the roster.
-    pub fn certified(self, identity_key_id: String, signature: Vec<u8>) -> BootIdentity {
+    pub fn certify(self, identity_key_id: String, signature: Vec<u8>) -> BootIdentity {
         let cert = Envelope {
             payload: self.cert.to_bytes(),
             payload_type: tally_domain::boot::PAYLOAD_TYPE.into(),
@@ -66,7 +66,7 @@ impl BootIdentity {
     }
 
     /// Builds an audit log entry for this node at `time`.
-    pub fn leaf(&self, time: UnixMillis, what: What) -> Vec<u8> {
-        Event { node: self.node.clone(), incarnation: self.incarnation, time, what }.to_leaf()
+    pub fn log_entry(&self, time: UnixMillis, body: EventBody) -> Vec<u8> {
+        Event { node: self.node.clone(), incarnation: self.incarnation, time, body }.to_entry()
     }
 }

@@ -15,7 +15,7 @@ use tally_domain::{KeyName, NodeName, Reason, Refusal, Scheme};
 ///
 /// # Errors
 /// `SIGNERS`, so that a leader tries other signers and a client tries another node.
-pub fn below_bound(times: u32, key: &KeyName, node: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
+pub fn check_interruptions(times: u32, key: &KeyName, node: &NodeName, peer: &NodeName) -> Result<(), Refusal> {
     if times < INTERRUPTIONS_MAX {
         return Ok(());
     }
@@ -29,28 +29,28 @@ pub fn below_bound(times: u32, key: &KeyName, node: &NodeName, peer: &NodeName) 
 /// Refuses a peer with which this node may not make a presignature for the key now.
 ///
 /// # Errors
-/// As [`Host::may_check`].
-pub fn allowed(host: &impl Host, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
-    if has_checks(record.scheme) { host.may_check(record, peer) } else { Ok(()) }
+/// As [`Host::check_not_blocked`].
+pub fn check_not_blocked(host: &impl Host, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
+    if has_ot_checks(record.scheme) { host.check_not_blocked(record, peer) } else { Ok(()) }
 }
 
 /// Returns the write that marks a session, if the key's scheme has OT checks. It must be durable before the session runs.
-pub(crate) fn mark<H: Host>(
+pub(crate) fn mark_check_pending<H: Host>(
     host: &H,
-    seat: &mut H::Seat,
+    inbox: &mut H::Inbox,
     record: &KeyRecord,
     members: &Members,
 ) -> Result<Option<Write>, Refusal> {
-    if !has_checks(record.scheme) {
+    if !has_ot_checks(record.scheme) {
         return Ok(None);
     }
     let peers: Vec<_> = members.others().map(|(_, peer)| peer.clone()).collect();
-    peers.iter().try_for_each(|peer| host.may_check(record, peer))?;
-    let session = host.mark(seat, record, &peers)?;
+    peers.iter().try_for_each(|peer| host.check_not_blocked(record, peer))?;
+    let session = host.mark_check_pending(inbox, record, &peers)?;
     Ok(Some(Write::CheckPending { session, key: record.name.clone(), epoch: record.epoch, peers }))
 }
 
-fn has_checks(scheme: Scheme) -> bool {
+fn has_ot_checks(scheme: Scheme) -> bool {
     match scheme {
         Scheme::EcdsaSecp256k1 => true,
         Scheme::Ed25519 | Scheme::Taproot => false,

@@ -10,7 +10,7 @@
 //! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other
 //! (`docs/adr/0009`). A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
 //!
-//! [`tally_domain::claim`] decides which reservations conflict. The store uses it too.
+//! [`tally_domain::attach_reservations`] decides which reservations conflict. The store uses it too.
 
 pub mod ballot;
 pub mod holds;
@@ -23,11 +23,11 @@ pub mod usage;
 pub mod voter;
 
 pub(crate) use ballot::missing_voters;
-pub use ballot::{BadVote, Ballot, Binding, Certified, Unclosed, vote, vote_body};
+pub use ballot::{BadVote, Ballot, SessionBinding, CertifiedVote, BallotError, vote, vote_body};
 pub(crate) use home::decide_home_with_approvals;
-pub use home::{Cleared, HomeBallot, HomeCertified, HomeClaim, HomeWork, decide_home};
-pub(crate) use once::once;
-pub use placement::{LinePart, NoRoom, RoomSearch};
-pub use room::{LineSearch, LineView, Room};
-pub use usage::{usage_now, usage_then};
-pub use voter::{ClaimConflict, Claimed, Concurring, NotAccepted, claim, concur, find_conflict};
+pub use home::{Clearance, HomeBallot, CertifiedHomeWork, HomeReservation, HomeWork, decide_home};
+pub(crate) use once::exclusion_key;
+pub use placement::{Partition, BudgetExhausted, BudgetSearch};
+pub use room::{BucketSearch, BucketView, FreeBudget};
+pub use usage::{usage_with_forecast, bucket_usage};
+pub use voter::{BucketConflict, ReservedPermit, NonSignerVote, ReservationError, attach_reservations, check_vote_request, find_conflict};

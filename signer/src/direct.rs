@@ -13,12 +13,12 @@
 use crate::admit::Permit;
 use crate::claims::{BadVote, Ballot};
 use crate::host::Host;
-use crate::release::{self, Unreleased};
+use crate::release::{self, UnreleasedPartial};
 use crate::session::{Failure, SessionError};
-use crate::sign_session::{OwnVote, Start, about, too_late};
+use crate::sign_session::{OwnVote, SignInputs, context_digest, ballot_error};
 use std::collections::BTreeMap;
-use tally_domain::boot::Statement;
-use tally_domain::ports::store::Step;
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::vote::VoteBody;
 use tally_domain::{Quorum, Refusal, UnixMillis};
 use tally_mpc::{Opening, Presigned};
@@ -30,7 +30,7 @@ pub const STAGE: &str = "direct";
 #[derive(Debug, Clone)]
 pub struct Offer {
     /// The vote, which is on the sender's disk.
-    pub vote: Statement,
+    pub vote: SignedMessage,
     /// The sender's seed of the presignature.
     pub opening: Opening,
 }
@@ -47,7 +47,7 @@ pub struct Reply {
 /// Whether a request is eligible for direct signing. It must have no limit, because voting before the member agrees
 /// would reserve budget for a request that may be refused. It must have no approvals, because those are written before
 /// a vote. It must have two signers, because a third would need the second one's vote.
-pub(crate) fn fits(permit: &Permit) -> bool {
+pub(crate) fn is_eligible(permit: &Permit) -> bool {
     let subject = permit.subject();
     concerns_only_signers(permit) && subject.jobs().count() == 1 && subject.record().threshold.t() == 2
 }
@@ -58,18 +58,18 @@ pub(crate) fn concerns_only_signers(permit: &Permit) -> bool {
 }
 
 /// This node's vote, with the presignature that it binds.
-pub(crate) struct Voted {
+pub(crate) struct DirectVote {
     presigned: Presigned,
     body: VoteBody,
-    vote: Statement,
+    vote: SignedMessage,
 }
 
-impl Voted {
-    /// Creates the vote. Also returns the write batch that must be durable before the [`Voted::offer`] is sent.
-    pub(crate) fn new(start: &Start, presigned: Presigned, now: UnixMillis) -> (Self, Step) {
+impl DirectVote {
+    /// Creates the vote. Also returns the write batch that must be durable before the [`DirectVote::offer`] is sent.
+    pub(crate) fn new(start: &SignInputs, presigned: Presigned, now: UnixMillis) -> (Self, WriteBatch) {
         let binding = presigned.binding();
-        let OwnVote { body, statement, step } = OwnVote::new(start, binding, about(start, Some(binding)), true, now);
-        (Self { presigned, body, vote: statement }, step)
+        let OwnVote { body, signed_vote: message, batch } = OwnVote::new(start, binding, context_digest(start, Some(binding)), true, now);
+        (Self { presigned, body, vote: message }, batch)
     }
 
     pub(crate) fn binding(&self) -> tally_domain::Digest {
@@ -82,20 +82,20 @@ impl Voted {
 
     /// Completes the quorum certificate with the other signer's vote, and consumes the presignature to compute this
     /// node's partial signature.
-    pub(crate) fn partial(self, start: &Start, theirs: Offer, now: UnixMillis) -> Result<Unreleased, SessionError> {
+    pub(crate) fn partial(self, start: &SignInputs, peer_offer: Offer, now: UnixMillis) -> Result<UnreleasedPartial, SessionError> {
         let (party, peer) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
         let roster = start.bundle.roster();
         let mut ballot = Ballot::open(self.body, start.boot.node.clone(), self.vote, Quorum::of(roster));
-        ballot.add(peer, theirs.vote, roster).map_err(|bad| match bad {
+        ballot.add(peer, peer_offer.vote, roster).map_err(|bad| match bad {
             // The nodes have not compared decisions yet. Near a full hour, two honest clocks may select different
             // rules.
             BadVote::Differs { .. } => SessionError::Mismatch { stage: STAGE },
             bad => SessionError::Violation { from: peer.clone(), stage: STAGE, what: bad.to_string() },
         })?;
-        let certified = ballot.close(now).map_err(too_late)?;
-        let openings = BTreeMap::from([(start.members.me(), self.presigned.opening()), (party, theirs.opening)]);
+        let certified = ballot.close(now).map_err(ballot_error)?;
+        let openings = BTreeMap::from([(start.members.me(), self.presigned.opening()), (party, peer_offer.opening)]);
         let presignatures = self.presigned.open(&openings).map_err(SessionError::Fault)?;
-        release::compute(certified, presignatures, &start.share, start.claimed.permit().subject())
+        release::compute(certified, presignatures, &start.share, start.reserved.permit().subject())
             .map_err(SessionError::Fault)
     }
 }
@@ -105,13 +105,13 @@ impl Voted {
 pub(crate) async fn record_failure(host: &impl Host, failure: Failure) -> Result<Refusal, Refusal> {
     host.note_failure(&failure);
     let ban = failure.ban();
-    host.commit(failure.step).await.inspect_err(|_| ban.into_iter().for_each(|ban| host.keep_writing(ban)))?;
+    host.commit(failure.batch).await.inspect_err(|_| ban.into_iter().for_each(|ban| host.retry_ban_write(ban)))?;
     Ok(failure.refusal)
 }
 
 /// Concatenates two write batches.
-pub(crate) fn together(mut first: Step, then: Step) -> Step {
-    first.writes.extend(then.writes);
-    first.leaves.extend(then.leaves);
+pub(crate) fn concat_batches(mut first: WriteBatch, second: WriteBatch) -> WriteBatch {
+    first.writes.extend(second.writes);
+    first.log_entries.extend(second.log_entries);
     first
 }

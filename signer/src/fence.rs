@@ -6,22 +6,22 @@
 use std::fmt;
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::merkle::verify_consistency;
-use tally_domain::boot::{BootCert, Statement};
+use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::PeerHead;
-use tally_domain::restored::{Acceptance, LastLeaf, STARTS_MAX, Start, StartBody};
+use tally_domain::restored::{Acceptance, LastLogEntry, STARTS_MAX, Start, StartBody};
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, Incarnation, NodeName, UnixMillis};
 
 /// A node's own signatures, as stored by a peer.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Signed {
+pub struct SignedState {
     /// Checkpoint of the longest log that the peer has accepted as the node's; empty if there is none.
     #[prost(string, tag = "1")]
     pub checkpoint: String,
-    /// The highest [`LastLeaf`].
+    /// The highest [`LastLogEntry`].
     #[prost(message, optional, tag = "2")]
-    pub leaf: Option<Statement>,
+    pub entry: Option<SignedMessage>,
     /// The boot certificate of the node's last start, and that of a conflicting start if one was seen.
     #[prost(message, repeated, tag = "3")]
     pub boot_certs: Vec<Envelope>,
@@ -29,49 +29,49 @@ pub struct Signed {
 
 /// A node's record of a peer, besides [`PeerHead`] and the peer's last start.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Kept {
+pub struct PeerRecord {
     /// The peer's own signatures.
     #[prost(message, required, tag = "1")]
-    pub signed: Signed,
+    pub signed: SignedState,
     /// Its last starts, oldest first, at most [`STARTS_MAX`].
     #[prost(message, repeated, tag = "2")]
     pub starts: Vec<StartBody>,
     /// The [`Acceptance`] of this node's operator, until the peer has it in its log.
     #[prost(bytes = "vec", tag = "3")]
-    pub accepted: Vec<u8>,
+    pub pending_acceptance: Vec<u8>,
     /// Digest of the last acceptance of this node by the peer's operator, which is in this node's log.
     #[prost(bytes = "vec", tag = "4")]
-    pub heard: Vec<u8>,
+    pub received_acceptance: Vec<u8>,
     /// The peer has presented this node's own signature over state that this node lacks, and the peer's operator has
     /// not accepted the loss.
     #[prost(bool, tag = "5")]
     pub ahead: bool,
     /// The peer's operator has accepted this node since the node last detected a rollback.
     #[prost(bool, tag = "6")]
-    pub agrees: bool,
+    pub has_accepted: bool,
 }
 
-/// The parts of [`Signed`] whose signatures verify.
+/// The parts of [`SignedState`] whose signatures verify.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VerifiedSignatures {
     /// The longest log.
     pub log: Option<Checkpoint>,
     /// The highest audit log entry, with the certificate of the start in which it was the last one.
-    pub leaf: Option<(BootCert, LastLeaf)>,
+    pub entry: Option<(BootCert, LastLogEntry)>,
     /// The boot certificates of the node's starts.
     pub starts: Vec<BootCert>,
 }
 
-impl Signed {
+impl SignedState {
     /// Checks every signature, and leaves out what `node` has not signed.
-    pub fn open(&self, node: &NodeName, roster: &Roster) -> VerifiedSignatures {
+    pub fn verify(&self, node: &NodeName, roster: &Roster) -> VerifiedSignatures {
         let Some(in_roster) = roster.node(node) else { return VerifiedSignatures::default() };
         let origin = origin(&roster.cluster, node);
-        let leaf = self.leaf.as_ref().and_then(|leaf| LastLeaf::open(leaf, roster).ok());
-        let starts = self.boot_certs.iter().filter_map(|cert| BootCert::open(cert, roster).ok());
+        let entry = self.entry.as_ref().and_then(|entry| LastLogEntry::verify(entry, roster).ok());
+        let starts = self.boot_certs.iter().filter_map(|cert| BootCert::verify(cert, roster).ok());
         VerifiedSignatures {
-            log: Checkpoint::open(&self.checkpoint, &origin, &origin, &in_roster.identity).ok(),
-            leaf: leaf.filter(|(cert, _)| cert.node == *node),
+            log: Checkpoint::verify(&self.checkpoint, &origin, &origin, &in_roster.identity).ok(),
+            entry: entry.filter(|(cert, _)| cert.node == *node),
             starts: starts.filter(|cert| cert.node == *node).collect(),
         }
     }
@@ -85,7 +85,7 @@ pub struct CurrentState {
     /// The number of audit log entries.
     pub size: u64,
     /// The hash of the entry at the signed index, if it exists.
-    pub leaf: Option<Digest>,
+    pub entry: Option<Digest>,
     /// The root hash at the signed log size, if the log is that long.
     pub root: Option<Digest>,
 }
@@ -96,9 +96,9 @@ pub enum LostState {
     /// A different start, numbered the same as the current one or higher.
     Start(Incarnation),
     /// An audit log with this many entries.
-    Leaves(u64),
+    Entries(u64),
     /// The audit log entry at this index, which now differs.
-    Leaf(u64),
+    Entry(u64),
     /// The audit log prefix of this length, which now differs.
     Log(u64),
 }
@@ -107,8 +107,8 @@ impl fmt::Display for LostState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start(Incarnation(start)) => write!(f, "incarnation {start}, which differs from the running one"),
-            Self::Leaves(size) => write!(f, "an audit log of {size} entries"),
-            Self::Leaf(index) => write!(f, "a different audit log entry at index {index}"),
+            Self::Entries(size) => write!(f, "an audit log of {size} entries"),
+            Self::Entry(index) => write!(f, "a different audit log entry at index {index}"),
             Self::Log(size) => write!(f, "an audit log whose first {size} entries differ"),
         }
     }
@@ -121,16 +121,16 @@ pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Optio
     if let Some(cert) = signed.starts.iter().find(other) {
         return Some(LostState::Start(cert.incarnation));
     }
-    if let Some((_, leaf)) = &signed.leaf {
-        if leaf.index >= own.size {
-            return Some(LostState::Leaves(leaf.index + 1));
+    if let Some((_, entry)) = &signed.entry {
+        if entry.index >= own.size {
+            return Some(LostState::Entries(entry.index + 1));
         }
-        if own.leaf != Some(leaf.hash) {
-            return Some(LostState::Leaf(leaf.index));
+        if own.entry != Some(entry.hash) {
+            return Some(LostState::Entry(entry.index));
         }
     }
     match &signed.log {
-        Some(log) if log.size > own.size => Some(LostState::Leaves(log.size)),
+        Some(log) if log.size > own.size => Some(LostState::Entries(log.size)),
         Some(log) if own.root != Some(log.root) => Some(LostState::Log(log.size)),
         _ => None,
     }
@@ -138,7 +138,7 @@ pub fn find_lost_state(signed: &VerifiedSignatures, own: &CurrentState) -> Optio
 
 /// Proves that an audit log extends the one that the peer last saw.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proof {
+pub struct ConsistencyProof {
     /// The log size that the peer last saw, as far as the node knows.
     pub from: u64,
     /// RFC 6962 consistency proof.
@@ -146,7 +146,7 @@ pub struct Proof {
 }
 
 /// The content of a heartbeat.
-pub struct GreetingContent<'a> {
+pub struct HeartbeatContent<'a> {
     /// The boot certificate of the sender's current start.
     pub cert: &'a BootCert,
     /// The earlier starts, according to the sender.
@@ -154,14 +154,14 @@ pub struct GreetingContent<'a> {
     /// The sender's audit log checkpoint.
     pub log: &'a Checkpoint,
     /// `None` if the sender does not support proofs, or if the peer was unreachable for a very long time.
-    pub proof: Option<&'a Proof>,
+    pub proof: Option<&'a ConsistencyProof>,
 }
 
 /// The result of checking a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GreetingVerdict {
+pub enum HeartbeatVerdict {
     /// The heartbeat covers all known state. Store it.
-    Good,
+    Consistent,
     /// The heartbeat may be valid, but the node has yet to prove that its log extends the known one. Keep the known
     /// one.
     Unproven,
@@ -175,27 +175,27 @@ pub enum GreetingVerdict {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceReason {
     /// One start has two keys, so one of them belongs to a clone of the node.
-    Copy,
+    Cloned,
     /// The node has resumed from the state of an earlier start.
     EarlierStart,
     /// Audit log entries are missing.
-    Shorter,
+    LogTruncated,
     /// Audit log entries have changed.
-    OtherLog,
+    LogDiverged,
 }
 
 impl fmt::Display for FenceReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Copy => "the node has two boot keys for one incarnation, so a copy of it is running",
+            Self::Cloned => "the node has two boot keys for one incarnation, so a copy of it is running",
             Self::EarlierStart => "the node resumed from the state of an earlier incarnation",
-            Self::Shorter => "the node's audit log is shorter than before",
-            Self::OtherLog => "the node's audit log has diverged from the one seen before",
+            Self::LogTruncated => "the node's audit log is shorter than before",
+            Self::LogDiverged => "the node's audit log has diverged from the one seen before",
         })
     }
 }
 
-impl Kept {
+impl PeerRecord {
     /// The start that is known under this number, with its key.
     fn start(&self, incarnation: Incarnation) -> Option<Start> {
         let start = self.starts.iter().rev().find(|start| start.incarnation == incarnation.0)?;
@@ -203,48 +203,48 @@ impl Kept {
     }
 
     /// Checks a heartbeat against the peer's known history: its last start, its longest log, and this record.
-    pub fn judge(
+    pub fn evaluate(
         &self,
         roster: &Roster,
         last: Option<Incarnation>,
         head: Option<&PeerHead>,
-        shown: &GreetingContent<'_>,
-    ) -> GreetingVerdict {
-        let GreetingContent { cert, earlier, log, proof } = shown;
+        heartbeat: &HeartbeatContent<'_>,
+    ) -> HeartbeatVerdict {
+        let HeartbeatContent { cert, earlier, log, proof } = heartbeat;
         let other = |start: &Start| self.start(start.incarnation).is_some_and(|known| known != *start);
         if earlier.iter().any(other) {
-            return GreetingVerdict::Fence(FenceReason::EarlierStart);
+            return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
         }
         match self.start(cert.incarnation) {
-            Some(known) if known != Start::of(cert) => return GreetingVerdict::Fence(FenceReason::Copy),
-            Some(_) if last.is_some_and(|last| cert.incarnation < last) => return GreetingVerdict::Late,
+            Some(known) if known != Start::of(cert) => return HeartbeatVerdict::Fence(FenceReason::Cloned),
+            Some(_) if last.is_some_and(|last| cert.incarnation < last) => return HeartbeatVerdict::Late,
             None if last.is_some_and(|last| cert.incarnation < last) => {
-                return GreetingVerdict::Fence(FenceReason::EarlierStart);
+                return HeartbeatVerdict::Fence(FenceReason::EarlierStart);
             }
             _ => {}
         }
         // Within one start, a vote may overtake a heartbeat that was signed before it.
-        let leaf = self.signed.leaf.as_ref().and_then(|leaf| LastLeaf::open(leaf, roster).ok());
-        let goes_on = leaf.is_none_or(|(of, leaf)| of.incarnation >= cert.incarnation || log.size > leaf.index);
+        let entry = self.signed.entry.as_ref().and_then(|entry| LastLogEntry::verify(entry, roster).ok());
+        let covers_last_entry = entry.is_none_or(|(of, entry)| of.incarnation >= cert.incarnation || log.size > entry.index);
         let Some(head) = head else {
-            return if goes_on { GreetingVerdict::Good } else { GreetingVerdict::Fence(FenceReason::Shorter) };
+            return if covers_last_entry { HeartbeatVerdict::Consistent } else { HeartbeatVerdict::Fence(FenceReason::LogTruncated) };
         };
-        if !goes_on || log.size < head.size {
-            return GreetingVerdict::Fence(FenceReason::Shorter);
+        if !covers_last_entry || log.size < head.size {
+            return HeartbeatVerdict::Fence(FenceReason::LogTruncated);
         }
         if log.size == head.size {
             return if log.root == head.root {
-                GreetingVerdict::Good
+                HeartbeatVerdict::Consistent
             } else {
-                GreetingVerdict::Fence(FenceReason::OtherLog)
+                HeartbeatVerdict::Fence(FenceReason::LogDiverged)
             };
         }
         match proof {
-            None => GreetingVerdict::Good,
-            Some(proof) if proof.from != head.size => GreetingVerdict::Unproven,
+            None => HeartbeatVerdict::Consistent,
+            Some(proof) if proof.from != head.size => HeartbeatVerdict::Unproven,
             Some(proof) => match verify_consistency(head.size, &head.root, log.size, &log.root, &proof.hashes) {
-                Ok(()) => GreetingVerdict::Good,
-                Err(_) => GreetingVerdict::Fence(FenceReason::OtherLog),
+                Ok(()) => HeartbeatVerdict::Consistent,
+                Err(_) => HeartbeatVerdict::Fence(FenceReason::LogDiverged),
             },
         }
     }
@@ -255,7 +255,7 @@ impl Kept {
     }
 
     /// Records a start, unless its number is already known.
-    pub fn keep_start(&mut self, start: Start) {
+    pub fn record_start(&mut self, start: Start) {
         if self.start(start.incarnation).is_none() {
             self.starts.push(start.into());
             self.starts.sort_by_key(|start| start.incarnation);
@@ -264,20 +264,20 @@ impl Kept {
     }
 
     /// Records a heartbeat's start and the earlier ones, whose first heartbeats may still be in transit.
-    pub fn keep_greeted(&mut self, cert: &BootCert, envelope: &Envelope, earlier: &[Start]) {
+    pub fn record_heartbeat(&mut self, cert: &BootCert, envelope: &Envelope, earlier: &[Start]) {
         if self.start(cert.incarnation).is_none() {
             earlier
                 .iter()
                 .filter(|start| start.incarnation < cert.incarnation)
-                .for_each(|start| self.keep_start(*start));
-            self.keep_start(Start::of(cert));
+                .for_each(|start| self.record_start(*start));
+            self.record_start(Start::of(cert));
             self.signed.boot_certs = vec![envelope.clone()];
         }
     }
 
     /// Records the certificate of a start that conflicts with the last one. It is sent to both nodes that run under the
     /// name.
-    pub fn keep_other_start(&mut self, envelope: &Envelope) {
+    pub fn record_conflicting_start(&mut self, envelope: &Envelope) {
         self.signed.boot_certs.truncate(1);
         if !self.signed.boot_certs.contains(envelope) {
             self.signed.boot_certs.push(envelope.clone());
@@ -286,11 +286,11 @@ impl Kept {
 
     /// Builds an operator's acceptance of a peer, which acknowledges that the peer may have lost all its known state.
     pub fn acceptance(&self, node: &NodeName, head: Option<&PeerHead>, at: UnixMillis) -> Acceptance {
-        let leaf = self.signed.leaf.as_ref().and_then(LastLeaf::read_unverified);
-        let by_leaf = leaf.map_or(0, |leaf| leaf.index.saturating_add(1));
+        let entry = self.signed.entry.as_ref().and_then(LastLogEntry::read_unverified);
+        let by_entry = entry.map_or(0, |entry| entry.index.saturating_add(1));
         Acceptance {
             node: node.clone(),
-            leaves: by_leaf.max(head.map_or(0, |head| head.size)),
+            entries_seen: by_entry.max(head.map_or(0, |head| head.size)),
             starts: self.starts(),
             at,
         }
@@ -300,11 +300,11 @@ impl Kept {
 /// Whether a node that detected its own rollback may resume. It may if no remaining peer has seen later state of it. It
 /// also may if the node and the peers whose operators have accepted it form a majority. The other peers still refuse it
 /// until their operators accept it too.
-pub fn may_resume<'a>(peers: impl Iterator<Item = &'a Kept>, nodes: usize) -> bool {
+pub fn may_resume<'a>(peers: impl Iterator<Item = &'a PeerRecord>, nodes: usize) -> bool {
     let (mut ahead, mut agree) = (0, 0);
     for peer in peers {
         ahead += usize::from(peer.ahead);
-        agree += usize::from(peer.agrees);
+        agree += usize::from(peer.has_accepted);
     }
     ahead == 0 || agree > 0 && 2 * (agree + 1) > nodes
 }

@@ -8,14 +8,14 @@ mod ledger;
 
 pub use ledger::Freezes;
 
-use crate::admit::{Opened, check_bundle_version, check_times};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
-use crate::request::{Ask, Permit, Started};
+use crate::request::{Operation, Permit, ClearedPermit};
 use prost::Message as _;
-use tally_audit::event::What;
-use tally_domain::boot::{BootCert, Statement};
+use tally_audit::event::EventBody;
+use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
-use tally_domain::ports::store::{FreezeWrite, Step, Write};
+use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{
     Action, Freeze, FreezeId, FreezeName, Intent, KeyName, NodeName, Purpose, Reason, Refusal, Scope, Tenant,
@@ -25,12 +25,12 @@ use tally_policy::{Bundle, PolicyAction};
 
 /// Guards a write batch, so that the store rejects it if the key is frozen at commit time.
 #[must_use]
-pub fn unless_frozen(mut step: Step, key: &KeyName) -> Step {
-    step.writes.insert(0, Write::Freeze(FreezeWrite::Unfrozen { key: key.clone() }));
-    step
+pub fn unless_frozen(mut batch: WriteBatch, key: &KeyName) -> WriteBatch {
+    batch.writes.insert(0, Write::Freeze(FreezeWrite::NotFrozen { key: key.clone() }));
+    batch
 }
 
-impl Ask for FreezeSpec {
+impl Operation for FreezeSpec {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Freeze(&self.scope)
     }
@@ -40,31 +40,31 @@ impl Ask for FreezeSpec {
     }
 }
 
-impl Started<FreezeSpec> {
+impl ClearedPermit<FreezeSpec> {
     /// Makes the freeze. A node passes [`FreezeId::of_intent`] as its id.
-    pub fn freeze(self, id: FreezeId, boot: &BootIdentity, now: UnixMillis) -> Frozen {
-        let (scope, intent) = (self.ask().scope.clone(), self.opened().digest());
+    pub fn freeze(self, id: FreezeId, boot: &BootIdentity, now: UnixMillis) -> SignedFreeze {
+        let (scope, intent) = (self.operation().scope.clone(), self.verified().digest());
         let freeze = Freeze { cluster: boot.cluster.clone(), scope, id, intent, time: now };
-        let statement = freeze.sign(boot.key(), boot.cert());
-        Frozen { by: boot.node.clone(), freeze, statement }
+        let message = freeze.sign(boot.key(), boot.cert());
+        SignedFreeze { by: boot.node.clone(), freeze, message }
     }
 }
 
 /// A freeze with the signed message of the node that imposed it. The message is verified or is this node's own.
 #[derive(Debug, Clone)]
-pub struct Frozen {
+pub struct SignedFreeze {
     /// The node that imposed the freeze.
     pub by: NodeName,
     /// Its content.
     pub freeze: Freeze,
     /// The node's signed message.
-    pub statement: Statement,
+    pub message: SignedMessage,
 }
 
-impl Frozen {
+impl SignedFreeze {
     /// Whether the machine that imposed the freeze is no longer a member of the cluster.
     pub fn is_former(&self, roster: &Roster) -> bool {
-        self.statement.boot_cert.as_ref().is_some_and(|cert| BootCert::open(cert, roster).is_err())
+        self.message.boot_cert.as_ref().is_some_and(|cert| BootCert::verify(cert, roster).is_err())
     }
 
     /// Its name: the node that made it, and its id.
@@ -73,15 +73,15 @@ impl Frozen {
     }
 
     /// Returns the write batch that enforces and logs the freeze on this node.
-    pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let write = FreezeWrite::Put {
             name: self.name(),
             scope: self.freeze.scope.clone(),
-            statement: self.statement.encode_to_vec(),
+            message: self.message.encode_to_vec(),
             at: now,
         };
-        let leaf = boot.leaf(now, What::Frozen { statement: self.statement.clone() });
-        Step { writes: vec![Write::Freeze(write)], leaves: vec![leaf] }
+        let entry = boot.log_entry(now, EventBody::Frozen { message: self.message.clone() });
+        WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
     }
 }
 
@@ -90,18 +90,18 @@ impl Frozen {
 /// # Errors
 /// A [`Refusal`].
 pub fn admit_freeze(
-    opened: Opened,
+    verified: VerifiedIntent,
     owner: Option<&Tenant>,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<FreezeSpec>, Refusal> {
-    let spec = FreezeSpec::from_bytes(opened.intent().order(Action::Freeze)?)?;
-    check_scope(opened.intent(), &spec.scope, owner, bundle, now)?;
-    Permit::decide(opened, spec, me, bundle, now)
+    let spec = FreezeSpec::from_bytes(verified.intent().order(Action::Freeze)?)?;
+    check_scope(verified.intent(), &spec.scope, owner, bundle, now)?;
+    Permit::decide(verified, spec, me, bundle, now)
 }
 
-impl Ask for UnfreezeSpec {
+impl Operation for UnfreezeSpec {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Unfreeze(&self.scope)
     }
@@ -111,19 +111,19 @@ impl Ask for UnfreezeSpec {
     }
 }
 
-impl Started<UnfreezeSpec> {
+impl ClearedPermit<UnfreezeSpec> {
     /// Returns this node's signed unfreeze vote, and the write batch that must be durable before the vote is sent.
-    pub fn sign_statement(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
-        let (intent, lifts) = (self.opened().digest(), self.ask().lifts.clone());
+    pub fn sign_vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
+        let (intent, lifts) = (self.verified().digest(), self.operation().lifts.clone());
         let unfreeze = Unfreeze { cluster: boot.cluster.clone(), intent, lifts };
-        let statement = unfreeze.sign(boot.key(), boot.cert());
-        let leaf = boot.leaf(now, What::Unfreezing { statement: statement.clone() });
-        (statement, Step { writes: Vec::new(), leaves: vec![leaf] })
+        let message = unfreeze.sign(boot.key(), boot.cert());
+        let entry = boot.log_entry(now, EventBody::UnfreezeVoted { message: message.clone() });
+        (message, WriteBatch { writes: Vec::new(), log_entries: vec![entry] })
     }
 
     /// Whether a node's unfreeze vote is for exactly this intent and these freezes.
     pub fn matches(&self, unfreeze: &Unfreeze) -> bool {
-        unfreeze.intent == self.opened().digest() && unfreeze.lifts == self.ask().lifts
+        unfreeze.intent == self.verified().digest() && unfreeze.lifts == self.operation().lifts
     }
 }
 
@@ -134,17 +134,17 @@ impl Started<UnfreezeSpec> {
 /// A [`Refusal`]; `FREEZE_NOT_FOUND` for a freeze that this node does not know or that has another scope: the rules
 /// decided about the intent's scope only.
 pub fn admit_unfreeze(
-    opened: Opened,
+    verified: VerifiedIntent,
     owner: Option<&Tenant>,
     freezes: &Freezes,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<UnfreezeSpec>, Refusal> {
-    let spec = UnfreezeSpec::from_bytes(opened.intent().order(Action::Unfreeze)?)?;
-    check_scope(opened.intent(), &spec.scope, owner, bundle, now)?;
-    let permit = Permit::decide(opened, spec, me, bundle, now)?;
-    let UnfreezeSpec { scope, lifts } = permit.ask();
+    let spec = UnfreezeSpec::from_bytes(verified.intent().order(Action::Unfreeze)?)?;
+    check_scope(verified.intent(), &spec.scope, owner, bundle, now)?;
+    let permit = Permit::decide(verified, spec, me, bundle, now)?;
+    let UnfreezeSpec { scope, lifts } = permit.operation();
     if let Some(unknown) = lifts.iter().find(|name| !freezes.is_lifted(name) && freezes.scope(name) != Some(scope)) {
         return Err(Refusal::new(Reason::FreezeNotFound)
             .with("frozen_by", unknown.by.as_str())
@@ -154,15 +154,15 @@ pub fn admit_unfreeze(
 }
 
 /// Returns the write batch that lifts the freezes on this node and logs it.
-pub fn lift_step(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &BootIdentity, now: UnixMillis) -> Step {
+pub fn unfreeze_batch(unfreeze: &Unfreeze, certificate: &UnfreezeCertificate, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let write = FreezeWrite::Lift {
         intent: unfreeze.intent,
         lifts: unfreeze.lifts.clone(),
         certificate: certificate.encode_to_vec(),
         at: now,
     };
-    let leaf = boot.leaf(now, What::Unfrozen { certificate: certificate.clone() });
-    Step { writes: vec![Write::Freeze(write)], leaves: vec![leaf] }
+    let entry = boot.log_entry(now, EventBody::Unfrozen { certificate: certificate.clone() });
+    WriteBatch { writes: vec![Write::Freeze(write)], log_entries: vec![entry] }
 }
 
 /// Checks a request that uses no key. It must have the fixed purpose, name `key`, and be valid now.

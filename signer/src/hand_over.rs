@@ -13,14 +13,14 @@ mod take;
 mod tell;
 
 pub use names::CertifiedKey;
-pub use take::Stop;
-pub use tell::{PAGE_ROWS, tell};
+pub use take::KeyControl;
+pub use tell::{PAGE_ROWS, build_page};
 
 use crate::boot::BootIdentity;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tally_audit::event::What;
-use tally_domain::ports::store::{HandOverWrite, Step, Store, TellerRow, Write};
+use tally_audit::event::EventBody;
+use tally_domain::ports::store::{StateSyncWrite, WriteBatch, Store, SyncSourceRow, Write};
 use tally_domain::quorum::{self, Quorum};
 use tally_domain::roster::Roster;
 use tally_domain::{KeyName, NodeName, Reason, Refusal, UnixMillis};
@@ -28,7 +28,7 @@ use tally_policy::Bundle;
 
 /// The node services that a new machine needs for state sync.
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
-pub trait LearnerHost {
+pub trait SyncHost {
     /// This node's identity for the current start.
     fn boot(&self) -> &BootIdentity;
     /// This node's clock.
@@ -38,11 +38,11 @@ pub trait LearnerHost {
     /// Reads this node's disk.
     fn read<T>(&self, read: impl FnOnce(&dyn Store) -> T) -> T;
     /// Makes a write batch durable.
-    async fn commit(&self, step: Step) -> Result<(), Refusal>;
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
     /// Asks a sync source for the page that begins at `cursor`. See [`tell`].
-    async fn fetch(&self, teller: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal>;
+    async fn fetch(&self, sync_source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal>;
     /// Verifies and stores a signed message, as if the sync source had announced it.
-    async fn keep(&self, teller: &NodeName, stop: Stop) -> Result<(), Refusal>;
+    async fn store_control(&self, sync_source: &NodeName, control: KeyControl) -> Result<(), Refusal>;
     /// A key's record has become durable.
     fn note_key(&self, key: CertifiedKey);
     /// Warns operators that the sync sources' certificates prove no record for a key name. The name stays taken.
@@ -52,15 +52,15 @@ pub trait LearnerHost {
 /// Returns the write to include in the first write batch of each start, or `None` for a founding node. Only the signed
 /// roster decides, so neither configuration nor an empty disk lets a new machine pass for a founder.
 pub fn begin(roster: &Roster, me: &NodeName) -> Option<Write> {
-    let needed = u32::try_from(quorum::tellers(roster, me)?.votes()).unwrap_or(u32::MAX);
-    Some(Write::HandOver(HandOverWrite::Begin { needed }))
+    let needed = u32::try_from(quorum::sync_sources(roster, me)?.votes()).unwrap_or(u32::MAX);
+    Some(Write::StateSync(StateSyncWrite::Begin { needed }))
 }
 
 /// A new machine's state sync progress.
 #[derive(Debug, Clone)]
-pub struct Progress {
+pub struct SyncProgress {
     /// The progress of each eligible sync source.
-    pub tellers: Vec<TellerRow>,
+    pub sync_sources: Vec<SyncSourceRow>,
     /// The quorum of sources that must complete.
     pub quorum: Quorum,
     /// The sources that are signers. All of them must complete, because a request that is charged to no limit is known
@@ -68,13 +68,13 @@ pub struct Progress {
     pub signers: BTreeSet<NodeName>,
 }
 
-impl Progress {
+impl SyncProgress {
     /// Reads the progress. Returns `None` for a founding node, or if state sync has finished.
     ///
     /// # Errors
     /// `STORAGE`; `TAMPERED` if the store is a new machine's, and the roster lists a founder.
     pub fn read(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Option<Self>, Refusal> {
-        if store.hand_over()?.is_none_or(|row| row.finished) {
+        if store.state_sync()?.is_none_or(|row| row.finished) {
             return Ok(None);
         }
         Self::of_new_machine(store, roster, me).map(Some)
@@ -83,32 +83,32 @@ impl Progress {
     /// Reads the progress of a machine that is not a founder, even if state sync has finished.
     ///
     /// # Errors
-    /// As [`Progress::read`].
+    /// As [`SyncProgress::read`].
     pub fn of_new_machine(store: &dyn Store, roster: &Roster, me: &NodeName) -> Result<Self, Refusal> {
-        let (quorum, rows) = (quorum::tellers(roster, me).ok_or(Reason::Tampered)?, store.tellers()?);
+        let (quorum, rows) = (quorum::sync_sources(roster, me).ok_or(Reason::Tampered)?, store.sync_sources()?);
         let row = |name: &NodeName| {
-            rows.iter().find(|row| row.teller == *name).cloned().unwrap_or_else(|| TellerRow::new(name.clone()))
+            rows.iter().find(|row| row.sync_source == *name).cloned().unwrap_or_else(|| SyncSourceRow::new(name.clone()))
         };
-        let tellers = quorum.voters().iter().map(row).collect();
+        let sync_sources = quorum.voters().iter().map(row).collect();
         let signers = roster.signers().map(|n| n.name.clone()).filter(|n| quorum.voters().contains(n)).collect();
-        Ok(Self { tellers, quorum, signers })
+        Ok(Self { sync_sources, quorum, signers })
     }
 
     /// The sync sources that have sent all their pages.
-    pub fn done(&self) -> BTreeSet<NodeName> {
-        self.tellers.iter().filter(|row| row.is_done()).map(|row| row.teller.clone()).collect()
+    pub fn completed_sources(&self) -> BTreeSet<NodeName> {
+        self.sync_sources.iter().filter(|row| row.is_done()).map(|row| row.sync_source.clone()).collect()
     }
 
     /// Whether enough sources have completed.
-    pub fn is_enough(&self) -> bool {
-        let done = self.done();
-        self.quorum.reached(&done) && self.signers.is_subset(&done)
+    pub fn is_complete(&self) -> bool {
+        let completed_sources = self.completed_sources();
+        self.quorum.reached(&completed_sources) && self.signers.is_subset(&completed_sources)
     }
 }
 
-fn progress(host: &impl LearnerHost) -> Result<Option<Progress>, Refusal> {
+fn progress(host: &impl SyncHost) -> Result<Option<SyncProgress>, Refusal> {
     let bundle = host.bundle();
-    host.read(|store| Progress::read(store, bundle.roster(), &host.boot().node))
+    host.read(|store| SyncProgress::read(store, bundle.roster(), &host.boot().node))
 }
 
 /// Fetches a sync source's next page, and stores it in one write batch with the next cursor. Returns false and does
@@ -116,20 +116,20 @@ fn progress(host: &impl LearnerHost) -> Result<Option<Progress>, Refusal> {
 ///
 /// # Errors
 /// The source's error, `PROTOCOL_VIOLATION`, `CLOCK_SKEW` or `STORAGE`. A retry resumes at the same page.
-pub async fn learn_page(host: &impl LearnerHost, teller: &NodeName) -> Result<bool, Refusal> {
-    let wanted = || -> Result<_, Refusal> {
-        let open = progress(host)?.filter(|progress| !progress.is_enough());
-        Ok(open.and_then(|progress| progress.tellers.into_iter().find(|row| row.teller == *teller)))
+pub async fn sync_page(host: &impl SyncHost, sync_source: &NodeName) -> Result<bool, Refusal> {
+    let pending_source = || -> Result<_, Refusal> {
+        let unfinished = progress(host)?.filter(|progress| !progress.is_complete());
+        Ok(unfinished.and_then(|progress| progress.sync_sources.into_iter().find(|row| row.sync_source == *sync_source)))
     };
-    let Some(cursor) = wanted()?.and_then(|row| row.next) else { return Ok(false) };
-    let page = host.fetch(teller, cursor.clone()).await?;
+    let Some(cursor) = pending_source()?.and_then(|row| row.next) else { return Ok(false) };
+    let page = host.fetch(sync_source, cursor.clone()).await?;
     // Another machine may have replaced the sync source in the meantime.
-    let Some(before) = wanted()?.filter(|row| row.next == Some(cursor)) else { return Ok(false) };
-    let (stops, writes) = take::take(&page, before, &host.bundle(), host.now())?;
-    for stop in stops {
-        host.keep(teller, stop).await?;
+    let Some(before) = pending_source()?.filter(|row| row.next == Some(cursor)) else { return Ok(false) };
+    let (controls, writes) = take::decode_page(&page, before, &host.bundle(), host.now())?;
+    for control in controls {
+        host.store_control(sync_source, control).await?;
     }
-    host.commit(Step { writes, leaves: Vec::new() }).await?;
+    host.commit(WriteBatch { writes, log_entries: Vec::new() }).await?;
     Ok(true)
 }
 
@@ -138,14 +138,14 @@ pub async fn learn_page(host: &impl LearnerHost, teller: &NodeName) -> Result<bo
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`. A retry continues with the remaining keys.
-pub async fn finish(host: &impl LearnerHost) -> Result<bool, Refusal> {
+pub async fn finish(host: &impl SyncHost) -> Result<bool, Refusal> {
     let Some(progress) = progress(host)? else { return Ok(true) };
-    if !progress.is_enough() {
+    if !progress.is_complete() {
         return Ok(false);
     }
-    let tellers = progress.done();
-    names::settle(host, &tellers).await?;
-    let leaf = host.boot().leaf(host.now(), What::HandedOver { tellers: tellers.into_iter().collect() });
-    host.commit(Step { writes: vec![Write::HandOver(HandOverWrite::Finish)], leaves: vec![leaf] }).await?;
+    let sync_sources = progress.completed_sources();
+    names::resolve(host, &sync_sources).await?;
+    let entry = host.boot().log_entry(host.now(), EventBody::StateSynced { sync_sources: sync_sources.into_iter().collect() });
+    host.commit(WriteBatch { writes: vec![Write::StateSync(StateSyncWrite::Finish)], log_entries: vec![entry] }).await?;
     Ok(true)
 }

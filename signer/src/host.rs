@@ -2,19 +2,19 @@
 //! `tallyd` implements it with tokio, gRPC and SQLite, and `tally-sim` with packets, a journal and a seed
 //! (`docs/adr/0018-leader-and-member-over-a-port.md`).
 
-use crate::admit::{Opened, Permit, Subject};
+use crate::admit::{VerifiedIntent, Permit, SignRequest};
 use crate::boot::BootIdentity;
 use crate::claims::holds::Holds;
-use crate::claims::lines::Lines;
+use crate::claims::lines::LimitBuckets;
 use crate::freeze::Freezes;
 use crate::presign::Pool;
 use crate::session::{Failure, Members};
 use rand_core::Rng;
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::bound::BoundRequest;
+use tally_domain::bound::InheritedRequest;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::{AttemptRow, BanRow, Step, Write};
+use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
@@ -23,7 +23,7 @@ use tally_policy::Bundle;
 pub type SessionKey = [u8; 16];
 
 /// A threshold key's record, and its state at this node.
-pub type KnownKey = (Arc<KeyRecord>, KeyState);
+pub type KeyWithState = (Arc<KeyRecord>, KeyState);
 
 /// A node's clock, memory, disk and audit log. The host may drop a future at any `await`, so every node resource that
 /// the future holds is released on drop.
@@ -32,7 +32,7 @@ pub trait Host {
     /// An exclusive lock on a request at this node.
     type Guard;
     /// An open session's inbox.
-    type Seat;
+    type Inbox;
 
     /// This node's identity for the current start.
     fn boot(&self) -> &Arc<BootIdentity>;
@@ -52,7 +52,7 @@ pub trait Host {
     /// The freezes on this node's disk.
     fn freezes(&self) -> Arc<Freezes>;
     /// A threshold key.
-    fn key(&self, name: &KeyName) -> Option<KnownKey>;
+    fn key(&self, name: &KeyName) -> Option<KeyWithState>;
     /// This node's share of a key.
     async fn share(&self, record: &KeyRecord) -> Result<Arc<KeyShare>, Refusal>;
     /// The presignatures that were made ahead of time.
@@ -62,46 +62,46 @@ pub trait Host {
     /// Handles the failure of an attempt without a session. Enforces its ban, if any, and notifies operators.
     fn note_failure(&self, failure: &Failure);
     /// Retries the failed write of such an attempt's ban in the background, until it succeeds.
-    fn keep_writing(&self, ban: BanRow);
+    fn retry_ban_write(&self, ban: BanRow);
     /// Whether this node has banned a peer for a key.
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool;
     /// Whether this node has fenced a peer that was restored from an older copy.
     fn is_fenced(&self, peer: &NodeName) -> bool;
 
     /// The charges of a signature on the limits.
-    fn charges(&self, bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusal>;
+    fn charges(&self, bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal>;
     /// The reservations that this node has voted for.
-    fn lines(&self) -> &impl Lines;
+    fn buckets(&self) -> &impl LimitBuckets;
     /// The reservations that its sessions are about to vote for.
     fn holds(&self) -> Arc<Holds>;
 
     /// Locks a request, unless another task holds the lock.
-    fn try_take(&self, intent: &Intent) -> Option<Self::Guard>;
+    fn try_lock(&self, intent: &Intent) -> Option<Self::Guard>;
     /// Opens a session's inbox.
-    fn open_seat(&self, session: SessionKey, members: &Members) -> Result<Self::Seat, Refusal>;
+    fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<Self::Inbox, Refusal>;
     /// Refuses with `SIGNERS` if the peer is [blocked](crate::checks) for these shares, or this node is shutting down.
-    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal>;
+    fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal>;
     /// Makes the session remove its pending-check marker from disk once its checks have a verdict. Returns the marker's
     /// ID.
-    fn mark(&self, seat: &mut Self::Seat, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal>;
+    fn mark_check_pending(&self, inbox: &mut Self::Inbox, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal>;
 
     /// The request's result, if it is on the disk; `REQUEST_ID_CONFLICT` if the id names another intent.
-    fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal>;
+    fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal>;
     /// This node's attempts at a request, in order.
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal>;
     /// The other nodes' commitments for a request, as received in state sync.
-    fn bound(&self, intent: &Intent) -> Result<Option<BoundRequest>, Refusal>;
+    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal>;
     /// Refuses with `CANCELLED` if the client has cancelled the request.
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal>;
     /// Makes a write batch durable.
-    async fn commit(&self, step: Step) -> Result<(), Refusal>;
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal>;
 
-    /// Builds the write batch that registers the request ID, logs a permit, and writes `also`.
-    fn permit_step(&self, permit: &Permit, origin: &Origin, also: Vec<Write>) -> Step;
-    /// Commits a write batch that contains a [`Host::permit_step`]. Logs the conflict if the store rejects it.
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, step: Step) -> Result<(), Refusal>;
+    /// Builds the write batch that registers the request ID, logs a permit, and writes `extra_writes`.
+    fn permit_batch(&self, permit: &Permit, origin: &Origin, extra_writes: Vec<Write>) -> WriteBatch;
+    /// Commits a write batch that contains a [`Host::permit_batch`]. Logs the conflict if the store rejects it.
+    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal>;
     /// Logs a refusal and returns it. If logging fails, returns that error instead.
-    async fn log_refusal(&self, opened: &Opened, origin: &Origin, refusal: Refusal) -> Refusal;
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal;
     /// Stores the approvals that a permit depends on. Fails with `REJECTED` if this node knows of a rejection.
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal>;
 }

@@ -2,19 +2,19 @@
 //! majority of nodes registers the key's name. A node registers a name only once, so two keys with the same name are
 //! never both active.
 
-use crate::admit::{Opened, check_bundle_version, check_times};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_times};
 use crate::boot::BootIdentity;
 use crate::freeze::Freezes;
-use crate::hsm_sign::must_be_home;
-use crate::request::{Ask, Permit, Started};
+use crate::hsm_sign::check_is_home;
+use crate::request::{Operation, Permit, ClearedPermit};
 use crate::tokens::{self, domain_facts};
 use crate::wrap;
 use prost::Message as _;
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::ObjectId;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{
     Action, Digest, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, Material, NodeName, Purpose, Reason, Refusal, UnixMillis,
@@ -33,7 +33,7 @@ pub enum RequestedKey {
         home: NodeName,
     },
     /// A token domain.
-    Tokens(Checked),
+    TokenDomain(Checked),
 }
 
 impl RequestedKey {
@@ -42,7 +42,7 @@ impl RequestedKey {
         match self {
             Self::Signing(spec) => &spec.home,
             Self::Kek { home } => home,
-            Self::Tokens(checked) => &checked.spec().home,
+            Self::TokenDomain(checked_spec) => &checked_spec.spec().home,
         }
     }
 
@@ -50,30 +50,30 @@ impl RequestedKey {
         match self {
             Self::Signing(spec) => spec.purpose,
             Self::Kek { .. } => Purpose::Wrap,
-            Self::Tokens(_) => Purpose::Tokenize,
+            Self::TokenDomain(_) => Purpose::Tokenize,
         }
     }
 
     /// Whether the record is of the requested key.
-    fn is_met_by(&self, record: &HsmKeyRecord) -> bool {
+    fn matches(&self, record: &HsmKeyRecord) -> bool {
         if (self.home(), self.purpose()) != (&record.home, record.purpose) {
             return false;
         }
         match (self, &record.material) {
             (Self::Signing(spec), Material::Signing(public_key)) => spec.scheme == public_key.scheme(),
             (Self::Kek { .. }, Material::Kek { .. }) => true,
-            (Self::Tokens(checked), Material::Tokens { spec }) => Digest::of(&checked.spec().to_bytes()) == *spec,
-            (Self::Signing(_) | Self::Kek { .. } | Self::Tokens(_), _) => false,
+            (Self::TokenDomain(checked_spec), Material::Tokens { spec }) => Digest::of(&checked_spec.spec().to_bytes()) == *spec,
+            (Self::Signing(_) | Self::Kek { .. } | Self::TokenDomain(_), _) => false,
         }
     }
 }
 
-impl Ask for RequestedKey {
+impl Operation for RequestedKey {
     fn policy_action(&self) -> PolicyAction<'_> {
         match self {
             Self::Signing(spec) => PolicyAction::CreateHsmKey(spec),
             Self::Kek { .. } => PolicyAction::CreateKek,
-            Self::Tokens(checked) => PolicyAction::ManageDomain(domain_facts(checked.spec(), "create", "")),
+            Self::TokenDomain(checked_spec) => PolicyAction::ManageDomain(domain_facts(checked_spec.spec(), "create", "")),
         }
     }
 
@@ -83,12 +83,12 @@ impl Ask for RequestedKey {
                 format!("create {scheme} in the HSM of {home} for {purpose}")
             }
             Self::Kek { .. } => wrap::describe(intent).unwrap_or_default(),
-            Self::Tokens(_) => tokens::describe(intent).unwrap_or_default(),
+            Self::TokenDomain(_) => tokens::describe(intent).unwrap_or_default(),
         }
     }
 }
 
-impl Started<RequestedKey> {
+impl ClearedPermit<RequestedKey> {
     /// The HSM object ID for the new signing key.
     pub fn object(&self) -> ObjectId {
         ObjectId::of(&self.intent().key, &self.intent().request_id)
@@ -105,11 +105,11 @@ impl Started<RequestedKey> {
             name: intent.key.clone(),
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            purpose: self.ask().purpose(),
-            home: self.ask().home().clone(),
+            purpose: self.operation().purpose(),
+            home: self.operation().home().clone(),
             material,
         };
-        if self.ask().is_met_by(&record) { Ok(record) } else { Err(Reason::Hsm.into()) }
+        if self.operation().matches(&record) { Ok(record) } else { Err(Reason::Hsm.into()) }
     }
 }
 
@@ -119,17 +119,17 @@ impl Started<RequestedKey> {
 /// `MALFORMED`, `PARAMETER_RANGE`, `KEY_PURPOSE`.
 pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, Refusal> {
     let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
-    let order = || intent.order(intent.action);
+    let params = || intent.order(intent.action);
     let requested_key = match intent.action {
         Action::CreateHsmKey => RequestedKey::Signing(
-            HsmKeySpec::from_bytes(order()?).map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
+            HsmKeySpec::from_bytes(params()?).map_err(|e| range(format!("the HSM key specification is invalid: {e}")))?,
         ),
-        Action::CreateKek => match KekSpec::from_bytes(order()?) {
+        Action::CreateKek => match KekSpec::from_bytes(params()?) {
             Ok(KekSpec::Create { home }) => RequestedKey::Kek { home },
             Ok(KekSpec::Change(_)) => return Err(Refusal::malformed("content")),
             Err(e) => return Err(range(format!("the KEK specification is invalid: {e}"))),
         },
-        Action::CreateDomain => RequestedKey::Tokens(checked(intent)?),
+        Action::CreateDomain => RequestedKey::TokenDomain(checked_spec(intent)?),
         _ => return Err(Refusal::malformed("action")),
     };
     if roster.node(requested_key.home()).is_none() {
@@ -142,7 +142,7 @@ pub fn requested_key(intent: &Intent, roster: &Roster) -> Result<RequestedKey, R
 }
 
 /// Reads and checks the specification of a token domain: it must name the intent's own tenant and key.
-fn checked(intent: &Intent) -> Result<Checked, Refusal> {
+fn checked_spec(intent: &Intent) -> Result<Checked, Refusal> {
     let range = |e: BadSpec| Refusal::new(Reason::ParameterRange).with("detail", e.to_string());
     let spec = DomainSpec::from_bytes(intent.order(Action::CreateDomain)?).map_err(range)?;
     if spec.domain.tenant != intent.tenant || spec.domain.name.as_str() != intent.key.as_str() {
@@ -151,25 +151,25 @@ fn checked(intent: &Intent) -> Result<Checked, Refusal> {
     spec.check().map_err(range)
 }
 
-/// Decides whether this node makes a key in its HSM; `taken` as for [`crate::admit::admit_create`].
+/// Decides whether this node makes a key in its HSM; `name_conflict` as for [`crate::admit::admit_create`].
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the client wants the key elsewhere.
 pub fn admit_create_hsm(
-    opened: Opened,
-    taken: Option<Refusal>,
+    verified: VerifiedIntent,
+    name_conflict: Option<Refusal>,
     me: &NodeName,
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<RequestedKey>, Refusal> {
-    let requested_key = requested_key(opened.intent(), bundle.roster())?;
-    must_be_home(requested_key.home(), me, bundle.roster())?;
-    let intent = opened.intent();
+    let requested_key = requested_key(verified.intent(), bundle.roster())?;
+    check_is_home(requested_key.home(), me, bundle.roster())?;
+    let intent = verified.intent();
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
-    let permit = Permit::decide(opened, requested_key, me, bundle, now)?;
-    taken.map_or(Ok(()), Err)?;
+    let permit = Permit::decide(verified, requested_key, me, bundle, now)?;
+    name_conflict.map_or(Ok(()), Err)?;
     freezes.check(&permit.intent().key)?;
     Ok(permit)
 }
@@ -181,48 +181,48 @@ pub fn admit_create_hsm(
 /// # Errors
 /// `PROTOCOL_VIOLATION` if the announcement is inconsistent or does not come from the home node.
 pub fn check_announcement(
-    opened: &Opened,
-    statement: &Statement,
+    verified: &VerifiedIntent,
+    message: &SignedMessage,
     from: &NodeName,
     roster: &Roster,
 ) -> Result<HsmKeyRecord, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
-    let (by, record) = roster.open_past(|then| HsmKeyRecord::open(statement, then)).map_err(|_| bad())?;
-    let intent = opened.intent();
+    let (by, record) = roster.verify_with_history(|past_roster| HsmKeyRecord::verify(message, past_roster)).map_err(|_| bad())?;
+    let intent = verified.intent();
     let requested_key = requested_key(intent, roster).map_err(|_| bad())?;
-    let fits = by == record.home
+    let is_consistent = by == record.home
         && *from == record.home
-        && requested_key.is_met_by(&record)
+        && requested_key.matches(&record)
         && (&record.name, &record.tenant, record.request_id) == (&intent.key, &intent.tenant, intent.request_id);
-    if fits { Ok(record) } else { Err(bad()) }
+    if is_consistent { Ok(record) } else { Err(bad()) }
 }
 
 /// Returns the write batch that registers and logs a key's name. A node confirms the name only after the batch is
 /// durable.
-pub fn name_step(opened: &Opened, record: &HsmKeyRecord, boot: &BootIdentity, now: UnixMillis) -> Step {
+pub fn register_name_batch(verified: &VerifiedIntent, record: &HsmKeyRecord, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let write = Write::PutHsmKey {
         name: record.name.clone(),
         record: record.to_bytes(),
-        intent: opened.envelope().encode_to_vec(),
+        intent: verified.envelope().encode_to_vec(),
         at: now,
     };
-    let leaf = boot.leaf(now, What::HsmKeyPending { record: record.to_bytes() });
-    Step { writes: vec![write], leaves: vec![leaf] }
+    let entry = boot.log_entry(now, EventBody::HsmKeyPending { record: record.to_bytes() });
+    WriteBatch { writes: vec![write], log_entries: vec![entry] }
 }
 
 /// Returns the write batch that activates a key and logs it, once a majority has registered its name.
-pub fn activate_step(
+pub fn activate_batch(
     record: &HsmKeyRecord,
     certificate: &HsmKeyCertificate,
     boot: &BootIdentity,
     now: UnixMillis,
-) -> Step {
+) -> WriteBatch {
     let write = Write::ActivateHsmKey {
         name: record.name.clone(),
         record: record.to_bytes(),
         certificate: certificate.encode_to_vec(),
         at: now,
     };
-    let leaf = boot.leaf(now, What::HsmKeyActive { certificate: certificate.clone() });
-    Step { writes: vec![write], leaves: vec![leaf] }
+    let entry = boot.log_entry(now, EventBody::HsmKeyActive { certificate: certificate.clone() });
+    WriteBatch { writes: vec![write], log_entries: vec![entry] }
 }

@@ -1,18 +1,18 @@
 //! Signing with a key in this node's HSM. This node alone runs the same admission checks, in the same order, as for a
 //! threshold key. A result is built only from a verified signature.
 
-use crate::admit::{Opened, check_bundle_version, check_sign_times, expect_action, payload};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::unless_rejected;
 use crate::boot::BootIdentity;
 use crate::claims::{self};
 use crate::freeze::{Freezes, unless_frozen};
-use crate::request::{Ask, Permit, Started, complete};
+use crate::request::{Operation, Permit, ClearedPermit, complete};
 use crate::result::{JobResult, SignResult, WireSignature};
 use prost::Message as _;
 use tally_chains::{Decoded, Job, Jobs, ToSign};
 use tally_domain::facts::Facts;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Digest, HsmKeyRecord, HsmScheme, Intent, NodeName, PublicKey, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
@@ -20,8 +20,8 @@ use tally_policy::{Bundle, PolicyAction};
 /// A signing request as decoded by the key's home node. It is not necessarily permitted.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct HsmSubject {
-    opened: Opened,
+pub struct HsmSignRequest {
+    verified: VerifiedIntent,
     record: HsmKeyRecord,
     public_key: PublicKey,
     facts: Facts,
@@ -29,15 +29,15 @@ pub struct HsmSubject {
     account_nonce: Option<u64>,
 }
 
-impl HsmSubject {
+impl HsmSignRequest {
     /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
+    pub fn verified(&self) -> &VerifiedIntent {
+        &self.verified
     }
 
     /// The intent.
     pub fn intent(&self) -> &Intent {
-        self.opened.intent()
+        self.verified.intent()
     }
 
     /// The key.
@@ -70,7 +70,7 @@ impl HsmSubject {
 ///
 /// # Errors
 /// `HOME_NODE` with its name and address.
-pub fn must_be_home(home: &NodeName, me: &NodeName, roster: &Roster) -> Result<(), Refusal> {
+pub fn check_is_home(home: &NodeName, me: &NodeName, roster: &Roster) -> Result<(), Refusal> {
     if home == me {
         return Ok(());
     }
@@ -87,8 +87,8 @@ pub fn must_be_home(home: &NodeName, me: &NodeName, roster: &Roster) -> Result<(
 /// `KEY_NOT_FOUND`, `KEY_NOT_ACTIVE`, `KEY_PURPOSE`, `KEY_SCHEME`, `PARAMETER_RANGE`, `TX_UNPARSEABLE`, `TX_TYPE`,
 /// `TYPED_DATA_INVALID`, `CHAIN_MISMATCH`,
 /// `MALFORMED`.
-pub fn subject(opened: Opened, record: &HsmKeyRecord, state: KeyState) -> Result<HsmSubject, Refusal> {
-    let intent = opened.intent();
+pub fn subject(verified: VerifiedIntent, record: &HsmKeyRecord, state: KeyState) -> Result<HsmSignRequest, Refusal> {
+    let intent = verified.intent();
     expect_action(intent, Action::Sign)?;
     if record.tenant != intent.tenant || record.name != intent.key {
         return Err(Reason::KeyNotFound.into());
@@ -96,13 +96,13 @@ pub fn subject(opened: Opened, record: &HsmKeyRecord, state: KeyState) -> Result
     if state != KeyState::Active {
         return Err(Reason::KeyNotActive.into());
     }
-    let Decoded { facts, jobs, account_nonce } = payload::for_hsm_key(opened.edition(), intent, record)?;
+    let Decoded { facts, jobs, account_nonce } = payload::for_hsm_key(verified.edition(), intent, record)?;
     let public_key = record.public_key().ok_or(Reason::KeyPurpose)?.clone();
-    Ok(HsmSubject { record: record.clone(), public_key, facts, jobs, account_nonce, opened })
+    Ok(HsmSignRequest { record: record.clone(), public_key, facts, jobs, account_nonce, verified })
 }
 
-impl Ask for HsmSubject {
-    const MAY_WAIT: bool = true;
+impl Operation for HsmSignRequest {
+    const SUPPORTS_APPROVAL: bool = true;
 
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Sign(&self.facts)
@@ -112,24 +112,24 @@ impl Ask for HsmSubject {
         tally_policy::summary(bundle, &self.facts)
     }
 
-    fn digest(&self, _: &Opened) -> Digest {
+    fn digest(&self, _: &VerifiedIntent) -> Digest {
         self.digest_to_sign()
     }
 
-    fn effect_id(&self, bundle: &Bundle) -> Option<Digest> {
+    fn exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || self.public_key.secp256k1_compressed();
-        claims::once(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        claims::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 
-impl Started<HsmSubject> {
+impl ClearedPermit<HsmSignRequest> {
     /// Accepts the HSM's signatures, one per job. If any fails to verify under the recorded key, none is released.
     ///
     /// # Errors
     /// `HSM` when it does not verify; `INTERNAL` when it does not fit the transaction.
-    pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<Completed, Refusal> {
+    pub fn complete(self, signatures: Vec<Vec<u8>>) -> Result<HsmSignResult, Refusal> {
         let (_, subject, work) = self.into_parts();
-        completed(subject, &work.task().rule, signatures)
+        verified_result(subject, &work.task().rule, signatures)
     }
 }
 
@@ -138,16 +138,16 @@ impl Started<HsmSubject> {
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` unless the bytes are exactly the result of that key signing this request.
-pub fn check_others(subject: HsmSubject, bytes: &[u8]) -> Result<Completed, Refusal> {
+pub fn verify_peer_result(subject: HsmSignRequest, bytes: &[u8]) -> Result<HsmSignResult, Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| violation())?;
-    let signatures = result.each().map(|(signature, ..)| signature.bytes.clone()).collect();
-    let completed = completed(subject, &result.rule, signatures).map_err(|_| violation())?;
-    if completed.to_bytes() == bytes { Ok(completed) } else { Err(violation()) }
+    let signatures = result.iter_signatures().map(|(signature, ..)| signature.bytes.clone()).collect();
+    let verified_result = verified_result(subject, &result.rule, signatures).map_err(|_| violation())?;
+    if verified_result.to_bytes() == bytes { Ok(verified_result) } else { Err(violation()) }
 }
 
-fn completed(subject: HsmSubject, rule: &str, signatures: Vec<Vec<u8>>) -> Result<Completed, Refusal> {
-    let HsmSubject { record, public_key, jobs, .. } = &subject;
+fn verified_result(subject: HsmSignRequest, rule: &str, signatures: Vec<Vec<u8>>) -> Result<HsmSignResult, Refusal> {
+    let HsmSignRequest { record, public_key, jobs, .. } = &subject;
     if signatures.len() != jobs.count() {
         return Err(Reason::Bug.into());
     }
@@ -161,24 +161,24 @@ fn completed(subject: HsmSubject, rule: &str, signatures: Vec<Vec<u8>>) -> Resul
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Result<_, Refusal>>()?;
     let result = SignResult { home: record.home.as_str().into(), ..SignResult::new(subject.intent(), rule, verified)? };
-    Ok(Completed { subject, result })
+    Ok(HsmSignResult { subject, result })
 }
 
-/// A permitted and verified signature. It may be sent only after [`Completed::step`] is durable.
+/// A permitted and verified signature. It may be sent only after [`HsmSignResult::batch`] is durable.
 #[derive(Debug)]
 #[must_use]
-pub struct Completed {
-    subject: HsmSubject,
+pub struct HsmSignResult {
+    subject: HsmSignRequest,
     result: SignResult,
 }
 
-impl Completed {
+impl HsmSignResult {
     /// Returns the write batch that stores and logs the result. The batch fails if the key is frozen or the request is
     /// rejected by commit time.
-    pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let intent = self.subject.intent();
-        let leaf = boot.leaf(now, self.result.to_event(&self.subject.opened, &self.subject.jobs));
-        unless_frozen(unless_rejected(Step { writes: vec![self.write(now)], leaves: vec![leaf] }, intent), &intent.key)
+        let entry = boot.log_entry(now, self.result.to_event(&self.subject.verified, &self.subject.jobs));
+        unless_frozen(unless_rejected(WriteBatch { writes: vec![self.write(now)], log_entries: vec![entry] }, intent), &intent.key)
     }
 
     /// The write that answers the request.
@@ -198,21 +198,21 @@ impl Completed {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the key lives elsewhere.
 pub fn admit_hsm_sign(
-    opened: Opened,
+    verified: VerifiedIntent,
     (record, state): (&HsmKeyRecord, KeyState),
     me: &NodeName,
     freezes: &Freezes,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<HsmSubject>, Refusal> {
-    expect_action(opened.intent(), Action::Sign)?;
-    if record.tenant != opened.intent().tenant {
+) -> Result<Permit<HsmSignRequest>, Refusal> {
+    expect_action(verified.intent(), Action::Sign)?;
+    if record.tenant != verified.intent().tenant {
         return Err(Reason::KeyNotFound.into());
     }
-    must_be_home(&record.home, me, bundle.roster())?;
-    check_sign_times(opened.intent(), now)?;
-    check_bundle_version(opened.intent(), bundle)?;
-    let subject = subject(opened.under(bundle), record, state)?;
+    check_is_home(&record.home, me, bundle.roster())?;
+    check_sign_times(verified.intent(), now)?;
+    check_bundle_version(verified.intent(), bundle)?;
+    let subject = subject(verified.with_edition_of(bundle), record, state)?;
     freezes.check(&subject.intent().key)?;
-    Permit::decide(subject.opened.clone(), subject, me, bundle, now)
+    Permit::decide(subject.verified.clone(), subject, me, bundle, now)
 }

@@ -1,18 +1,18 @@
 //! Changes to a key-encryption key (KEK). The home node admits the intent, the version changes state, and the audit log
 //! names the request. The only change without a request is destroying a version whose scheduled destruction is due.
 
-use crate::admit::{Opened, check_bundle_version, check_times, expect_action};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_times, expect_action};
 use crate::boot::BootIdentity;
 use crate::freeze::{Freezes, unless_frozen};
-use crate::hsm_sign::must_be_home;
-use crate::request::{Ask, Permit, Started, complete};
+use crate::hsm_sign::check_is_home;
+use crate::request::{Operation, Permit, ClearedPermit, complete};
 use crate::wrap::describe;
 use prost::Message as _;
-use tally_audit::event::{Asked, KekChanged, KekMade, What};
+use tally_audit::event::{CausingRequest, KekChanged, KekCreated, EventBody};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, KEK_VERSIONS_MAX};
 use tally_domain::key::KeyState;
 use tally_domain::ports::hsm::{self, KekId};
-use tally_domain::ports::store::{KekWrite, Step, Write};
+use tally_domain::ports::store::{KekWrite, WriteBatch, Write};
 use tally_domain::{
     Action, HsmKeyRecord, Intent, KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion, KeyName, Material,
     NodeName, Purpose, Reason, Refusal, UnixMillis,
@@ -54,7 +54,7 @@ impl<'a> KekView<'a> {
         if self.record.tenant != intent.tenant || self.record.name != intent.key {
             return Err(Reason::KeyNotFound.into());
         }
-        must_be_home(&self.record.home, me, bundle.roster())?;
+        check_is_home(&self.record.home, me, bundle.roster())?;
         check_times(intent, now)?;
         check_bundle_version(intent, bundle)?;
         if !matches!(self.record.material, Material::Kek { .. }) || intent.purpose != Purpose::Wrap {
@@ -70,17 +70,17 @@ impl<'a> KekView<'a> {
 
 /// A change of a KEK, planned against its versions.
 #[derive(Debug)]
-pub struct KekChanging {
+pub struct PlannedKekChange {
     change: KekChange,
     /// The change to carry out.
-    pub plan: Plan,
+    pub plan: KekPlan,
 }
 
-impl Ask for KekChanging {
+impl Operation for PlannedKekChange {
     fn policy_action(&self) -> PolicyAction<'_> {
         let number = match self.plan {
-            Plan::Make(number) => number,
-            Plan::Replicate(version) | Plan::Move { from: version, .. } => version.number,
+            KekPlan::Generate(number) => number,
+            KekPlan::Replicate(version) | KekPlan::Transition { from: version, .. } => version.number,
         };
         PolicyAction::ChangeKek(self.change, number)
     }
@@ -92,13 +92,13 @@ impl Ask for KekChanging {
 
 /// The change to carry out.
 #[derive(Debug, Clone, Copy)]
-pub enum Plan {
+pub enum KekPlan {
     /// The HSM generates a version with this number.
-    Make(KekNumber),
+    Generate(KekNumber),
     /// A version is copied to the standby HSM. Its state does not change.
     Replicate(KekVersion),
     /// A version changes its state.
-    Move {
+    Transition {
         /// The version as it is.
         from: KekVersion,
         /// The event that changes it.
@@ -108,30 +108,30 @@ pub enum Plan {
     },
 }
 
-impl Started<KekChanging> {
+impl ClearedPermit<PlannedKekChange> {
     /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the KEK is
     /// frozen by commit time. `version` is the version after the change. A new version may have a `transfer` for the
     /// standby HSM.
-    pub fn step(&self, version: &KekVersion, transfer: Option<Vec<u8>>, boot: &BootIdentity, now: UnixMillis) -> Step {
+    pub fn batch(&self, version: &KekVersion, transfer: Option<Vec<u8>>, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let (kek, number) = (&self.intent().key, version.number);
         let changed =
-            |event| What::KekChanged(KekChanged { by: Some(asked(self.opened())), kek: kek.clone(), number, event });
-        let (write, leaf) = match self.ask().plan {
-            Plan::Make(_) => {
+            |event| EventBody::KekChanged(KekChanged { cause: Some(request_ref(self.verified())), kek: kek.clone(), number, event });
+        let (write, entry) = match self.operation().plan {
+            KekPlan::Generate(_) => {
                 let put = KekWrite::Put { kek: kek.clone(), version: *version, transfer };
-                (Some(put), What::KekMade(made_leaf(self.opened(), version)))
+                (Some(put), EventBody::KekCreated(created_event(self.verified(), version)))
             }
-            Plan::Replicate(_) => (None, changed(KekEvent::Replicated)),
-            Plan::Move { from, event, to } => {
+            KekPlan::Replicate(_) => (None, changed(KekEvent::Replicated)),
+            KekPlan::Transition { from, event, to } => {
                 (Some(KekWrite::Change { kek: kek.clone(), number, from: from.state, to, at: now }), changed(event))
             }
         };
-        let writes = write.map(Write::Kek).into_iter().chain([complete(self.intent(), self.answer(version), now)]);
-        unless_frozen(Step { writes: writes.collect(), leaves: vec![boot.leaf(now, leaf)] }, kek)
+        let writes = write.map(Write::Kek).into_iter().chain([complete(self.intent(), self.response(version), now)]);
+        unless_frozen(WriteBatch { writes: writes.collect(), log_entries: vec![boot.log_entry(now, entry)] }, kek)
     }
 
     /// The answer, byte for byte as it is stored.
-    pub fn answer(&self, version: &KekVersion) -> Vec<u8> {
+    pub fn response(&self, version: &KekVersion) -> Vec<u8> {
         KekResult { version: Some(version.into()), rule: self.rule().into() }.encode_to_vec()
     }
 }
@@ -169,7 +169,7 @@ impl From<&KekVersion> for WireVersion {
             state: v.state.as_str().into(),
             id: v.id.0.to_vec(),
             check_value: v.check_value.to_string(),
-            made_at_ms: v.made_at.0,
+            made_at_ms: v.created_at.0,
             destroy_at_ms: match v.state {
                 KekState::PendingDestruction { at } => at.0,
                 _ => 0,
@@ -183,24 +183,24 @@ impl From<&KekVersion> for WireVersion {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the KEK lives elsewhere, `FROZEN`.
 pub fn admit_change_kek(
-    opened: Opened,
+    verified: VerifiedIntent,
     kek: KekView<'_>,
     delay_min_ms: u64,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<KekChanging>, Refusal> {
-    let intent = opened.intent();
+) -> Result<Permit<PlannedKekChange>, Refusal> {
+    let intent = verified.intent();
     expect_action(intent, Action::ChangeKek)?;
     kek.check(intent, me, bundle, now)?;
     let KekSpec::Change(change) = KekSpec::from_bytes(&intent.content)? else {
         return Err(Refusal::new(Reason::Malformed).with("field", "content"));
     };
     let plan = plan(kek, change, delay_min_ms, now)?;
-    Permit::decide(opened, KekChanging { change, plan }, me, bundle, now)
+    Permit::decide(verified, PlannedKekChange { change, plan }, me, bundle, now)
 }
 
-fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis) -> Result<Plan, Refusal> {
+fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis) -> Result<KekPlan, Refusal> {
     let range = |detail: String| Refusal::new(Reason::ParameterRange).with("detail", detail);
     let (number, event) = match change {
         KekChange::Rotate => {
@@ -211,7 +211,7 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
             if number.0 > KEK_VERSIONS_MAX {
                 return Err(range(format!("a KEK can have at most {KEK_VERSIONS_MAX} versions; create a new KEK")));
             }
-            return Ok(Plan::Make(number));
+            return Ok(KekPlan::Generate(number));
         }
         KekChange::Disable(number) => (number, KekEvent::Disabled),
         KekChange::Enable(number) => (number, KekEvent::Enabled),
@@ -228,8 +228,8 @@ fn plan(kek: KekView<'_>, change: KekChange, delay_min_ms: u64, now: UnixMillis)
     };
     let from = *kek.version(number)?;
     match from.state.after(event) {
-        Some(_) if event == KekEvent::Replicated => Ok(Plan::Replicate(from)),
-        Some(to) => Ok(Plan::Move { from, event, to }),
+        Some(_) if event == KekEvent::Replicated => Ok(KekPlan::Replicate(from)),
+        Some(to) => Ok(KekPlan::Transition { from, event, to }),
         None if matches!(from.state, KekState::Destroying | KekState::Destroyed) => Err(version_refusal(&from)),
         None => {
             Err(Refusal::new(Reason::KekState).with("version", number.to_string()).with("state", from.state.as_str()))
@@ -247,51 +247,51 @@ pub(crate) fn version_refusal(version: &KekVersion) -> Refusal {
 }
 
 /// Describes a version that the HSM has just generated.
-pub fn new_version(number: KekNumber, id: KekId, made: &hsm::KekMade, now: UnixMillis) -> KekVersion {
-    KekVersion { number, id, check_value: made.check_value, state: KekState::Enabled, made_at: now }
+pub fn new_version(number: KekNumber, id: KekId, generated: &hsm::GeneratedKek, now: UnixMillis) -> KekVersion {
+    KekVersion { number, id, check_value: generated.check_value, state: KekState::Enabled, created_at: now }
 }
 
 /// Adds the first version to the write batch that registers a KEK's name on its home node. The batch then fails if the
 /// KEK is frozen.
 pub fn with_first_version(
-    mut step: Step,
-    opened: &Opened,
+    mut batch: WriteBatch,
+    verified: &VerifiedIntent,
     version: &KekVersion,
     transfer: Option<Vec<u8>>,
     boot: &BootIdentity,
     now: UnixMillis,
-) -> Step {
-    let kek = opened.intent().key.clone();
-    step.writes.push(Write::Kek(KekWrite::Put { kek: kek.clone(), version: *version, transfer }));
-    step.leaves.push(boot.leaf(now, What::KekMade(made_leaf(opened, version))));
-    unless_frozen(step, &kek)
+) -> WriteBatch {
+    let kek = verified.intent().key.clone();
+    batch.writes.push(Write::Kek(KekWrite::Put { kek: kek.clone(), version: *version, transfer }));
+    batch.log_entries.push(boot.log_entry(now, EventBody::KekCreated(created_event(verified, version))));
+    unless_frozen(batch, &kek)
 }
 
 /// Returns the next write batch for a version whose destruction is due. The first event is [`KekEvent::Destroying`],
 /// and [`KekEvent::Destroyed`] follows once the HSM has destroyed it. Returns `None` if the version's state does not
 /// allow the event. The store rejects the batch while the KEK is frozen.
-pub fn end_step(
+pub fn destroy_batch(
     kek: &KeyName,
     version: &KekVersion,
     event: KekEvent,
     boot: &BootIdentity,
     now: UnixMillis,
-) -> Option<(Step, KekVersion)> {
+) -> Option<(WriteBatch, KekVersion)> {
     let due = !matches!(version.state, KekState::PendingDestruction { at } if now < at);
     let to = version.state.after(event).filter(|_| due)?;
     let number = version.number;
-    let leaf = boot.leaf(now, What::KekChanged(KekChanged { by: None, kek: kek.clone(), number, event }));
+    let entry = boot.log_entry(now, EventBody::KekChanged(KekChanged { cause: None, kek: kek.clone(), number, event }));
     let change = KekWrite::Change { kek: kek.clone(), number, from: version.state, to, at: now };
-    let step = unless_frozen(Step { writes: vec![Write::Kek(change)], leaves: vec![leaf] }, kek);
-    Some((step, KekVersion { state: to, ..*version }))
+    let batch = unless_frozen(WriteBatch { writes: vec![Write::Kek(change)], log_entries: vec![entry] }, kek);
+    Some((batch, KekVersion { state: to, ..*version }))
 }
 
-fn made_leaf(opened: &Opened, version: &KekVersion) -> KekMade {
+fn created_event(verified: &VerifiedIntent, version: &KekVersion) -> KekCreated {
     let KekVersion { number, id, check_value, .. } = *version;
-    KekMade { by: asked(opened), kek: opened.intent().key.clone(), number, id, check_value }
+    KekCreated { cause: request_ref(verified), kek: verified.intent().key.clone(), number, id, check_value }
 }
 
-pub(crate) fn asked(opened: &Opened) -> Asked {
-    let intent = opened.intent();
-    Asked { tenant: intent.tenant.clone(), request_id: intent.request_id, intent_digest: opened.digest() }
+pub(crate) fn request_ref(verified: &VerifiedIntent) -> CausingRequest {
+    let intent = verified.intent();
+    CausingRequest { tenant: intent.tenant.clone(), request_id: intent.request_id, intent_digest: verified.digest() }
 }

@@ -6,7 +6,7 @@
 //! ```
 
 use crate::boot::BootIdentity;
-use crate::request::Started;
+use crate::request::ClearedPermit;
 use crate::session::{Action, Failure, Members, PersistId, SessionError};
 use crate::sign_session::Event;
 use crate::wire::{self, Message};
@@ -14,11 +14,11 @@ use prost::Message as _;
 use rand_core::CryptoRng;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{Attempt, DerivationPath, Digest, Epoch, KeySpec, NodeName, PartyIndex, SecretBytes, UnixMillis};
 use tally_mpc::{Fault, Keygen, KeygenOutput, Progress, Protocol, SessionContext};
 use tally_policy::Bundle;
@@ -45,9 +45,9 @@ impl std::fmt::Debug for SealRequest {
 }
 
 /// The inputs of a key generation.
-pub struct Start {
+pub struct KeygenInputs {
     /// This node's own permit.
-    pub permit: Started<KeySpec>,
+    pub permit: ClearedPermit<KeySpec>,
     /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
     /// The bundle that permitted the request.
@@ -58,7 +58,7 @@ pub struct Start {
 
 /// The key, certified by all, and durable here.
 #[derive(Debug)]
-pub struct Created {
+pub struct CreatedKey {
     /// The key's record.
     pub record: KeyRecord,
     /// The signatures of all n nodes over the record.
@@ -70,14 +70,14 @@ enum Stage {
     Rounds { echo: Digest, machine: Box<Keygen> },
     Sealing { record: Box<KeyRecord> },
     PersistingPending { id: PersistId, record: Box<KeyRecord> },
-    Signing { record: Box<KeyRecord>, statements: BTreeMap<PartyIndex, Statement> },
-    PersistingActive { id: PersistId, created: Box<Created> },
+    Signing { record: Box<KeyRecord>, messages: BTreeMap<PartyIndex, SignedMessage> },
+    PersistingActive { id: PersistId, created: Box<CreatedKey> },
     Ended,
 }
 
 /// One node's view of the creation of a key.
 pub struct KeygenSession {
-    start: Start,
+    start: KeygenInputs,
     stage: Stage,
     early: BTreeMap<PartyIndex, VecDeque<Message>>,
     next_persist: u32,
@@ -85,11 +85,11 @@ pub struct KeygenSession {
 
 impl KeygenSession {
     /// Starts the session by sending a hello with a fresh nonce to the other nodes.
-    pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<Created>>) {
+    pub fn start<R: CryptoRng>(start: KeygenInputs, rng: &mut R) -> (Self, Vec<Action<CreatedKey>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
         let hello = Message::Hello { nonce, about: context(&start, BTreeMap::new()).id().digest().0 }.encode();
-        let actions = start.members.to_all(&hello);
+        let actions = start.members.broadcast(&hello);
         let stage = Stage::Hello { hellos: BTreeMap::from([(start.members.me(), nonce)]) };
         (Self { start, stage, early: BTreeMap::new(), next_persist: 0 }, actions)
     }
@@ -103,31 +103,31 @@ impl KeygenSession {
         event: Event<'_>,
         now: UnixMillis,
         rng: &mut R,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         let mut actions = match event {
             Event::Message { from, bytes } => {
                 let stage = self.stage_name();
                 let violation = |what: &str| SessionError::Violation { from: from.clone(), stage, what: what.into() };
                 let party = self.start.members.party(from).ok_or_else(|| violation("not a member of this session"))?;
                 let message = Message::decode(bytes).ok_or_else(|| violation("malformed message"))?;
-                self.take(party, from, message, now, rng)?
+                self.on_message(party, from, message, now, rng)?
             }
-            Event::Persisted(id) => self.persisted(id),
+            Event::Persisted(id) => self.on_persisted(id),
             // Key generation is not charged to a limit.
             Event::Vote(_) | Event::NoVote { .. } => Vec::new(),
         };
         while let Some((party, message)) = self.next_early() {
             let Some(from) = self.start.members.name(party) else { continue };
-            actions.extend(self.take(party, &from, message, now, rng)?);
+            actions.extend(self.on_message(party, &from, message, now, rng)?);
         }
         Ok(actions)
     }
 
     /// Accepts the encrypted share, and returns the action that stores it as pending.
-    pub fn sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<Created>> {
+    pub fn on_sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<CreatedKey>> {
         let Stage::Sealing { record } = std::mem::replace(&mut self.stage, Stage::Ended) else { return Vec::new() };
         let bytes = record.to_bytes();
-        let leaf = self.start.boot.leaf(now, What::KeyPending { record: bytes.clone() });
+        let entry = self.start.boot.log_entry(now, EventBody::KeyPending { record: bytes.clone() });
         let write = Write::PutPendingKey {
             name: record.name.clone(),
             request: record.request_id,
@@ -137,7 +137,7 @@ impl KeygenSession {
         };
         let id = self.persist_id();
         self.stage = Stage::PersistingPending { id, record };
-        vec![Action::Persist { id, step: Step { writes: vec![write], leaves: vec![leaf] } }]
+        vec![Action::Persist { id, batch: WriteBatch { writes: vec![write], log_entries: vec![entry] } }]
     }
 
     /// The stage in which the session waits, and the members that it waits for: for time-outs.
@@ -146,7 +146,7 @@ impl KeygenSession {
         let missing: Vec<PartyIndex> = match &self.stage {
             Stage::Hello { hellos } => all().filter(|p| !hellos.contains_key(p)).collect(),
             Stage::Rounds { machine, .. } => machine.missing(),
-            Stage::Signing { statements, .. } => all().filter(|p| !statements.contains_key(p)).collect(),
+            Stage::Signing { messages, .. } => all().filter(|p| !messages.contains_key(p)).collect(),
             Stage::Sealing { .. } | Stage::PersistingPending { .. } | Stage::PersistingActive { .. } | Stage::Ended => {
                 Vec::new()
             }
@@ -155,9 +155,9 @@ impl KeygenSession {
     }
 
     /// Ends the session. A pending share stays: the certificate may exist at another node, and then completes it.
-    pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
+    pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
         // No ban: there is no share yet that a failed check could leak, and the key does not exist.
-        Failure::without_ban(trouble, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
+        Failure::without_ban(error, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
     }
 
     fn stage_name(&self) -> &'static str {
@@ -171,32 +171,32 @@ impl KeygenSession {
         }
     }
 
-    fn take<R: CryptoRng>(
+    fn on_message<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
         message: Message,
         now: UnixMillis,
         rng: &mut R,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         let violation = |stage, what: &str| SessionError::Violation { from: from.clone(), stage, what: what.into() };
         match (&self.stage, message) {
             (_, Message::Abort(reason)) => {
                 Err(SessionError::PeerAborted { from: from.clone(), reason: reason.chars().take(32).collect() })
             }
             (Stage::Hello { .. }, Message::Hello { nonce, about }) => {
-                self.hello(party, from, nonce, Digest(about), rng)
+                self.on_hello(party, from, nonce, Digest(about), rng)
             }
-            (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => self.round(party, Digest(echo), &bytes, rng),
-            (Stage::Signing { .. }, Message::Statement(bytes)) => self.statement(party, from, &bytes, now),
+            (Stage::Rounds { .. }, Message::Protocol { echo, bytes }) => self.on_round(party, Digest(echo), &bytes, rng),
+            (Stage::Signing { .. }, Message::Statement(bytes)) => self.on_signed_record(party, from, &bytes, now),
             (Stage::Hello { .. }, early @ Message::Protocol { .. })
             | (Stage::Hello { .. } | Stage::Rounds { .. } | Stage::Sealing { .. }, early @ Message::Statement(_))
             | (Stage::PersistingPending { .. }, early @ Message::Statement(_)) => {
-                let kept = self.early.entry(party).or_default();
-                if kept.len() >= EARLY_MAX {
+                let queue = self.early.entry(party).or_default();
+                if queue.len() >= EARLY_MAX {
                     return Err(violation("keygen", "too many messages for later stages"));
                 }
-                kept.push_back(early);
+                queue.push_back(early);
                 Ok(Vec::new())
             }
             _ => Err(violation(self.stage_name(), "message out of turn")),
@@ -204,34 +204,34 @@ impl KeygenSession {
     }
 
     fn next_early(&mut self) -> Option<(PartyIndex, Message)> {
-        let fits: fn(&Message) -> bool = match self.stage {
+        let is_expected: fn(&Message) -> bool = match self.stage {
             Stage::Rounds { .. } => |m| matches!(m, Message::Protocol { .. }),
             Stage::Signing { .. } => |m| matches!(m, Message::Statement(_)),
             _ => return None,
         };
-        self.early.iter_mut().find_map(|(party, kept)| {
-            let at = kept.iter().position(fits)?;
-            kept.remove(at).map(|m| (*party, m))
+        self.early.iter_mut().find_map(|(party, queue)| {
+            let at = queue.iter().position(is_expected)?;
+            queue.remove(at).map(|m| (*party, m))
         })
     }
 
-    fn hello<R: CryptoRng>(
+    fn on_hello<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
         nonce: [u8; 32],
-        theirs: Digest,
+        peer_context: Digest,
         rng: &mut R,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         let Stage::Hello { hellos } = &mut self.stage else { return Ok(Vec::new()) };
-        if theirs != context(&self.start, BTreeMap::new()).id().digest() {
+        if peer_context != context(&self.start, BTreeMap::new()).id().digest() {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
         if hellos.insert(party, nonce).is_some() {
             let what = "duplicate hello message".into();
             return Err(SessionError::Violation { from: from.clone(), stage: "hello", what });
         }
-        let spec = *self.start.permit.ask();
+        let spec = *self.start.permit.operation();
         if hellos.len() < usize::from(spec.threshold.n()) {
             return Ok(Vec::new());
         }
@@ -243,13 +243,13 @@ impl KeygenSession {
         Ok(self.start.members.protocol(&echo, out))
     }
 
-    fn round<R: CryptoRng>(
+    fn on_round<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         their_echo: Digest,
         bytes: &[u8],
         rng: &mut R,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         let Stage::Rounds { echo, machine } = &mut self.stage else { return Ok(Vec::new()) };
         if their_echo != *echo {
             return Err(SessionError::Mismatch { stage: "keygen" });
@@ -275,7 +275,7 @@ impl KeygenSession {
 
     fn record(&self, output: KeygenOutput) -> Result<(KeyRecord, SecretBytes), Fault> {
         let intent = self.start.permit.intent();
-        let spec = *self.start.permit.ask();
+        let spec = *self.start.permit.operation();
         let record = KeyRecord {
             cluster: self.start.boot.cluster.clone(),
             name: intent.key.clone(),
@@ -294,49 +294,49 @@ impl KeygenSession {
         Ok((record, output.share.to_bytes()?))
     }
 
-    fn statement(
+    fn on_signed_record(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
         bytes: &[u8],
         now: UnixMillis,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
-        let Stage::Signing { record, statements } = &mut self.stage else { return Ok(Vec::new()) };
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
+        let Stage::Signing { record, messages } = &mut self.stage else { return Ok(Vec::new()) };
         let violation =
             |what: &str| SessionError::Violation { from: from.clone(), stage: "certify", what: what.into() };
-        let statement = Statement::decode(bytes).map_err(|_| violation("malformed key record signature"))?;
+        let signed_record = SignedMessage::decode(bytes).map_err(|_| violation("malformed key record signature"))?;
         let (cert, body) =
-            statement.open(KEY_TYPE, self.start.bundle.roster()).map_err(|e| violation(&e.to_string()))?;
+            signed_record.open(KEY_TYPE, self.start.bundle.roster()).map_err(|e| violation(&e.to_string()))?;
         if cert.node != *from {
             return Err(violation("the key record was not signed by its sender"));
         }
         if body != record.to_bytes() {
             return Err(SessionError::Mismatch { stage: "certify" });
         }
-        if statements.insert(party, statement).is_some() {
+        if messages.insert(party, signed_record).is_some() {
             return Err(violation("duplicate key record signature"));
         }
-        if statements.len() < usize::from(record.threshold.n()) {
+        if messages.len() < usize::from(record.threshold.n()) {
             return Ok(Vec::new());
         }
-        let certificate = KeyCertificate { statements: std::mem::take(statements).into_values().collect() };
-        let created = Created { record: (**record).clone(), certificate };
-        let step = activate_step(&created, &self.start.boot, now);
+        let certificate = KeyCertificate { signed_records: std::mem::take(messages).into_values().collect() };
+        let created = CreatedKey { record: (**record).clone(), certificate };
+        let batch = activate_batch(&created, &self.start.boot, now);
         let id = self.persist_id();
         self.stage = Stage::PersistingActive { id, created: Box::new(created) };
-        Ok(vec![Action::Persist { id, step }])
+        Ok(vec![Action::Persist { id, batch }])
     }
 
-    fn persisted(&mut self, done: PersistId) -> Vec<Action<Created>> {
+    fn on_persisted(&mut self, persisted_id: PersistId) -> Vec<Action<CreatedKey>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::PersistingPending { id, record } if id == done => {
+            Stage::PersistingPending { id, record } if id == persisted_id => {
                 let own = record.sign(self.start.boot.key(), self.start.boot.cert());
                 let bytes = Message::Statement(own.encode_to_vec()).encode();
-                let statements = BTreeMap::from([(self.start.members.me(), own)]);
-                self.stage = Stage::Signing { record, statements };
-                self.start.members.to_all(&bytes)
+                let messages = BTreeMap::from([(self.start.members.me(), own)]);
+                self.stage = Stage::Signing { record, messages };
+                self.start.members.broadcast(&bytes)
             }
-            Stage::PersistingActive { id, created } if id == done => vec![Action::Done(*created)],
+            Stage::PersistingActive { id, created } if id == persisted_id => vec![Action::Done(*created)],
             other => {
                 self.stage = other;
                 Vec::new()
@@ -352,7 +352,7 @@ impl KeygenSession {
 
 /// Returns the write batch that activates a certified key and logs it. A node that receives the certificate later uses
 /// it too.
-pub fn activate_step(created: &Created, boot: &BootIdentity, now: UnixMillis) -> Step {
+pub fn activate_batch(created: &CreatedKey, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let record = &created.record;
     let writes = vec![
         Write::ActivateKey {
@@ -368,8 +368,8 @@ pub fn activate_step(created: &Created, boot: &BootIdentity, now: UnixMillis) ->
             at: now,
         },
     ];
-    let leaf = boot.leaf(now, What::KeyActive { certificate: created.certificate.clone() });
-    Step { writes, leaves: vec![leaf] }
+    let entry = boot.log_entry(now, EventBody::KeyActive { certificate: created.certificate.clone() });
+    WriteBatch { writes, log_entries: vec![entry] }
 }
 
 /// The message that tells the other members that this node has left.
@@ -377,9 +377,9 @@ pub fn abort_message(failure: &Failure) -> Vec<u8> {
     Message::Abort(failure.refusal.reason.as_str().into()).encode()
 }
 
-fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
+fn context(start: &KeygenInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
     let intent = start.permit.intent();
-    let spec = start.permit.ask();
+    let spec = start.permit.operation();
     SessionContext {
         protocol: Protocol::Keygen,
         scheme: spec.scheme,
@@ -391,7 +391,7 @@ fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionCont
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         attempt: Attempt(1),
-        digest: start.permit.opened().digest(),
+        digest: start.permit.verified().digest(),
         path: DerivationPath::default(),
         bundle: start.permit.bundle(),
         nonces,

@@ -20,20 +20,20 @@ pub use assemble::signer_set;
 pub use host::{Audience, LeaderHost};
 pub use voters::{NoVote, read_vote};
 
-use crate::admit::{self, Opened, Permit};
-use crate::claims::{LinePart, RoomSearch};
-use crate::direct::together;
-use crate::member::{admit_here, check_still_active};
-use crate::recovery::Next;
+use crate::admit::{self, VerifiedIntent, Permit};
+use crate::claims::{Partition, BudgetSearch};
+use crate::direct::concat_batches;
+use crate::member::{admit_locally, check_still_active};
+use crate::recovery::RecoveryAction;
 use crate::result;
-use direct::Begun;
+use direct::DirectAttempt;
 use rand_core::Rng as _;
-use recover::Recovered;
+use recover::RecoveryState;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::{AttemptState, Step, Write};
+use tally_domain::ports::store::{AttemptState, WriteBatch, Write};
 use tally_domain::{Reason, Refusal};
 
 /// Maximum number of tries when another leader of the same request is faster. A random pause separates the tries.
@@ -44,47 +44,47 @@ const CONTENTION_PAUSE_MS: Range<u64> = 20..160;
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Result<Vec<u8>, Refusal> {
+pub async fn sign(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Origin) -> Result<Vec<u8>, Refusal> {
     crate::member::check_signer(host.bundle().roster(), host.name())?;
-    let intent = opened.intent();
-    let mut kept_permit = None;
+    let intent = verified.intent();
+    let mut reused_permit = None;
     for _ in 0..CONTENTION_TRIES_MAX {
-        let guard = host.take(intent).await;
+        let guard = host.lock(intent).await;
         host.check_deadline()?;
-        match host.stored_result(opened) {
+        match host.stored_result(verified) {
             Ok(Some(bytes)) => return Ok(bytes),
             Ok(None) => {}
             Err(refusal) => {
-                return match recover::result_despite_conflict(host, opened).await {
+                return match recover::result_despite_conflict(host, verified).await {
                     Some(bytes) => Ok(bytes),
-                    None => Err(host.log_refusal(opened, origin, refusal).await),
+                    None => Err(host.log_refusal(verified, origin, refusal).await),
                 };
             }
         }
         // A frozen key does not even finish an earlier attempt; `decide` below then refuses with the freeze.
         if host.freezes().check(&intent.key).is_ok()
-            && let Some(bytes) = complete_unfinished(host, opened, origin).await?
+            && let Some(bytes) = complete_unfinished(host, verified, origin).await?
         {
             return Ok(bytes);
         }
-        let (permit, begun) = match kept_permit.take() {
+        let (permit, direct_attempt) = match reused_permit.take() {
             Some(permit) => (permit, None),
-            None => decide(host, opened, origin).await?,
+            None => decide(host, verified, origin).await?,
         };
-        let mut room_search = room_search(host, &permit);
-        match attempts::run(host, &permit, origin, &mut room_search, begun).await {
+        let mut budget_search = budget_search(host, &permit);
+        match attempts::run(host, &permit, origin, &mut budget_search, direct_attempt).await {
             // The key has new shares, so decide again immediately.
             Err(_) if check_still_active(host, &permit).is_err() => continue,
-            Err(refusal) if refusal.reason == Reason::Contention => kept_permit = Some(permit),
+            Err(refusal) if refusal.reason == Reason::Contention => reused_permit = Some(permit),
             Err(refusal) if refusal.reason == Reason::VelocityLimit => {
-                return Err(host.log_no_room(&permit, origin, &room_search, refusal).await);
+                return Err(host.log_budget_exhausted(&permit, origin, &budget_search, refusal).await);
             }
             Err(refusal) if refusal.reason == Reason::RequestIdConflict && host.former_holders(intent)?.is_empty() => {
                 // Other nodes have bound this request ID to a different intent, which may already have a result.
                 // Release the ID, unless this node has voted or needs the row to know that it must ask former share
                 // holders.
-                let unclaim = Write::Unclaim { tenant: intent.tenant.clone(), request: intent.request_id };
-                host.commit(Step { writes: vec![unclaim], leaves: Vec::new() }).await?;
+                let release_id = Write::FreeId { tenant: intent.tenant.clone(), request: intent.request_id };
+                host.commit(WriteBatch { writes: vec![release_id], log_entries: Vec::new() }).await?;
                 return Err(refusal);
             }
             outcome => return outcome,
@@ -102,22 +102,22 @@ pub async fn sign(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> R
 /// checked again.
 async fn complete_unfinished(
     host: &impl LeaderHost,
-    opened: &Opened,
+    verified: &VerifiedIntent,
     origin: &Origin,
 ) -> Result<Option<Vec<u8>>, Refusal> {
-    let released = host.attempts(opened.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. }));
-    let told = host.bound(opened.intent())?.is_some_and(|b| b.intent == Some(opened.digest()) && b.may_be_signed());
-    if !released && !told {
+    let released = host.attempts(verified.intent())?.iter().any(|a| matches!(a.state, AttemptState::Released { .. }));
+    let inherited = host.inherited(verified.intent())?.is_some_and(|b| b.intent == Some(verified.digest()) && b.may_be_signed());
+    if !released && !inherited {
         return Ok(None);
     }
     if !released {
-        host.log_received(opened, origin).await?;
+        host.log_received(verified, origin).await?;
     }
-    let key = host.key(&opened.intent().key);
-    let subject = admit::subject(opened.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    let key = host.key(&verified.intent().key);
+    let subject = admit::subject(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
     match recover::choose_next_step(host, &subject, &BTreeSet::new()).await? {
-        Recovered::Completed(bytes) => recover::adopt(host, &subject, bytes).await.map(Some),
-        Recovered::Next(Next::Combine { vote, certificate, partials }) => {
+        RecoveryState::Completed(bytes) => recover::adopt(host, &subject, bytes).await.map(Some),
+        RecoveryState::Next(RecoveryAction::Combine { vote, certificate, partials }) => {
             match epochs::in_any_epoch(host, &subject, |subject| {
                 result::combine(subject, &vote, certificate.clone(), &partials)
             }) {
@@ -125,31 +125,31 @@ async fn complete_unfinished(
                 Err(_) => Ok(None),
             }
         }
-        Recovered::Next(Next::Start { .. } | Next::InDoubt { .. }) => Ok(None),
+        RecoveryState::Next(RecoveryAction::Start { .. } | RecoveryAction::InDoubt { .. }) => Ok(None),
     }
 }
 
 /// Decides on the request and logs the decision. If a direct attempt is possible, its vote goes in the same write
 /// batch.
-async fn decide(host: &impl LeaderHost, opened: &Opened, origin: &Origin) -> Result<(Permit, Option<Begun>), Refusal> {
+async fn decide(host: &impl LeaderHost, verified: &VerifiedIntent, origin: &Origin) -> Result<(Permit, Option<DirectAttempt>), Refusal> {
     let _stage = host.begin_stage("admit");
-    let (key, bundle) = (host.key(&opened.intent().key), host.bundle());
-    let admit = |opened| admit_here(host, opened, key.as_ref(), &bundle);
-    let permit = host.decide_with_approvals(opened, origin, admit).await?;
+    let (key, bundle) = (host.key(&verified.intent().key), host.bundle());
+    let admit = |verified| admit_locally(host, verified, key.as_ref(), &bundle);
+    let permit = host.decide_with_approvals(verified, origin, admit).await?;
     if permit.subject().jobs().count() == 1 {
         host.pool().note_demand(permit.subject().record(), host.now());
     }
-    let is_direct = crate::direct::fits(&permit) && attempts::is_new(host, opened.intent())?;
-    let (begun, vote) = if is_direct { direct::begin(host, &permit).await } else { None }.unzip();
-    let step = vote.into_iter().fold(host.permit_step(&permit, origin, Vec::new()), together);
-    host.commit_permit(&permit, origin, step).await?;
-    Ok((permit, begun))
+    let is_direct = crate::direct::is_eligible(&permit) && attempts::is_new(host, verified.intent())?;
+    let (direct_attempt, vote) = if is_direct { direct::begin(host, &permit).await } else { None }.unzip();
+    let batch = vote.into_iter().fold(host.permit_batch(&permit, origin, Vec::new()), concat_batches);
+    host.commit_permit(&permit, origin, batch).await?;
+    Ok((permit, direct_attempt))
 }
 
 /// Starts a search for free budget. Each node starts in its own partition of a limit bucket, to avoid colliding with
 /// other leaders.
-fn room_search(host: &impl LeaderHost, permit: &Permit) -> RoomSearch {
+fn budget_search(host: &impl LeaderHost, permit: &Permit) -> BudgetSearch {
     let record = permit.subject().record();
     let number = record.party(host.name()).map_or(0, |party| party.get().saturating_sub(1));
-    RoomSearch::new(permit.charges()).beginning_with(LinePart { number, of: record.threshold.n() })
+    BudgetSearch::new(permit.charges()).starting_in(Partition { index: number, count: record.threshold.n() })
 }

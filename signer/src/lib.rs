@@ -10,10 +10,10 @@
 //! return actions. Leader and member act through an interface ([`host`]). The node drives them with real components,
 //! and the simulator drives them from a seed.
 //!
-//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::Claimed`] ->
-//! [`claims::Certified`] -> [`release::Unreleased`] -> [`release::Released`]. Only the preceding step can create each
+//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::ReservedPermit`] ->
+//! [`claims::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step can create each
 //! type. Every other action, including signing in an HSM, follows [`admit::Opened`] -> [`request::Permit`] ->
-//! [`request::Started`]. It starts only with [`claims::Cleared`], the clearance of every limit that applies.
+//! [`request::ClearedPermit`]. It starts only with [`claims::Cleared`], the clearance of every limit that applies.
 
 pub mod admit;
 pub mod approval;

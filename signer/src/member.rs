@@ -8,18 +8,18 @@ mod report;
 mod vote;
 
 pub(crate) use join::read_signer_set;
-pub use join::{Ahead, Joined, Proposal, ProposalAnswer, join};
+pub use join::{ProposedPresignature, JoinedSession, Proposal, ProposalResponse, join};
 pub(crate) use report::own_reports;
 pub use report::{Reports, report};
-pub use vote::{VoteAnswer, VoteAsked, begin_vote, vote};
+pub use vote::{VoteOutcome, PendingVote, begin_vote, vote};
 
-use crate::admit::{self, Opened, Permit, Subject};
+use crate::admit::{self, VerifiedIntent, Permit, SignRequest};
 use crate::boot::BootIdentity;
-use crate::host::{Host, KnownKey};
-use crate::recovery::proves_dead;
+use crate::host::{Host, KeyWithState};
+use crate::recovery::proves_abandoned;
 use crate::result;
-use tally_domain::boot::Statement;
-use tally_domain::ports::store::Step;
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::roster::{NodeRole, Roster};
 use tally_domain::{Attempt, Digest, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
@@ -55,7 +55,7 @@ pub fn check_same_bundle(me: &NodeName, ours: Digest, peer: &NodeName, theirs: &
 ///
 /// # Errors
 /// `PARAMETER_RANGE`.
-pub fn check_possible(attempt: Attempt) -> Result<(), Refusal> {
+pub fn check_attempt_number(attempt: Attempt) -> Result<(), Refusal> {
     if attempt.is_possible() {
         return Ok(());
     }
@@ -68,31 +68,31 @@ pub fn check_possible(attempt: Attempt) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// As [`admit::subject`] and [`result::check`].
-pub fn result_step(
-    mut received: Step,
-    opened: &Opened,
-    key: Option<KnownKey>,
+pub fn result_batch(
+    mut received: WriteBatch,
+    verified: &VerifiedIntent,
+    key: Option<KeyWithState>,
     result: &[u8],
     roster: &Roster,
     boot: &BootIdentity,
     now: UnixMillis,
-) -> Result<Step, Refusal> {
-    let subject = admit::subject(opened.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
-    let done = result::complete_step(&subject, &result::check(result, &subject, roster)?, boot, now);
-    received.writes.extend(done.writes);
-    received.leaves.extend(done.leaves);
+) -> Result<WriteBatch, Refusal> {
+    let subject = admit::subject(verified.clone(), key.as_ref().map(|(record, state)| (&**record, *state)))?;
+    let completion = result::complete_batch(&subject, &result::check(result, &subject, roster)?, boot, now);
+    received.writes.extend(completion.writes);
+    received.log_entries.extend(completion.log_entries);
     Ok(received)
 }
 
 /// Decides on a request by this node's own freezes, clock and charges.
-pub(crate) fn admit_here(
+pub(crate) fn admit_locally(
     host: &impl Host,
-    opened: Opened,
-    key: Option<&KnownKey>,
+    verified: VerifiedIntent,
+    key: Option<&KeyWithState>,
     bundle: &Bundle,
 ) -> Result<Permit, Refusal> {
     let key = key.map(|(record, state)| (&**record, *state));
-    admit::admit_sign(opened, key, &host.freezes(), bundle, host.now(), |subject| host.charges(bundle, subject))
+    admit::admit_sign(verified, key, &host.freezes(), bundle, host.now(), |subject| host.charges(bundle, subject))
 }
 
 /// Checks that the key's shares are still those that the request was admitted with. A node checks this after
@@ -105,18 +105,18 @@ pub(crate) fn check_still_active(host: &impl Host, permit: &Permit) -> Result<()
 
 /// Checks that an attempt may follow those that this machine received in state sync. Its own promise cannot end them,
 /// because the machine that it replaced may have released a partial.
-pub(crate) fn check_told_attempts(
+pub(crate) fn check_inherited_attempts(
     host: &impl Host,
-    subject: &Subject,
+    subject: &SignRequest,
     attempt: Attempt,
-    abandonments: &[Statement],
+    abandonments: &[SignedMessage],
 ) -> Result<(), Refusal> {
-    let Some(bound) = host.bound(subject.intent())? else { return Ok(()) };
-    if bound.intent != Some(subject.opened().digest()) {
+    let Some(inherited) = host.inherited(subject.intent())? else { return Ok(()) };
+    if inherited.intent != Some(subject.verified().digest()) {
         return Err(Reason::RequestIdConflict.into());
     }
-    let told = Vec::from_iter(bound.attempts.iter().cloned());
-    if bound.has_used(attempt) || !proves_dead(&told, attempt, subject, abandonments, host.bundle().roster()) {
+    let attempts = Vec::from_iter(inherited.attempts.iter().cloned());
+    if inherited.has_used(attempt) || !proves_abandoned(&attempts, attempt, subject, abandonments, host.bundle().roster()) {
         return Err(Refusal::new(Reason::InDoubt).with("detail", "other nodes started signing this request before this machine joined the cluster"));
     }
     Ok(())

@@ -8,19 +8,19 @@
 mod pool;
 mod session;
 
-pub use pool::{Filling, Pool, Shelf, Stock};
-pub use session::{PresignSession, Start};
+pub use pool::{RefillSlot, Pool, PoolScope, PoolLevel};
+pub use session::{PresignSession, PresignInputs};
 
 use crate::checks;
 use crate::host::{Host, SessionKey};
 use crate::lead::{LeaderHost, signer_set};
 use crate::member::{check_signer, read_signer_set};
-use crate::session::{Failed, Members, SessionError};
+use crate::session::{FailedSession, Members, SessionError};
 use crate::shares::check_epoch;
 use rand_core::Rng as _;
 use std::sync::Arc;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, Scheme, SignerSet};
 
 /// Maximum number of presignatures per session. An ECDSA batch takes a tenth of a second on one core, after which
@@ -34,7 +34,7 @@ pub fn session_max(scheme: Scheme) -> usize {
 
 /// A leader's unchecked request for presignatures.
 #[derive(Debug, Clone)]
-pub struct Order {
+pub struct PresignParams {
     /// The session.
     pub session: SessionKey,
     /// The key.
@@ -51,9 +51,9 @@ pub struct Order {
 #[expect(async_fn_in_trait, reason = "the node's futures are `Send`, the simulator's are not")]
 pub trait PresignHost: LeaderHost {
     /// Sends the request to peers. Returns one answer per peer, in the given order.
-    async fn order(&self, peers: &[NodeName], order: &Order) -> Vec<Result<(), Refusal>>;
+    async fn request_presignatures(&self, peers: &[NodeName], params: &PresignParams) -> Vec<Result<(), Refusal>>;
     /// Runs a [`PresignSession`] to its end.
-    async fn run_presigning(&self, seat: Self::Seat, start: Start) -> Result<(), Failed>;
+    async fn run_presigning(&self, inbox: Self::Inbox, start: PresignInputs) -> Result<(), FailedSession>;
 }
 
 /// The record of a key that may sign now.
@@ -70,24 +70,24 @@ pub fn signing_key(host: &impl Host, name: &KeyName) -> Result<Arc<KeyRecord>, R
 
 /// Whether a leader would sign with this peer now.
 pub fn is_ready(host: &impl LeaderHost, key: &KeyName, peer: &NodeName) -> bool {
-    host.is_reachable(peer) && !host.is_learning(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
+    host.is_reachable(peer) && !host.is_syncing(peer) && !host.is_banned(key, peer) && !host.is_fenced(peer)
 }
 
 /// Whether a leader would request presignatures from this peer now.
-pub fn can_order(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) -> bool {
-    record.party(peer).is_some() && is_ready(host, &record.name, peer) && checks::allowed(host, record, peer).is_ok()
+pub fn can_request(host: &impl LeaderHost, record: &KeyRecord, peer: &NodeName) -> bool {
+    record.party(peer).is_some() && is_ready(host, &record.name, peer) && checks::check_not_blocked(host, record, peer).is_ok()
 }
 
 /// Drops presignatures that have expired, whose key is frozen or has new shares, or that involve a banned or fenced
 /// peer. A leader also drops those that involve an unreachable peer, so that it requests new ones from the others.
 pub fn sweep(host: &impl LeaderHost) {
-    host.pool().retain(host.now(), |shelf| {
-        let stays = |peer: &NodeName| match shelf.leader == *host.name() {
-            true => is_ready(host, &shelf.key, peer),
-            false => !host.is_banned(&shelf.key, peer) && !host.is_fenced(peer),
+    host.pool().retain(host.now(), |scope| {
+        let is_usable = |peer: &NodeName| match scope.leader == *host.name() {
+            true => is_ready(host, &scope.key, peer),
+            false => !host.is_banned(&scope.key, peer) && !host.is_fenced(peer),
         };
-        signing_key(host, &shelf.key).is_ok_and(|record| record.epoch == shelf.epoch)
-            && shelf.signers.iter().filter(|signer| *signer != host.name()).all(stays)
+        signing_key(host, &scope.key).is_ok_and(|record| record.epoch == scope.epoch)
+            && scope.signers.iter().filter(|signer| *signer != host.name()).all(is_usable)
     });
 }
 
@@ -95,7 +95,7 @@ pub fn sweep(host: &impl LeaderHost) {
 ///
 /// # Errors
 /// A [`Refusal`] of this node, of a peer, or of the session.
-pub async fn make(
+pub async fn generate(
     host: &impl PresignHost,
     record: Arc<KeyRecord>,
     peers: &[NodeName],
@@ -105,16 +105,16 @@ pub async fn make(
     let mut session = SessionKey::default();
     host.rng().fill_bytes(&mut session);
     let (key, me) = (record.name.clone(), members.me());
-    let order = Order { session, key: key.clone(), epoch: record.epoch, signers: signers.to_bytes(), count };
-    let (seat, start) = prepare(host, host.name().clone(), record, (members, signers), &order).await?;
-    let answers = host.order(peers, &order).await;
-    if let Some(refusal) = answers.iter().find_map(|answer| answer.as_ref().err()) {
-        for (peer, _) in peers.iter().zip(&answers).filter(|(_, answer)| answer.is_ok()) {
+    let params = PresignParams { session, key: key.clone(), epoch: record.epoch, signers: signers.to_bytes(), count };
+    let (inbox, start) = prepare(host, host.name().clone(), record, (members, signers), &params).await?;
+    let responses = host.request_presignatures(peers, &params).await;
+    if let Some(refusal) = responses.iter().find_map(|response| response.as_ref().err()) {
+        for (peer, _) in peers.iter().zip(&responses).filter(|(_, response)| response.is_ok()) {
             host.send(peer, &key, session, me, SessionError::dismissal());
         }
         return Err(refusal.clone());
     }
-    host.run_presigning(seat, start).await.map_err(|failed| failed.refusal)
+    host.run_presigning(inbox, start).await.map_err(|failed| failed.refusal)
 }
 
 /// Answers a request for presignatures. The caller runs the session. The policy is not evaluated, because a
@@ -122,12 +122,12 @@ pub async fn make(
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn join<H: Host>(host: &H, leader: NodeName, order: &Order) -> Result<(H::Seat, Start), Refusal> {
+pub async fn join<H: Host>(host: &H, leader: NodeName, params: &PresignParams) -> Result<(H::Inbox, PresignInputs), Refusal> {
     check_signer(host.bundle().roster(), host.name())?;
-    let record = signing_key(host, &order.key)?;
-    check_epoch(&record, order.epoch)?;
-    let set = read_signer_set(host, &leader, &record, &order.signers)?;
-    prepare(host, leader, record, set, order).await
+    let record = signing_key(host, &params.key)?;
+    check_epoch(&record, params.epoch)?;
+    let set = read_signer_set(host, &leader, &record, &params.signers)?;
+    prepare(host, leader, record, set, params).await
 }
 
 /// Takes the leader's single refill slot in the pool and opens the session. Writes a pending-check marker if the
@@ -137,17 +137,17 @@ async fn prepare<H: Host>(
     leader: NodeName,
     record: Arc<KeyRecord>,
     (members, signers): (Members, SignerSet),
-    order: &Order,
-) -> Result<(H::Seat, Start), Refusal> {
-    if !(1..=session_max(record.scheme)).contains(&order.count) {
+    params: &PresignParams,
+) -> Result<(H::Inbox, PresignInputs), Refusal> {
+    if !(1..=session_max(record.scheme)).contains(&params.count) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "count"));
     }
-    let filling = host.pool().begin(Shelf::of(&record, &leader, &members), record.scheme)?;
+    let refill = host.pool().begin_refill(PoolScope::of(&record, &leader, &members), record.scheme)?;
     let share = host.share(&record).await?;
-    let mut seat = host.open_seat(order.session, &members)?;
-    if let Some(mark) = checks::mark(host, &mut seat, &record, &members)? {
-        host.commit(Step { writes: vec![mark], leaves: Vec::new() }).await?;
+    let mut inbox = host.open_inbox(params.session, &members)?;
+    if let Some(mark) = checks::mark_check_pending(host, &mut inbox, &record, &members)? {
+        host.commit(WriteBatch { writes: vec![mark], log_entries: Vec::new() }).await?;
     }
-    let (boot, count) = (host.boot().clone(), order.count);
-    Ok((seat, Start { record, share, boot, members, signers, leader, count, filling }))
+    let (boot, count) = (host.boot().clone(), params.count);
+    Ok((inbox, PresignInputs { record, share, boot, members, signers, leader, count, refill }))
 }

@@ -6,23 +6,23 @@
 //! unreachable and no other has promised, the attempt is in doubt and no new one may start (G3, G4 in
 //! `docs/internals/requirements.md`).
 
-use crate::admit::{Opened, Subject};
+use crate::admit::{VerifiedIntent, SignRequest};
 use std::collections::BTreeMap;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::roster::Roster;
-use tally_domain::vote::{Abandonment, Certificate, VoteBody};
+use tally_domain::vote::{Abandonment, QuorumCertificate, VoteBody};
 use tally_domain::{Attempt, NodeName, Reason, Refusal};
 
 /// The request's result, if the stored row with its id has one.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent.
-pub fn stored_result(row: Option<RequestRow>, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
+pub fn stored_result(row: Option<RequestRow>, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
     let Some(row) = row else { return Ok(None) };
-    if row.claim.intent_digest != opened.digest() {
+    if row.reserved_id.intent_digest != verified.digest() {
         // The store checks this again when it registers the request ID.
-        return if row.yields_to(&opened.intent().client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) };
+        return if row.is_reusable_by(&verified.intent().client) { Ok(None) } else { Err(Reason::RequestIdConflict.into()) };
     }
     match row.state {
         RequestState::Completed(bytes) => Ok(Some(bytes)),
@@ -38,32 +38,32 @@ pub struct AttemptReport {
     /// The content of its vote.
     pub vote: VoteBody,
     /// How it ended there.
-    pub end: AttemptEnd,
+    pub outcome: AttemptOutcome,
 }
 
 /// How an attempt ended at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AttemptEnd {
+pub enum AttemptOutcome {
     /// A partial was released under a certificate.
     Released {
         /// Its bytes.
         partial: Vec<u8>,
         /// The quorum certificate that authorized the release.
-        certificate: Certificate,
+        certificate: QuorumCertificate,
     },
     /// A promise never to release.
-    Abandoned(Statement),
+    Abandoned(SignedMessage),
 }
 
 /// The next recovery step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum RecoveryAction {
     /// All signers have released: combine the stored partials.
     Combine {
         /// The content of the votes.
         vote: Box<VoteBody>,
         /// The quorum certificate that authorized the releases.
-        certificate: Certificate,
+        certificate: QuorumCertificate,
         /// The partials by node.
         partials: BTreeMap<NodeName, Vec<u8>>,
     },
@@ -72,7 +72,7 @@ pub enum Next {
         /// Number of the new attempt.
         attempt: Attempt,
         /// For each earlier attempt, a promise of a node that it needed.
-        abandonments: Vec<Statement>,
+        abandonments: Vec<SignedMessage>,
     },
     /// An attempt may still complete at nodes that did not answer.
     InDoubt {
@@ -88,12 +88,12 @@ pub enum Next {
 ///
 /// Two leaders that were unaware of each other may have proposed the same attempt number to two signer sets. At most
 /// one set has complete votes. A promise ends the attempt only for a set that includes its author.
-pub fn next(reports: &[AttemptReport]) -> Next {
+pub fn next_action(reports: &[AttemptReport]) -> RecoveryAction {
     let mut attempts: BTreeMap<Attempt, Vec<&AttemptReport>> = BTreeMap::new();
     for report in reports {
         attempts.entry(report.vote.attempt).or_default().push(report);
     }
-    let mut abandonments: Vec<Statement> = Vec::new();
+    let mut abandonments: Vec<SignedMessage> = Vec::new();
     let mut last = Attempt(0);
     for (attempt, reports) in attempts {
         last = attempt;
@@ -102,57 +102,57 @@ pub fn next(reports: &[AttemptReport]) -> Next {
             if reports.iter().take(at).any(|r| r.vote == *vote) {
                 continue;
             }
-            match promise(vote, &reports) {
-                Some(statement) if abandonments.contains(statement) => {}
-                Some(statement) => abandonments.push(statement.clone()),
+            match find_abandonment(vote, &reports) {
+                Some(message) if abandonments.contains(message) => {}
+                Some(message) => abandonments.push(message.clone()),
                 None => return undecided(vote, &reports),
             }
         }
     }
-    Next::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
+    RecoveryAction::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
 }
 
 /// The promise of a node without which `vote` cannot complete.
-fn promise<'a>(vote: &VoteBody, reports: &[&'a AttemptReport]) -> Option<&'a Statement> {
-    reports.iter().filter(|r| vote.signers.contains(&r.node)).find_map(|r| match &r.end {
-        AttemptEnd::Abandoned(statement) => Some(statement),
-        AttemptEnd::Released { .. } => None,
+fn find_abandonment<'a>(vote: &VoteBody, reports: &[&'a AttemptReport]) -> Option<&'a SignedMessage> {
+    reports.iter().filter(|r| vote.signers.contains(&r.node)).find_map(|r| match &r.outcome {
+        AttemptOutcome::Abandoned(message) => Some(message),
+        AttemptOutcome::Released { .. } => None,
     })
 }
 
 /// Handles a vote that none of its signers has abandoned. Either all have released, or one has not reported.
-fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> Next {
-    let mut allowed = None;
+fn undecided(vote: &VoteBody, reports: &[&AttemptReport]) -> RecoveryAction {
+    let mut release_certificate = None;
     let mut partials = BTreeMap::new();
     for report in reports.iter().filter(|r| r.vote == *vote) {
-        if let AttemptEnd::Released { partial, certificate } = &report.end {
-            allowed.get_or_insert(certificate);
+        if let AttemptOutcome::Released { partial, certificate } = &report.outcome {
+            release_certificate.get_or_insert(certificate);
             partials.insert(report.node.clone(), partial.clone());
         }
     }
     let missing: Vec<_> = vote.signers.iter().filter(|s| !partials.contains_key(*s)).cloned().collect();
-    match allowed {
+    match release_certificate {
         Some(certificate) if missing.is_empty() => {
-            Next::Combine { vote: Box::new(vote.clone()), certificate: certificate.clone(), partials }
+            RecoveryAction::Combine { vote: Box::new(vote.clone()), certificate: certificate.clone(), partials }
         }
-        _ => Next::InDoubt { attempt: vote.attempt, missing },
+        _ => RecoveryAction::InDoubt { attempt: vote.attempt, missing },
     }
 }
 
 /// Whether the promises shown with a proposal end every attempt that this node has voted for below `attempt`.
 /// `voted` is this node's own record: attempts it voted for, with their signers.
-pub fn proves_dead(
+pub fn proves_abandoned(
     voted: &[(Attempt, Vec<NodeName>)],
     attempt: Attempt,
-    subject: &Subject,
-    abandonments: &[Statement],
+    subject: &SignRequest,
+    abandonments: &[SignedMessage],
     roster: &Roster,
 ) -> bool {
-    let promises: Vec<(NodeName, Abandonment)> =
-        abandonments.iter().filter_map(|s| Abandonment::open(s, roster).ok()).collect();
+    let verified: Vec<(NodeName, Abandonment)> =
+        abandonments.iter().filter_map(|s| Abandonment::verify(s, roster).ok()).collect();
     let intent = subject.intent();
     voted.iter().filter(|(a, _)| *a < attempt).all(|(a, signers)| {
-        promises.iter().any(|(node, p)| {
+        verified.iter().any(|(node, p)| {
             p.attempt == *a && p.tenant == intent.tenant && p.request_id == intent.request_id && signers.contains(node)
         })
     })

@@ -1,35 +1,35 @@
 //! Release of partial signatures. A partial is computed under a quorum certificate, made durable, and only then sent.
 //! If a request has several signatures, their partials are one value here, and one write releases them all.
 
-use crate::admit::Subject;
+use crate::admit::SignRequest;
 use crate::boot::BootIdentity;
-use crate::claims::Certified;
+use crate::claims::CertifiedVote;
 use prost::Message as _;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, Step, Write};
-use tally_domain::vote::Certificate;
+use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Digest, PartyIndex, UnixMillis};
 use tally_mpc::{BatchCombiner, Fault, KeyShare, Presignatures, SignInput, Signature, batch};
 
 /// A partial signature that is not durable yet. Its bytes cannot be read. They go into the write batch and, once that
-/// is durable, into [`Released`].
+/// is durable, into [`ReleasedPartial`].
 #[must_use]
-pub struct Unreleased {
+pub struct UnreleasedPartial {
     combiner: BatchCombiner,
     partial: Vec<u8>,
-    certified: Certified,
+    certified: CertifiedVote,
 }
 
 /// A partial signature that is on disk and may be sent. A session gets one only after the commit is confirmed.
 #[must_use]
-pub struct Released {
+pub struct ReleasedPartial {
     /// Collects the other partials.
     pub(crate) combiner: BatchCombiner,
     /// The bytes to send.
     pub(crate) partial: Vec<u8>,
     /// The certificate that allowed it.
-    pub(crate) certificate: Certificate,
+    pub(crate) certificate: QuorumCertificate,
 }
 
 /// Returns the public input of each signing equation. All members derive the same inputs. The entropy comes from the
@@ -38,7 +38,7 @@ pub struct Released {
 /// INVARIANT: the entropy must not be computable before the digest and path are fixed, or signatures can be forged
 /// (RUSTSEC-2025-0127). `tests/sim/tests/it/schedules.rs` tests this. A stored presignature is older than the digest. In that
 /// case the invariant rests only on the members' seeds, which the presignature mixes in itself.
-pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
+pub fn sign_inputs(subject: &SignRequest, session: &Digest, nonce_binding: &Digest) -> Vec<SignInput> {
     let jobs = subject.jobs();
     let inputs = jobs.iter().zip(0..).map(|(job, index)| {
         let entropy = TaggedHash::new("tally/v1/entropy").field(&session.0).field(&nonce_binding.0);
@@ -54,23 +54,23 @@ pub fn sign_inputs(subject: &Subject, session: &Digest, nonce_binding: &Digest) 
 /// # Errors
 /// A [`Fault`] of the protocol; the one-time material is gone either way.
 pub fn compute(
-    certified: Certified,
+    certified: CertifiedVote,
     presignatures: Presignatures,
     share: &KeyShare,
-    subject: &Subject,
-) -> Result<Unreleased, Fault> {
+    subject: &SignRequest,
+) -> Result<UnreleasedPartial, Fault> {
     let inputs = sign_inputs(subject, &certified.body().session, &certified.body().nonce_binding);
     let (combiner, partial) = batch::partials(presignatures, share, &subject.record().chain_code, &inputs)?;
-    Ok(Unreleased { combiner, partial, certified })
+    Ok(UnreleasedPartial { combiner, partial, certified })
 }
 
-impl Unreleased {
+impl UnreleasedPartial {
     /// Returns the write batch that must be durable before the partial is sent.
-    pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let body = self.certified.body();
-        let leaf = boot.leaf(
+        let entry = boot.log_entry(
             now,
-            What::Released {
+            EventBody::Released {
                 tenant: body.tenant.clone(),
                 request_id: body.request_id,
                 attempt: body.attempt,
@@ -83,18 +83,18 @@ impl Unreleased {
             partial: self.partial.clone(),
             certificate: self.certified.certificate().encode_to_vec(),
         };
-        Step { writes: vec![write], leaves: vec![leaf] }
+        WriteBatch { writes: vec![write], log_entries: vec![entry] }
     }
 
     /// Combines with the only other partial. The signatures reveal this node's partial, so they must not be sent before
-    /// [`Unreleased::step`] is durable.
-    pub(crate) fn combine(mut self, from: PartyIndex, partial: &[u8]) -> Result<(Vec<Signature>, Certificate), Fault> {
+    /// [`UnreleasedPartial::batch`] is durable.
+    pub(crate) fn combine(mut self, from: PartyIndex, partial: &[u8]) -> Result<(Vec<Signature>, QuorumCertificate), Fault> {
         let signatures = self.combiner.add(from, partial)?.ok_or(Fault::Bug { what: "more than two signers" })?;
         Ok((signatures, self.certified.certificate().clone()))
     }
 
     /// Exposes the bytes. Call this only after the write batch is durable.
-    pub(crate) fn persisted(self) -> Released {
-        Released { combiner: self.combiner, partial: self.partial, certificate: self.certified.certificate().clone() }
+    pub(crate) fn persisted(self) -> ReleasedPartial {
+        ReleasedPartial { combiner: self.combiner, partial: self.partial, certificate: self.certified.certificate().clone() }
     }
 }

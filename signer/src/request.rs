@@ -1,13 +1,13 @@
-//! The request pipeline, in types: [`Opened`] -> [`Permit`] -> [`Started`] -> the write batch that records the outcome.
+//! The request pipeline, in types: [`VerifiedIntent`] -> [`Permit`] -> [`ClearedPermit`] -> the write batch that records the outcome.
 //!
-//! Each action defines a type that implements [`Ask`], and an `admit_*` function that checks the intent and evaluates
+//! Each action defines a type that implements [`Operation`], and an `admit_*` function that checks the intent and evaluates
 //! the policy. Its write batches are built by methods of `Started<ItsType>`. No batch can therefore exist without a
 //! policy permit and the clearance of every limit. Only threshold signing takes a different path after the decision:
 //! see [`crate::admit::Permit`].
 
-use crate::admit::Opened;
-use crate::approval::Question;
-use crate::claims::{Cleared, HomeWork, decide_home, decide_home_with_approvals};
+use crate::admit::VerifiedIntent;
+use crate::approval::ApprovalQuery;
+use crate::claims::{Clearance, HomeWork, decide_home, decide_home_with_approvals};
 use crate::wrap::FactsFromHome;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
@@ -15,9 +15,9 @@ use tally_domain::{Digest, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
 /// An action that a client asks for, as this node has decoded it.
-pub trait Ask {
+pub trait Operation {
     /// Whether the request can be held pending approval. If not, a rule that needs approvals denies it.
-    const MAY_WAIT: bool = false;
+    const SUPPORTS_APPROVAL: bool = false;
 
     /// The action and the facts that rules and limits see.
     fn policy_action(&self) -> PolicyAction<'_>;
@@ -26,12 +26,12 @@ pub trait Ask {
     fn summary(&self, intent: &Intent, bundle: &Bundle) -> String;
 
     /// The digest that names the work in votes on limits.
-    fn digest(&self, opened: &Opened) -> Digest {
-        opened.digest()
+    fn digest(&self, verified: &VerifiedIntent) -> Digest {
+        verified.digest()
     }
 
     /// Id of the effect that the work can cause only once, whichever request asks for it. Limits count it once.
-    fn effect_id(&self, _bundle: &Bundle) -> Option<Digest> {
+    fn exclusion_key(&self, _bundle: &Bundle) -> Option<Digest> {
         None
     }
 
@@ -45,53 +45,53 @@ pub trait Ask {
 #[derive(Debug)]
 #[must_use]
 pub struct Permit<A> {
-    opened: Opened,
-    ask: A,
+    verified: VerifiedIntent,
+    operation: A,
     work: HomeWork,
 }
 
-impl<A: Ask> Permit<A> {
+impl<A: Operation> Permit<A> {
     /// Asks policy whether the node `worker` may carry the request out, and computes the charges.
     pub(crate) fn decide(
-        opened: Opened,
-        ask: A,
+        verified: VerifiedIntent,
+        operation: A,
         worker: &NodeName,
         bundle: &Bundle,
         now: UnixMillis,
     ) -> Result<Self, Refusal> {
-        let digest = ask.digest(&opened);
-        let work = if A::MAY_WAIT {
-            decide_home_with_approvals(&Question::of(&opened, &ask), worker, digest, bundle, now)?
+        let digest = operation.digest(&verified);
+        let work = if A::SUPPORTS_APPROVAL {
+            decide_home_with_approvals(&ApprovalQuery::of(&verified, &operation), worker, digest, bundle, now)?
         } else {
-            decide_home(&opened, worker, digest, ask.policy_action(), bundle, now)?
+            decide_home(&verified, worker, digest, operation.policy_action(), bundle, now)?
         };
-        Ok(Self { work: work.with_effect_id(ask.effect_id(bundle)), opened, ask })
+        Ok(Self { work: work.with_exclusion_key(operation.exclusion_key(bundle)), verified, operation })
     }
 
-    /// Drops the charges if the request was already completed and charged (`before`), because its outcome is only
+    /// Drops the charges if the request was already completed and charged (`already_completed`), because its outcome is only
     /// returned again.
-    pub(crate) fn charged_unless(self, before: bool) -> Self {
-        if before { Self { work: self.work.without_charges(), ..self } } else { self }
+    pub(crate) fn charged_unless(self, already_completed: bool) -> Self {
+        if already_completed { Self { work: self.work.without_charges(), ..self } } else { self }
     }
 
     /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
+    pub fn verified(&self) -> &VerifiedIntent {
+        &self.verified
     }
 
     /// The client's intent.
     pub fn intent(&self) -> &Intent {
-        self.opened.intent()
+        self.verified.intent()
     }
 
     /// The permitted action.
-    pub fn ask(&self) -> &A {
-        &self.ask
+    pub fn operation(&self) -> &A {
+        &self.operation
     }
 
     /// A readable summary of the request, for the audit log.
     pub fn summary(&self, bundle: &Bundle) -> String {
-        self.ask.summary(self.intent(), bundle)
+        self.operation.summary(self.intent(), bundle)
     }
 
     /// The rule that decided.
@@ -123,37 +123,37 @@ impl<A: Ask> Permit<A> {
     ///
     /// # Errors
     /// `INTERNAL` if the clearance is for different work.
-    pub fn start(self, leave: Cleared) -> Result<Started<A>, Refusal> {
-        leave.spend(&self.work)?;
-        Ok(Started { permit: self })
+    pub fn start(self, clearance: Clearance) -> Result<ClearedPermit<A>, Refusal> {
+        clearance.consume(&self.work)?;
+        Ok(ClearedPermit { permit: self })
     }
 
     /// Starts an action that limits do not count.
     ///
     /// # Errors
     /// `INTERNAL` when it has charges.
-    pub fn start_uncharged(self) -> Result<Started<A>, Refusal> {
-        let leave = self.work.uncharged().ok_or(Reason::Bug)?;
-        self.start(leave)
+    pub fn start_uncharged(self) -> Result<ClearedPermit<A>, Refusal> {
+        let clearance = self.work.uncharged().ok_or(Reason::Bug)?;
+        self.start(clearance)
     }
 }
 
 /// A request that policy and every limit permit. Only [`Permit::start`] makes it.
 #[derive(Debug)]
 #[must_use]
-pub struct Started<A> {
+pub struct ClearedPermit<A> {
     permit: Permit<A>,
 }
 
-impl<A> Started<A> {
+impl<A> ClearedPermit<A> {
     /// Takes the request apart, for work that must happen only once.
-    pub(crate) fn into_parts(self) -> (Opened, A, HomeWork) {
-        let Permit { opened, ask, work } = self.permit;
-        (opened, ask, work)
+    pub(crate) fn into_parts(self) -> (VerifiedIntent, A, HomeWork) {
+        let Permit { verified, operation, work } = self.permit;
+        (verified, operation, work)
     }
 }
 
-impl<A> std::ops::Deref for Started<A> {
+impl<A> std::ops::Deref for ClearedPermit<A> {
     type Target = Permit<A>;
 
     fn deref(&self) -> &Permit<A> {

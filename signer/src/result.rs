@@ -1,18 +1,18 @@
 //! The one result of a request, as bytes that every node stores and returns unchanged.
 
-use crate::admit::{Opened, Subject};
+use crate::admit::{VerifiedIntent, SignRequest};
 use crate::boot::BootIdentity;
 use crate::release::sign_inputs;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_audit::event::{LoggedSignature, What};
-use tally_chains::{Assembled, Job, Jobs, Made};
-use tally_domain::boot::{BootCert, Statement};
+use tally_audit::event::{LoggedSignature, EventBody};
+use tally_chains::{Assembled, Job, Jobs, ProducedSignature};
+use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::roster::Roster;
-use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{
     ContentKind, Digest, Intent, NodeName, PayloadKind, Reason, Refusal, Scheme, SignerSet, UnixMillis, WalletKind,
 };
@@ -36,7 +36,7 @@ pub struct SignResult {
     /// The votes of the signers only. Each signer stores the other voters' votes with its released partial. Absent for
     /// an HSM key.
     #[prost(message, optional, tag = "5")]
-    pub certificate: Option<Certificate>,
+    pub certificate: Option<QuorumCertificate>,
     /// The signed bytes. For a Taproot output with scripts, their Merkle root is appended.
     #[prost(bytes = "vec", tag = "6")]
     pub signed_bytes: Vec<u8>,
@@ -55,12 +55,12 @@ pub struct SignResult {
     pub transaction_id: String,
     /// The content from which such a result is assembled. It is never sent to clients.
     #[prost(message, optional, tag = "100")]
-    pub source: Option<Source>,
+    pub source: Option<ContentSource>,
 }
 
 /// The content of an intent, or a reference to it in the audit log.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Source {
+pub struct ContentSource {
     /// The content, unless it is detached.
     #[prost(bytes = "vec", tag = "1")]
     pub content: Vec<u8>,
@@ -72,12 +72,12 @@ pub struct Source {
     size: u64,
 }
 
-impl Source {
+impl ContentSource {
     fn of(intent: &Intent) -> Self {
-        let Some((named, id)) = intent.detached.zip(intent.content_id()) else {
+        let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else {
             return Self { content: intent.content.clone(), ..Self::default() };
         };
-        Self { content: Vec::new(), id: id.0.0.into(), sha256: named.sha256().0.into(), size: named.size() as u64 }
+        Self { content: Vec::new(), id: id.0.0.into(), sha256: content_ref.sha256().0.into(), size: content_ref.size() as u64 }
     }
 
     /// The reference to the content, if it is detached.
@@ -141,7 +141,7 @@ impl SignResult {
             ..Self::default()
         };
         if let Some(kind) = wallet {
-            (result.format, result.source) = (kind.as_str().into(), Some(Source::of(intent)));
+            (result.format, result.source) = (kind.as_str().into(), Some(ContentSource::of(intent)));
             result.transaction_id = result.assemble(&intent.content)?.transaction_id;
         }
         Ok(result)
@@ -152,34 +152,34 @@ impl SignResult {
     /// # Errors
     /// `INTERNAL` when they are not for that content.
     pub fn assemble(&self, content: &[u8]) -> Result<Assembled, Refusal> {
-        let made = self.each().map(|(wire, public_key, signed_bytes)| Made {
+        let signatures = self.iter_signatures().map(|(wire, public_key, signed_bytes)| ProducedSignature {
             public_key,
             signed_bytes,
             signature: &wire.bytes,
         });
         let kind = WalletKind::parse(&self.format).ok_or(Reason::Bug)?;
-        Ok(tally_chains::assemble(kind, content, &made.collect::<Vec<_>>()).map_err(|_| Reason::Bug)?)
+        Ok(tally_chains::assemble(kind, content, &signatures.collect::<Vec<_>>()).map_err(|_| Reason::Bug)?)
     }
 
     /// Each signature with its public key and signed bytes, in order, whether there is one or several.
-    pub fn each(&self) -> impl Iterator<Item = (&WireSignature, &[u8], &[u8])> {
+    pub fn iter_signatures(&self) -> impl Iterator<Item = (&WireSignature, &[u8], &[u8])> {
         let first = self.signature.iter().map(|signature| (signature, &*self.public_key, &*self.signed_bytes));
         first.chain(self.signatures.iter().skip(1).map(|one| (&one.signature, &*one.public_key, &*one.signed_bytes)))
     }
 
     /// The result as the log records it.
-    pub(crate) fn to_event(&self, opened: &Opened, jobs: &Jobs) -> What {
-        let intent = opened.intent();
-        let signatures = jobs.iter().zip(self.each()).map(|(job, (signature, public_key, to_sign))| LoggedSignature {
+    pub(crate) fn to_event(&self, verified: &VerifiedIntent, jobs: &Jobs) -> EventBody {
+        let intent = verified.intent();
+        let signatures = jobs.iter().zip(self.iter_signatures()).map(|(job, (signature, public_key, to_sign))| LoggedSignature {
             path: job.path.clone(),
             signature: signature.bytes.clone(),
             public_key: public_key.to_vec(),
             to_sign: to_sign.to_vec(),
         });
-        What::Completed {
+        EventBody::Completed {
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            intent_digest: opened.digest(),
+            intent_digest: verified.digest(),
             key: intent.key.clone(),
             signatures: signatures.collect(),
         }
@@ -187,7 +187,7 @@ impl SignResult {
 }
 
 fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u8>> {
-    let Signature::Ecdsa { r, s, recovery_id } = signature_in(Scheme::EcdsaSecp256k1, signature)? else { return None };
+    let Signature::Ecdsa { r, s, recovery_id } = signature_from_wire(Scheme::EcdsaSecp256k1, signature)? else { return None };
     tally_chains::signed_transaction(content, r, s, recovery_id).ok()
 }
 
@@ -197,30 +197,30 @@ fn signed_transaction(content: &[u8], signature: &WireSignature) -> Option<Vec<u
 /// `INTERNAL` when one is missing, does not verify under its derived key, or does not fit the transaction: then nothing
 /// is returned or stored.
 pub fn build(
-    subject: &Subject,
+    subject: &SignRequest,
     rule: &str,
     signatures: &[Signature],
-    certificate: Certificate,
+    certificate: QuorumCertificate,
 ) -> Result<SignResult, Refusal> {
-    build_if(subject, rule, signatures, certificate, verify)
+    build_with(subject, rule, signatures, certificate, verify)
 }
 
 /// Like [`build`], for signatures that this node has just combined from the [`sign_inputs`] of `subject`. Combining has
 /// already verified them.
-pub(crate) fn of_combined(
-    subject: &Subject,
+pub(crate) fn from_combined(
+    subject: &SignRequest,
     rule: &str,
     signatures: &[Signature],
-    certificate: Certificate,
+    certificate: QuorumCertificate,
 ) -> Result<SignResult, Refusal> {
-    build_if(subject, rule, signatures, certificate, |_, _, _, _| true)
+    build_with(subject, rule, signatures, certificate, |_, _, _, _| true)
 }
 
-fn build_if(
-    subject: &Subject,
+fn build_with(
+    subject: &SignRequest,
     rule: &str,
     signatures: &[Signature],
-    certificate: Certificate,
+    certificate: QuorumCertificate,
     verify: fn(Scheme, &[u8], &[u8], &Signature) -> bool,
 ) -> Result<SignResult, Refusal> {
     let (record, jobs) = (subject.record(), subject.jobs());
@@ -231,7 +231,7 @@ fn build_if(
         let (root, merkle_root) = (&record.public_key, job.to_sign.merkle_root());
         let key = derive_output(record.scheme, root, &record.chain_code, &job.path, merkle_root).ok()?.public_key;
         let verifies = verify(record.scheme, &key, job.to_sign.message(), signature);
-        verifies.then(|| JobResult::new(job, key, signature_out(signature)))
+        verifies.then(|| JobResult::new(job, key, signature_to_wire(signature)))
     };
     let verified = jobs.iter().zip(signatures).map(verified).collect::<Option<_>>().ok_or(Reason::Bug)?;
     let certificate = Some(certificate.signers_part(usize::from(record.threshold.t())));
@@ -243,9 +243,9 @@ fn build_if(
 /// # Errors
 /// `SESSION_ABORTED` when they do not make every signature.
 pub fn combine(
-    subject: &Subject,
+    subject: &SignRequest,
     vote: &VoteBody,
-    certificate: Certificate,
+    certificate: QuorumCertificate,
     partials: &BTreeMap<NodeName, Vec<u8>>,
 ) -> Result<SignResult, Refusal> {
     let bad = || Refusal::new(Reason::SessionAborted).with("round", "recover");
@@ -263,30 +263,30 @@ pub fn combine(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` if the result fails verification.
-pub fn check(bytes: &[u8], subject: &Subject, roster: &Roster) -> Result<SignResult, Refusal> {
+pub fn check(bytes: &[u8], subject: &SignRequest, roster: &Roster) -> Result<SignResult, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "complete");
     let result = SignResult::decode(bytes).map_err(|_| bad())?;
     let certificate = result.certificate.clone().ok_or_else(bad)?;
     // The signers may have been replaced since. Their keys alone cannot forge a result, because the signature must
     // verify too.
-    let opened = roster.open_past(|then| certificate.open_signers(then).map(|body| (body, then)));
-    let (body, then) = opened.map_err(|_| bad())?;
-    if !certificate.votes.iter().all(|vote| hints_are_true(vote, then)) {
+    let verified = roster.verify_with_history(|past_roster| certificate.open_signers(past_roster).map(|body| (body, past_roster)));
+    let (body, past_roster) = verified.map_err(|_| bad())?;
+    if !certificate.votes.iter().all(|vote| key_ids_match(vote, past_roster)) {
         return Err(bad());
     }
     let intent = subject.intent();
     let record = subject.record();
-    let about_this = body.tenant == intent.tenant
+    let matches_request = body.tenant == intent.tenant
         && body.request_id == intent.request_id
-        && body.intent_digest == subject.opened().digest()
+        && body.intent_digest == subject.verified().digest()
         && body.digest == subject.digest_to_sign()
         && body.rule == result.rule
         && body.signers.len() == usize::from(record.threshold.t())
         && body.signers.iter().all(|s| record.party(s).is_some());
-    if !about_this {
+    if !matches_request {
         return Err(bad());
     }
-    let signatures: Option<Vec<_>> = result.each().map(|(wire, ..)| signature_in(record.scheme, wire)).collect();
+    let signatures: Option<Vec<_>> = result.iter_signatures().map(|(wire, ..)| signature_from_wire(record.scheme, wire)).collect();
     let rebuilt = build(subject, &result.rule, &signatures.ok_or_else(bad)?, certificate).map_err(|_| bad())?;
     if rebuilt.encode_to_vec() == bytes { Ok(result) } else { Err(bad()) }
 }
@@ -294,18 +294,18 @@ pub fn check(bytes: &[u8], subject: &Subject, roster: &Roster) -> Result<SignRes
 /// Whether the key IDs in a signed message's envelopes name the keys that signed. No signature covers these IDs, but a
 /// result contains votes and is compared byte for byte. With a wrong ID, members would store different results for one
 /// request.
-pub(crate) fn hints_are_true(statement: &Statement, roster: &Roster) -> bool {
+pub(crate) fn key_ids_match(message: &SignedMessage, roster: &Roster) -> bool {
     let signed_by = |envelope: &Envelope, key: &VerifyingKey| {
         let name = key.to_string();
         envelope.signatures.iter().all(|s| s.key_id == name)
     };
-    let (Some(signed), Some(cert)) = (&statement.signed, &statement.boot_cert) else { return false };
-    BootCert::open(cert, roster).is_ok_and(|boot| {
+    let (Some(signed), Some(cert)) = (&message.signed, &message.boot_cert) else { return false };
+    BootCert::verify(cert, roster).is_ok_and(|boot| {
         signed_by(signed, &boot.boot_key) && roster.node(&boot.node).is_some_and(|node| signed_by(cert, &node.identity))
     })
 }
 
-fn signature_out(signature: &Signature) -> WireSignature {
+fn signature_to_wire(signature: &Signature) -> WireSignature {
     let recovery_id = match signature {
         Signature::Ecdsa { recovery_id, .. } => u32::from(*recovery_id),
         Signature::Ed25519(_) | Signature::Bip340(_) => 0,
@@ -313,7 +313,7 @@ fn signature_out(signature: &Signature) -> WireSignature {
     WireSignature { bytes: signature.to_bytes().to_vec(), recovery_id }
 }
 
-fn signature_in(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
+fn signature_from_wire(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
     let bytes: [u8; 64] = wire.bytes.as_slice().try_into().ok()?;
     match scheme {
         Scheme::EcdsaSecp256k1 => {
@@ -327,14 +327,14 @@ fn signature_in(scheme: Scheme, wire: &WireSignature) -> Option<Signature> {
 }
 
 /// Returns the write batch that stores and logs a result.
-pub fn complete_step(subject: &Subject, result: &SignResult, boot: &BootIdentity, now: UnixMillis) -> Step {
+pub fn complete_batch(subject: &SignRequest, result: &SignResult, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
     let intent = subject.intent();
-    let leaf = boot.leaf(now, result.to_event(subject.opened(), subject.jobs()));
+    let entry = boot.log_entry(now, result.to_event(subject.verified(), subject.jobs()));
     let write = Write::Complete {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
         result: result.encode_to_vec(),
         at: now,
     };
-    Step { writes: vec![write], leaves: vec![leaf] }
+    WriteBatch { writes: vec![write], log_entries: vec![entry] }
 }

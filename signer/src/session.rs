@@ -3,12 +3,12 @@
 
 mod end;
 
-pub use end::{Exit, Failed, end};
+pub use end::{SessionExit, FailedSession, end};
 
 use std::collections::BTreeMap;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{BanRow, Step, Write};
+use tally_domain::ports::store::{BanRow, WriteBatch, Write};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, PartyIndex, Reason, Refusal, RequestId, UnixMillis};
 use tally_mpc::Fault;
 
@@ -40,11 +40,11 @@ pub enum Action<R> {
         /// The ID to confirm.
         id: PersistId,
         /// The write batch.
-        step: Step,
+        batch: WriteBatch,
     },
     /// Ask voters outside S for their votes, and report their answers. Only the leader does this, and only if a limit
     /// applies.
-    Canvass {
+    RequestVotes {
         /// The voters to ask.
         voters: Vec<NodeName>,
         /// The client's intent, for each of them to admit.
@@ -65,7 +65,7 @@ pub enum Action<R> {
 pub struct Failure {
     /// Bans, the abandonment and the audit log entry for the failure. They are durable before anything observable
     /// leaves the node. The only exception is the report of a full disk when the batch has just the log entry.
-    pub step: Step,
+    pub batch: WriteBatch,
     /// The error for the caller.
     pub refusal: Refusal,
     /// The nodes at fault, as far as the protocol can tell.
@@ -78,43 +78,43 @@ pub struct Failure {
 impl Failure {
     /// Builds the failure of a session that generates shares. It writes only an audit log entry.
     pub(crate) fn without_ban(
-        trouble: &SessionError,
+        error: &SessionError,
         members: &Members,
         request: RequestId,
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> Self {
-        Self::after(Step::default(), trouble, members, Some(request), boot, now)
+        Self::with_batch(WriteBatch::default(), error, members, Some(request), boot, now)
     }
 
-    /// Builds the failure of a session that must commit `step`, and adds the failure's audit log entry to it.
-    pub(crate) fn after(
-        mut step: Step,
-        trouble: &SessionError,
+    /// Builds the failure of a session that must commit `batch`, and adds the failure's audit log entry to it.
+    pub(crate) fn with_batch(
+        mut batch: WriteBatch,
+        error: &SessionError,
         members: &Members,
         request_id: Option<RequestId>,
         boot: &BootIdentity,
         now: UnixMillis,
     ) -> Self {
         let name = |party| members.name(party);
-        let (refusal, culprits, missing) = (trouble.refusal(name), trouble.culprits(name), trouble.missing());
+        let (refusal, culprits, missing) = (error.refusal(name), error.culprits(name), error.missing());
         let (what, culprit) = (refusal.reason.as_str().into(), culprits.first().cloned());
-        step.leaves.push(boot.leaf(now, What::SessionFailed { request_id, what, culprit, missing: missing.clone() }));
-        Self { step, refusal, culprits, missing }
+        batch.log_entries.push(boot.log_entry(now, EventBody::SessionFailed { request_id, reason: what, culprit, missing: missing.clone() }));
+        Self { batch, refusal, culprits, missing }
     }
 
     /// The ban in the write batch, if any. It takes effect in memory immediately, before it is on disk.
     pub fn ban(&self) -> Option<BanRow> {
-        self.step.writes.iter().find_map(|write| match write {
-            Write::Ban { key, epoch, peer, what } => {
-                Some(BanRow { key: key.clone(), epoch: *epoch, peer: peer.clone(), what: what.clone() })
+        self.batch.writes.iter().find_map(|write| match write {
+            Write::Ban { key, epoch, peer, check: what } => {
+                Some(BanRow { key: key.clone(), epoch: *epoch, peer: peer.clone(), check: what.clone() })
             }
             _ => None,
         })
     }
 
     /// The nodes to exclude from the next attempt.
-    pub fn left_out(&self) -> Vec<NodeName> {
+    pub fn excluded(&self) -> Vec<NodeName> {
         self.culprits.iter().chain(&self.missing).cloned().collect()
     }
 }
@@ -197,8 +197,8 @@ impl SessionError {
                 // The caller's error must not depend on whether a member or the leader first notices unreachable voters
                 // or a full disk.
                 let known = Reason::parse(reason).filter(|r| matches!(r, Reason::Voters | Reason::Storage));
-                let reason_here = known.unwrap_or(Reason::SessionAborted);
-                Refusal::new(reason_here).with("node", from.as_str()).with("detail", reason)
+                let local_reason = known.unwrap_or(Reason::SessionAborted);
+                Refusal::new(local_reason).with("node", from.as_str()).with("detail", reason)
             }
             Self::Own(refusal) => refusal.clone(),
             Self::Banned { peer } => Refusal::new(Reason::PeerBanned).with("node", peer.as_str()),
@@ -229,7 +229,7 @@ impl SessionError {
     /// Members that did not answer, or said that they cannot go on.
     pub fn missing(&self) -> Vec<NodeName> {
         match self {
-            Self::PeerAborted { from, reason } if is_out_of_order(reason) => vec![from.clone()],
+            Self::PeerAborted { from, reason } if is_node_failure(reason) => vec![from.clone()],
             Self::Silent { missing, .. } => missing.clone(),
             Self::PeerAborted { .. }
             | Self::Fault(_)
@@ -243,7 +243,7 @@ impl SessionError {
 }
 
 /// Whether this abort reason means that the member itself cannot go on.
-fn is_out_of_order(reason: &str) -> bool {
+fn is_node_failure(reason: &str) -> bool {
     let own = [
         Reason::Hsm,
         Reason::Storage,
@@ -258,7 +258,7 @@ fn is_out_of_order(reason: &str) -> bool {
 
 fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -> Refusal {
     let culprit = fault.culprit().and_then(name).map(|n| n.as_str().to_owned());
-    let reason = if fault.bans().is_some() {
+    let reason = if fault.party_to_ban().is_some() {
         Reason::PeerBanned
     } else if culprit.is_some() {
         Reason::ProtocolViolation
@@ -276,30 +276,30 @@ fn fault_refusal(fault: &Fault, name: impl Fn(PartyIndex) -> Option<NodeName>) -
 /// inside a check reveals as much to a peer as a failure (S-3.16), so it also causes a ban. Input validation ensures
 /// that no honest message crashes the library. If several members may have caused the crash, none is banned, and it is
 /// counted against each.
-pub(crate) fn after_check(
-    trouble: &SessionError,
+pub(crate) fn failed_check_batch(
+    error: &SessionError,
     key: &KeyName,
     epoch: Epoch,
     members: &Members,
     boot: &BootIdentity,
     now: UnixMillis,
-) -> Step {
-    let SessionError::Fault(fault) = trouble else { return Step::default() };
-    if let Some(peer) = fault.bans().and_then(|party| members.name(party)) {
-        return ban_step(BanRow { key: key.clone(), epoch, peer, what: fault.to_string() }, boot, now);
+) -> WriteBatch {
+    let SessionError::Fault(fault) = error else { return WriteBatch::default() };
+    if let Some(peer) = fault.party_to_ban().and_then(|party| members.name(party)) {
+        return ban_batch(BanRow { key: key.clone(), epoch, peer, check: fault.to_string() }, boot, now);
     }
     if !matches!(fault, Fault::Crashed { .. }) {
-        return Step::default();
+        return WriteBatch::default();
     }
     let count = |(_, peer): (_, &NodeName)| Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: now };
-    Step { writes: members.others().map(count).collect(), leaves: Vec::new() }
+    WriteBatch { writes: members.others().map(count).collect(), log_entries: Vec::new() }
 }
 
 /// Returns the write batch that stores and logs a ban.
-pub fn ban_step(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> Step {
-    let BanRow { key, epoch, peer, what } = ban;
-    let leaf = boot.leaf(now, What::Banned { key: key.clone(), epoch, peer: peer.clone(), what: what.clone() });
-    Step { writes: vec![Write::Ban { key, epoch, peer, what }], leaves: vec![leaf] }
+pub fn ban_batch(ban: BanRow, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+    let BanRow { key, epoch, peer, check: what } = ban;
+    let entry = boot.log_entry(now, EventBody::Banned { key: key.clone(), epoch, peer: peer.clone(), check: what.clone() });
+    WriteBatch { writes: vec![Write::Ban { key, epoch, peer, check: what }], log_entries: vec![entry] }
 }
 
 /// Maps a session's party indices to node names.
@@ -357,7 +357,7 @@ impl Members {
     }
 
     /// One message to each of the others.
-    pub(crate) fn to_all<R>(&self, bytes: &[u8]) -> Vec<Action<R>> {
+    pub(crate) fn broadcast<R>(&self, bytes: &[u8]) -> Vec<Action<R>> {
         self.others().map(|(_, n)| Action::Send { to: n.clone(), bytes: bytes.to_vec() }).collect()
     }
 }

@@ -10,13 +10,13 @@ pub mod plan;
 pub mod session;
 pub mod switch;
 
-use crate::admit::{Opened, check_bundle_version, check_sign_times};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
 use crate::freeze::Freezes;
 use crate::judge::KeyView;
-use crate::key_end::of_shares;
-use crate::request::{Ask, Permit};
+use crate::key_end::threshold_key_facts;
+use crate::request::{Operation, Permit};
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareOrder, listed};
+use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams, join_names};
 use tally_domain::roster::Roster;
 use tally_domain::{Action, Epoch, Intent, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
@@ -34,7 +34,7 @@ impl ChangeShares {
     /// # Errors
     /// `MALFORMED`, `PARAMETER_RANGE`; `KEY_NOT_FOUND`, also for another tenant's key; `KEY_SCHEME` for a key in an HSM.
     pub fn read(intent: &Intent, key: KeyView<'_>) -> Result<Self, Refusal> {
-        let order = ShareOrder::from_bytes(intent.action, intent.order(intent.action)?)?;
+        let params = ShareChangeParams::from_bytes(intent.action, intent.order(intent.action)?)?;
         let from = match key {
             KeyView::Threshold(key) if key.tenant == intent.tenant => key.clone(),
             KeyView::Hsm(key) if key.tenant == intent.tenant => {
@@ -43,8 +43,8 @@ impl ChangeShares {
             KeyView::Threshold(_) | KeyView::Hsm(_) | KeyView::None => return Err(Reason::KeyNotFound.into()),
         };
         let before = Holders::of(&from);
-        let after = order.change.after(&before)?;
-        Ok(Self { facts: ChangeFacts { order, key: of_shares(&from)?, before, after }, from })
+        let after = params.change.after(&before)?;
+        Ok(Self { facts: ChangeFacts { params, key: threshold_key_facts(&from)?, before, after }, from })
     }
 
     /// Checks the request against the key's current state and the roster.
@@ -52,12 +52,12 @@ impl ChangeShares {
     /// # Errors
     /// `STALE_EPOCH`, `PARAMETER_RANGE`.
     pub fn check(&self, roster: &Roster) -> Result<(), Refusal> {
-        check_epoch(&self.from, self.facts.order.from)?;
+        check_epoch(&self.from, self.facts.params.from)?;
         let range =
             |detail: String| Err(Refusal::new(Reason::ParameterRange).with("field", "nodes").with("detail", detail));
         let signers: Vec<_> = roster.signers().map(|node| &node.name).collect();
         if let Some(stranger) = self.holders().iter().find(|node| !signers.contains(node)) {
-            return range(format!("{stranger} is not a signer in the roster; reshare among {}", listed(signers)));
+            return range(format!("{stranger} is not a signer in the roster; reshare among {}", join_names(signers)));
         }
         let (repaired, before) = (self.repaired(), &self.facts.before);
         if let Some(stranger) = repaired.iter().find(|node| !before.nodes.contains(node)) {
@@ -70,7 +70,7 @@ impl ChangeShares {
     }
 
     pub(crate) fn is_for_active_epoch(&self) -> bool {
-        self.from.epoch == self.facts.order.from
+        self.from.epoch == self.facts.params.from
     }
 
     /// The record of the shares that are replaced.
@@ -85,31 +85,31 @@ impl ChangeShares {
 
     /// The holders that get a share without dealing their old one. Each dealer's operator must have agreed to that.
     pub fn repaired(&self) -> Vec<NodeName> {
-        self.facts.order.change.repaired()
+        self.facts.params.change.repaired()
     }
 
     /// Whether a record describes the requested shares.
-    fn is_met_by(&self, next: &KeyRecord) -> bool {
+    fn matches(&self, next: &KeyRecord) -> bool {
         next.identity() == self.from.identity() && Holders::of(next) == self.facts.after
     }
 
     /// Whether this is a reshare, which a freeze blocks.
-    fn moves_the_key(&self) -> bool {
-        matches!(self.facts.order.change, ShareChange::Reshare { .. })
+    fn is_reshare(&self) -> bool {
+        matches!(self.facts.params.change, ShareChange::Reshare { .. })
     }
 }
 
-impl Ask for ChangeShares {
-    const MAY_WAIT: bool = true;
+impl Operation for ChangeShares {
+    const SUPPORTS_APPROVAL: bool = true;
 
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::ChangeShares(&self.facts)
     }
 
     fn summary(&self, intent: &Intent, _: &Bundle) -> String {
-        let ChangeFacts { order, after, .. } = &self.facts;
+        let ChangeFacts { params, after, .. } = &self.facts;
         let repaired: String = self.repaired().iter().map(|node| format!(", for {node}")).collect();
-        format!("{} key {} from epoch {}: {after}{repaired}", order.change.as_str(), intent.key, order.from.0)
+        format!("{} key {} from epoch {}: {after}{repaired}", params.change.as_str(), intent.key, params.from.0)
     }
 }
 
@@ -117,11 +117,11 @@ impl Ask for ChangeShares {
 ///
 /// # Errors
 /// `STALE_EPOCH` with both numbers.
-pub fn check_epoch(active: &KeyRecord, asked: Epoch) -> Result<(), Refusal> {
-    if active.epoch == asked {
+pub fn check_epoch(active: &KeyRecord, requested: Epoch) -> Result<(), Refusal> {
+    if active.epoch == requested {
         return Ok(());
     }
-    Err(Refusal::new(Reason::StaleEpoch).with("epoch", active.epoch.0.to_string()).with("asked", asked.0.to_string()))
+    Err(Refusal::new(Reason::StaleEpoch).with("epoch", active.epoch.0.to_string()).with("asked", requested.0.to_string()))
 }
 
 /// Checks that a certified change is still in effect. A competing change from the same epoch may have superseded it,
@@ -130,8 +130,8 @@ pub fn check_epoch(active: &KeyRecord, asked: Epoch) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// `STALE_EPOCH` with both numbers.
-pub fn check_stands(made: &KeyRecord, active: &KeyRecord) -> Result<(), Refusal> {
-    if active.has_signers_of(made) { Ok(()) } else { check_epoch(active, made.epoch) }
+pub fn check_in_effect(certified: &KeyRecord, active: &KeyRecord) -> Result<(), Refusal> {
+    if active.has_signers_of(certified) { Ok(()) } else { check_epoch(active, certified.epoch) }
 }
 
 /// A freeze blocks a reshare, which could move the key to other holders. Refresh and repair stay allowed, because they
@@ -150,17 +150,17 @@ pub fn check_freezes(intent: &Intent, freezes: &Freezes) -> Result<(), Refusal> 
 /// # Errors
 /// A [`Refusal`].
 pub fn admit_change(
-    opened: Opened,
+    verified: VerifiedIntent,
     key: KeyView<'_>,
     freezes: &Freezes,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<ChangeShares>, Refusal> {
-    let ask = ChangeShares::read(opened.intent(), key)?;
-    ask.check(bundle.roster())?;
-    check_sign_times(opened.intent(), now)?;
-    check_bundle_version(opened.intent(), bundle)?;
-    check_freezes(opened.intent(), freezes)?;
-    Permit::decide(opened, ask, me, bundle, now)
+    let operation = ChangeShares::read(verified.intent(), key)?;
+    operation.check(bundle.roster())?;
+    check_sign_times(verified.intent(), now)?;
+    check_bundle_version(verified.intent(), bundle)?;
+    check_freezes(verified.intent(), freezes)?;
+    Permit::decide(verified, operation, me, bundle, now)
 }

@@ -17,18 +17,18 @@ use crate::result::{self, SignResult};
 use crate::session::{Action, Failure, PersistId, SessionError};
 use crate::wire::{self, Message};
 use attempt::context;
-pub(crate) use attempt::{OwnVote, about, failure};
-pub use attempt::{Start, abandon_step};
+pub(crate) use attempt::{OwnVote, context_digest, failure};
+pub use attempt::{SignInputs, abandon_batch};
 use prost::Message as _;
 use rand_core::CryptoRng;
-use stage::{Early, Stage};
+use stage::{EarlyMessages, Stage};
 use std::collections::BTreeMap;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, KeyName, NodeName, PartyIndex, Refusal, UnixMillis};
 use tally_mpc::{BatchOffline, Presignatures, Presigned, Progress};
-use votes::Answer;
-pub use votes::Quorum;
-pub(crate) use votes::too_late;
+use votes::VoterResponse;
+pub use votes::QuorumWait;
+pub(crate) use votes::ballot_error;
 
 /// An input to a session.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub enum Event<'a> {
     /// A write batch is durable.
     Persisted(PersistId),
     /// A voter outside S has voted.
-    Vote(Statement),
+    Vote(SignedMessage),
     /// A voter outside S will not vote.
     NoVote {
         /// The voter.
@@ -55,34 +55,34 @@ pub enum Event<'a> {
 
 /// One member's view of one attempt.
 pub struct SignSession {
-    start: Start,
+    start: SignInputs,
     stage: Stage,
-    early: Early,
+    early: EarlyMessages,
     next_persist: u32,
     voted: bool,
     released: bool,
-    answers: Vec<Answer>,
+    responses: Vec<VoterResponse>,
 }
 
 impl SignSession {
     /// Starts the session by sending a hello with a fresh nonce to the other members.
-    pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<SignResult>>) {
+    pub fn start<R: CryptoRng>(start: SignInputs, rng: &mut R) -> (Self, Vec<Action<SignResult>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
-        Self::greet(start, nonce, None)
+        Self::send_hello(start, nonce, None)
     }
 
     /// Starts the session with a presignature taken from the pool for this attempt. The hello carries its seed.
-    pub fn start_presigned(start: Start, presigned: Presigned) -> (Self, Vec<Action<SignResult>>) {
-        Self::greet(start, presigned.opening(), Some(presigned))
+    pub fn start_presigned(start: SignInputs, presigned: Presigned) -> (Self, Vec<Action<SignResult>>) {
+        Self::send_hello(start, presigned.opening(), Some(presigned))
     }
 
-    fn greet(start: Start, nonce: [u8; 32], presigned: Option<Presigned>) -> (Self, Vec<Action<SignResult>>) {
-        let about = about(&start, presigned.as_ref().map(Presigned::binding));
-        let actions = start.members.to_all(&Message::Hello { nonce, about: about.0 }.encode());
+    fn send_hello(start: SignInputs, nonce: [u8; 32], presigned: Option<Presigned>) -> (Self, Vec<Action<SignResult>>) {
+        let about = context_digest(&start, presigned.as_ref().map(Presigned::binding));
+        let actions = start.members.broadcast(&Message::Hello { nonce, about: about.0 }.encode());
         let stage = Stage::Hello { about, hellos: BTreeMap::from([(start.members.me(), nonce)]), presigned };
-        let (early, answers) = (Early::default(), Vec::new());
-        (Self { start, stage, early, next_persist: 0, voted: false, released: false, answers }, actions)
+        let (early, responses) = (EarlyMessages::default(), Vec::new());
+        (Self { start, stage, early, next_persist: 0, voted: false, released: false, responses }, actions)
     }
 
     /// Handles an event.
@@ -101,22 +101,22 @@ impl SignSession {
                 let violation = |what: &str| SessionError::Violation { from: from.clone(), stage, what: what.into() };
                 let party = self.start.members.party(from).ok_or_else(|| violation("not a member of this session"))?;
                 let message = Message::decode(bytes).ok_or_else(|| violation("malformed message"))?;
-                self.take(party, from, message, now, rng)?
+                self.on_message(party, from, message, now, rng)?
             }
             Event::Persisted(id) => {
-                let mut actions = self.persisted(id);
-                for answer in std::mem::take(&mut self.answers) {
-                    actions.extend(self.answered(answer, now)?);
+                let mut actions = self.on_persisted(id);
+                for response in std::mem::take(&mut self.responses) {
+                    actions.extend(self.on_voter_response(response, now)?);
                 }
                 actions
             }
-            Event::Vote(vote) => self.answered(Answer::Vote(vote), now)?,
-            Event::NoVote { voter, why } => self.answered(Answer::NoVote { voter, why }, now)?,
+            Event::Vote(vote) => self.on_voter_response(VoterResponse::Vote(vote), now)?,
+            Event::NoVote { voter, why } => self.on_voter_response(VoterResponse::NoVote { voter, why }, now)?,
         };
         // A stage that has just begun may find its messages waiting.
         while let Some((party, message)) = self.early.next_for(self.stage.expects()) {
             let Some(from) = self.start.members.name(party) else { continue };
-            actions.extend(self.take(party, &from, message, now, rng)?);
+            actions.extend(self.on_message(party, &from, message, now, rng)?);
         }
         Ok(actions)
     }
@@ -137,15 +137,15 @@ impl SignSession {
     }
 
     /// Whether the remaining work is only the arithmetic of one signature, with no presignature to generate.
-    pub fn is_light(&self) -> bool {
+    pub fn is_cheap(&self) -> bool {
         let presigns = matches!(self.stage, Stage::Hello { presigned: None, .. } | Stage::Offline { .. });
-        !presigns && self.start.claimed.permit().subject().jobs().count() == 1
+        !presigns && self.start.reserved.permit().subject().jobs().count() == 1
     }
 
     /// Ends the session. Returns the write batch that must be durable before anything is sent, and the error for the
     /// caller.
-    pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        failure(&self.start, trouble, self.voted && !self.released, now)
+    pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        failure(&self.start, error, self.voted && !self.released, now)
     }
 
     /// The message that tells the other members that this node has left.
@@ -153,7 +153,7 @@ impl SignSession {
         Message::Abort(failure.refusal.reason.as_str().into()).encode()
     }
 
-    fn take<R: CryptoRng>(
+    fn on_message<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
@@ -168,7 +168,7 @@ impl SignSession {
         match self.stage.order_of(&message) {
             std::cmp::Ordering::Equal => {}
             std::cmp::Ordering::Greater => {
-                return self.early.keep(party, message).map(|()| Vec::new()).map_err(|what| SessionError::Violation {
+                return self.early.push(party, message).map(|()| Vec::new()).map_err(|what| SessionError::Violation {
                     from: from.clone(),
                     stage,
                     what,
@@ -180,11 +180,11 @@ impl SignSession {
             }
         }
         match message {
-            Message::Hello { nonce, about } => self.hello(party, from, nonce, Digest(about), now, rng),
-            Message::Protocol { echo, bytes } => self.offline(party, Digest(echo), &bytes, now, rng),
-            Message::Statement(bytes) => self.vote(from, &bytes, now),
-            Message::Partial(bytes) => self.partial(party, from, &bytes, now),
-            Message::Votes(votes) => self.passed_on(from, &votes, now),
+            Message::Hello { nonce, about } => self.on_hello(party, from, nonce, Digest(about), now, rng),
+            Message::Protocol { echo, bytes } => self.on_offline(party, Digest(echo), &bytes, now, rng),
+            Message::Statement(bytes) => self.on_vote(from, &bytes, now),
+            Message::Partial(bytes) => self.on_partial(party, from, &bytes, now),
+            Message::Votes(votes) => self.on_forwarded_votes(from, &votes, now),
             Message::Abort(_) | Message::Commitments { .. } | Message::Stocked => {
                 Err(SessionError::Violation { from: from.clone(), stage, what: "the message does not belong in a signing session".into() })
             }
@@ -195,17 +195,17 @@ impl SignSession {
         self.start.members.name(self.start.members.me()).as_ref() == Some(&self.start.leader)
     }
 
-    fn hello<R: CryptoRng>(
+    fn on_hello<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
         nonce: [u8; 32],
-        theirs: Digest,
+        peer_context: Digest,
         now: UnixMillis,
         rng: &mut R,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Hello { about, hellos, presigned } = &mut self.stage else { return Ok(Vec::new()) };
-        if theirs != *about {
+        if peer_context != *about {
             return Err(SessionError::Mismatch { stage: "hello" });
         }
         if hellos.insert(party, nonce).is_some() {
@@ -221,14 +221,14 @@ impl SignSession {
             let presignatures = presigned.open(hellos).map_err(SessionError::Fault)?;
             return Ok(self.cast_vote(presignatures, session.digest(), true, now));
         }
-        let count = self.start.claimed.permit().subject().jobs().count();
+        let count = self.start.reserved.permit().subject().jobs().count();
         let (machine, out) = BatchOffline::start(&self.start.share, &self.start.signers, session, count, rng)
             .map_err(SessionError::Fault)?;
         self.stage = Stage::Offline { session, echo, machine };
         Ok(self.start.members.protocol(&echo, out))
     }
 
-    fn offline<R: CryptoRng>(
+    fn on_offline<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         their_echo: Digest,
@@ -255,17 +255,17 @@ impl SignSession {
         &mut self,
         presignatures: Presignatures,
         session: Digest,
-        ahead: bool,
+        from_pool: bool,
         now: UnixMillis,
     ) -> Vec<Action<SignResult>> {
-        let OwnVote { body, statement, step } = OwnVote::new(&self.start, presignatures.binding(), session, ahead, now);
+        let OwnVote { body, signed_vote, batch } = OwnVote::new(&self.start, presignatures.binding(), session, from_pool, now);
         // Voters are asked while the vote is being written; their answers wait until it is durable.
-        let (canvass, id) = (self.canvass(&body), self.persist_id());
-        self.stage = Stage::PersistingVote { id, body, statement, presignatures };
-        canvass.into_iter().chain([Action::Persist { id, step }]).collect()
+        let (vote_requests, id) = (self.request_votes(&body), self.persist_id());
+        self.stage = Stage::PersistingVote { id, body, signed_vote, presignatures };
+        vote_requests.into_iter().chain([Action::Persist { id, batch }]).collect()
     }
 
-    fn partial(
+    fn on_partial(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
@@ -278,28 +278,28 @@ impl SignSession {
             return Err(SessionError::Violation { from: from.clone(), stage: "combine", what });
         }
         let Some(signatures) = combiner.add(party, bytes).map_err(SessionError::Fault)? else { return Ok(Vec::new()) };
-        let subject = self.start.claimed.permit().subject();
-        let result = result::of_combined(subject, self.start.claimed.permit().rule(), &signatures, certificate.clone())
+        let subject = self.start.reserved.permit().subject();
+        let result = result::from_combined(subject, self.start.reserved.permit().rule(), &signatures, certificate.clone())
             .map_err(SessionError::Own)?;
-        let step = unless_frozen(result::complete_step(subject, &result, &self.start.boot, now), self.key());
+        let batch = unless_frozen(result::complete_batch(subject, &result, &self.start.boot, now), self.key());
         let id = self.persist_id();
         self.stage = Stage::PersistingResult { id, result };
-        Ok(vec![Action::Persist { id, step }])
+        Ok(vec![Action::Persist { id, batch }])
     }
 
-    fn persisted(&mut self, done: PersistId) -> Vec<Action<SignResult>> {
+    fn on_persisted(&mut self, persisted_id: PersistId) -> Vec<Action<SignResult>> {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::PersistingVote { id, body, statement, presignatures } if id == done => {
+            Stage::PersistingVote { id, body, signed_vote, presignatures } if id == persisted_id => {
                 // Only from here on can a failure require a promise never to release. A vote whose write failed was not
                 // sent, and a promise without a vote would use up the attempt's number forever. If such a vote did
                 // reach the disk, recovery abandons it.
                 self.voted = true;
-                let bytes = Message::Statement(statement.encode_to_vec()).encode();
-                let ballot = Ballot::open(body, self.start.boot.node.clone(), statement, self.electorate());
+                let bytes = Message::Statement(signed_vote.encode_to_vec()).encode();
+                let ballot = Ballot::open(body, self.start.boot.node.clone(), signed_vote, self.quorum());
                 self.stage = Stage::Voting { ballot, presignatures };
-                self.start.members.to_all(&bytes)
+                self.start.members.broadcast(&bytes)
             }
-            Stage::PersistingRelease { id, unreleased } if id == done => {
+            Stage::PersistingRelease { id, unreleased } if id == persisted_id => {
                 let released = unreleased.persisted();
                 let bytes = Message::Partial(released.partial).encode();
                 self.stage = Stage::Combining {
@@ -307,9 +307,9 @@ impl SignSession {
                     received: [self.start.members.me()].into(),
                     certificate: released.certificate,
                 };
-                self.start.members.to_all(&bytes)
+                self.start.members.broadcast(&bytes)
             }
-            Stage::PersistingResult { id, result } if id == done => vec![Action::Done(result)],
+            Stage::PersistingResult { id, result } if id == persisted_id => vec![Action::Done(result)],
             other => {
                 self.stage = other;
                 Vec::new()
@@ -318,7 +318,7 @@ impl SignSession {
     }
 
     fn key(&self) -> &KeyName {
-        &self.start.claimed.permit().subject().intent().key
+        &self.start.reserved.permit().subject().intent().key
     }
 
     fn persist_id(&mut self) -> PersistId {

@@ -1,20 +1,20 @@
 //! Client calls to token domains. The domain's home node admits a call like a signing request, and records the outcome
 //! in one durable write batch.
 //!
-//! No card number (PAN) is stored here. [`check_beside`] checks the PAN sent alongside an intent against the intent's
+//! No card number (PAN) is stored here. [`check_commitment`] checks the PAN sent alongside an intent against the intent's
 //! commitment. The vault does the rest.
 
-use crate::admit::{Opened, check_bundle_version, check_sign_times, check_times, expect_action};
-use crate::approval::{Question, unless_rejected};
+use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, check_times, expect_action};
+use crate::approval::{ApprovalQuery, unless_rejected};
 use crate::boot::BootIdentity;
 use crate::freeze::{Freezes, unless_frozen};
-use crate::hsm_sign::must_be_home;
-use crate::kek::asked;
-use crate::request::{Ask, Permit, Started, complete};
-use crate::veto::while_active;
-use tally_audit::event::{DomainChanged, TokensUsed, What};
+use crate::hsm_sign::check_is_home;
+use crate::kek::request_ref;
+use crate::request::{Operation, Permit, ClearedPermit, complete};
+use crate::veto::while_bundle_active;
+use tally_audit::event::{DomainChanged, TokensUsed, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::token::{DomainFacts, DomainState, TokenFacts};
 use tally_domain::{
     Action, ContentKind, Digest, HsmKeyRecord, Intent, KeyName, Material, NodeName, Purpose, Reason, Refusal, Subject,
@@ -22,11 +22,11 @@ use tally_domain::{
 };
 use tally_policy::{Bundle, PolicyAction};
 use tally_tokenization::call::{SALT_BYTES, commitment};
-use tally_tokenization::spec::{DomainSpec, Keeping, Mode};
+use tally_tokenization::spec::{DomainSpec, Reversibility, Mode};
 use tally_tokenization::{Call, DomainChange, TokenCall};
 
 /// The result of a request that has opened a stream.
-pub const OPENED: &[u8] = b"opened";
+pub const STREAM_OPENED: &[u8] = b"opened";
 
 /// A token domain as this node holds it.
 #[derive(Debug, Clone, Copy)]
@@ -36,13 +36,13 @@ pub struct DomainView<'a> {
     /// Active once a majority of nodes has registered its name.
     pub state: KeyState,
     /// Whether the domain serves calls. Only its home node knows this.
-    pub doing: Option<DomainState>,
+    pub domain_state: Option<DomainState>,
     /// The freezes that this node knows.
     pub freezes: &'a Freezes,
 }
 
 impl DomainView<'_> {
-    fn check<A: Ask>(
+    fn check<A: Operation>(
         &self,
         intent: &Intent,
         me: &NodeName,
@@ -53,8 +53,8 @@ impl DomainView<'_> {
         if !ours || !matches!(self.record.material, Material::Tokens { .. }) {
             return Err(Reason::DomainNotFound.into());
         }
-        must_be_home(&self.record.home, me, bundle.roster())?;
-        if A::MAY_WAIT { check_sign_times(intent, now) } else { check_times(intent, now) }?;
+        check_is_home(&self.record.home, me, bundle.roster())?;
+        if A::SUPPORTS_APPROVAL { check_sign_times(intent, now) } else { check_times(intent, now) }?;
         check_bundle_version(intent, bundle)?;
         if intent.purpose != Purpose::Tokenize {
             return Err(Refusal::new(Reason::KeyPurpose).with("purpose", self.record.purpose.as_str()));
@@ -64,9 +64,9 @@ impl DomainView<'_> {
         }
         intent.order(intent.action)?;
         self.freezes.check(&intent.key)?;
-        match self.doing {
+        match self.domain_state {
             Some(DomainState::Deleted) => Err(Reason::DomainDeleted.into()),
-            Some(doing) => Ok(doing),
+            Some(domain_state) => Ok(domain_state),
             None => Err(Reason::Tampered.into()),
         }
     }
@@ -75,38 +75,38 @@ impl DomainView<'_> {
 /// A call as any node reads it.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct TokenSubject {
-    opened: Opened,
+pub struct TokenRequest {
+    verified: VerifiedIntent,
     call: TokenCall,
 }
 
-impl TokenSubject {
+impl TokenRequest {
     /// Decodes a call.
     ///
     /// # Errors
     /// `MALFORMED`; `PURPOSE_REQUIRED`.
-    pub fn read(opened: Opened) -> Result<Self, Refusal> {
-        let call = TokenCall::from_bytes(&opened.intent().content)?;
-        expect_action(opened.intent(), call.call.action())?;
+    pub fn read(verified: VerifiedIntent) -> Result<Self, Refusal> {
+        let call = TokenCall::from_bytes(&verified.intent().content)?;
+        expect_action(verified.intent(), call.call.action())?;
         if call.call.form().is_some() && call.purpose.is_empty() {
             return Err(Reason::PurposeRequired.into());
         }
-        Ok(Self { opened, call })
+        Ok(Self { verified, call })
     }
 
     /// The request.
-    pub fn opened(&self) -> &Opened {
-        &self.opened
+    pub fn verified(&self) -> &VerifiedIntent {
+        &self.verified
     }
 
     /// The query for the policy engine.
-    pub fn question(&self) -> Question<'_> {
-        Question::of(&self.opened, &self.call)
+    pub fn approval_query(&self) -> ApprovalQuery<'_> {
+        ApprovalQuery::of(&self.verified, &self.call)
     }
 }
 
-impl Ask for TokenCall {
-    const MAY_WAIT: bool = true;
+impl Operation for TokenCall {
+    const SUPPORTS_APPROVAL: bool = true;
 
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Token(token_facts(self))
@@ -118,108 +118,108 @@ impl Ask for TokenCall {
 }
 
 /// The outcome of a call, for the log.
-pub struct Done {
+pub struct TokenOutcome {
     /// The card tokens involved.
-    pub tokens: Vec<tally_domain::token::Token>,
+    pub tokens: Vec<tally_domain::token::CardToken>,
     /// The number of rows.
     pub rows: u32,
     /// The number of rows that were refused.
     pub refused: u32,
     /// Digest of the card tokens that a stream created.
-    pub made: Option<Digest>,
+    pub created: Option<Digest>,
 }
 
-impl Done {
+impl TokenOutcome {
     /// The outcome of a single successful row.
-    pub fn one(token: tally_domain::token::Token) -> Self {
-        Self { tokens: vec![token], rows: 1, refused: 0, made: None }
+    pub fn one(token: tally_domain::token::CardToken) -> Self {
+        Self { tokens: vec![token], rows: 1, refused: 0, created: None }
     }
 }
 
-impl Started<TokenCall> {
+impl ClearedPermit<TokenCall> {
     /// Returns the write batch that opens a stream. It completes the request, which therefore cannot open another
     /// stream.
-    pub fn open_stream_step(&self, now: UnixMillis) -> Step {
+    pub fn open_stream_batch(&self, now: UnixMillis) -> WriteBatch {
         let intent = self.intent();
-        let step = Step { writes: vec![complete(intent, OPENED.to_vec(), now)], leaves: Vec::new() };
-        while_active(unless_rejected(unless_frozen(step, &intent.key), intent), self.opened().bundle())
+        let batch = WriteBatch { writes: vec![complete(intent, STREAM_OPENED.to_vec(), now)], log_entries: Vec::new() };
+        while_bundle_active(unless_rejected(unless_frozen(batch, &intent.key), intent), self.verified().bundle())
     }
 
     /// Returns the write batch that stores and logs the outcome. The store rejects it if the domain is frozen by commit
     /// time. A `result` completes the request.
-    pub fn step(
+    pub fn batch(
         &self,
         mut writes: Vec<Write>,
-        done: Done,
+        outcome: TokenOutcome,
         result: Option<Vec<u8>>,
         boot: &BootIdentity,
         now: UnixMillis,
-    ) -> Step {
+    ) -> WriteBatch {
         let intent = self.intent();
-        let leaf = What::TokensUsed(TokensUsed {
-            by: asked(self.opened()),
+        let event = EventBody::TokensUsed(TokensUsed {
+            cause: request_ref(self.verified()),
             action: intent.action,
             domain: intent.key.clone(),
-            purpose: self.ask().purpose.clone(),
-            form: self.ask().call.form().map_or("", |form| form.as_str()).into(),
-            tokens: done.tokens,
-            rows: done.rows,
-            refused: done.refused,
-            made: done.made,
+            purpose: self.operation().purpose.clone(),
+            form: self.operation().call.form().map_or("", |form| form.as_str()).into(),
+            tokens: outcome.tokens,
+            rows: outcome.rows,
+            refused: outcome.refused,
+            created_digest: outcome.created,
         });
         let last = result.is_some();
         writes.extend(result.map(|result| complete(intent, result, now)));
         // A running stream is not re-evaluated. It ends when the bundle that permitted it is replaced.
-        let step = unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &intent.key);
-        let step = if last && !self.approvals().is_empty() { unless_rejected(step, intent) } else { step };
-        while_active(step, self.opened().bundle())
+        let batch = unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &intent.key);
+        let batch = if last && !self.approvals().is_empty() { unless_rejected(batch, intent) } else { batch };
+        while_bundle_active(batch, self.verified().bundle())
     }
 }
 
-/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed `before`,
+/// Decides whether a domain carries out a call, and computes its charges on limits. If the call was completed `already_completed`,
 /// its outcome is only returned again and nothing is charged. A voter knows only the domain's name, so it assumes that
 /// the domain is active.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the domain lives elsewhere, `FROZEN`, `PURPOSE_REQUIRED`, `APPROVALS_REQUIRED`.
 pub fn admit_token(
-    opened: Opened,
+    verified: VerifiedIntent,
     domain: DomainView<'_>,
-    before: bool,
+    already_completed: bool,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<TokenCall>, Refusal> {
-    let doing = domain.check::<TokenCall>(opened.intent(), me, bundle, now)?;
-    let TokenSubject { opened, call } = TokenSubject::read(opened)?;
-    let permit = Permit::decide(opened, call, me, bundle, now)?;
+    let domain_state = domain.check::<TokenCall>(verified.intent(), me, bundle, now)?;
+    let TokenRequest { verified, call } = TokenRequest::read(verified)?;
+    let permit = Permit::decide(verified, call, me, bundle, now)?;
     // A suspended domain still carries out calls that take tokens out of use.
-    let stops = matches!(permit.ask().call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
-    if doing == DomainState::Suspended && !stops {
+    let disables_tokens = matches!(permit.operation().call, Call::Suspend { .. } | Call::Delete { .. } | Call::DeleteSubject { .. });
+    if domain_state == DomainState::Suspended && !disables_tokens {
         return Err(Reason::DomainSuspended.into());
     }
-    Ok(permit.charged_unless(before))
+    Ok(permit.charged_unless(already_completed))
 }
 
 /// Checks that the PAN or subject sent alongside an intent matches the intent's commitment.
 ///
 /// # Errors
 /// `MALFORMED`.
-pub fn check_beside(bound: &Digest, salt: &[u8], card: &[u8], subject: Option<&Subject>) -> Result<(), Refusal> {
+pub fn check_commitment(expected: &Digest, salt: &[u8], card: &[u8], subject: Option<&Subject>) -> Result<(), Refusal> {
     let malformed = |field| Refusal::new(Reason::Malformed).with("field", field);
     let salt: &[u8; SALT_BYTES] = salt.try_into().map_err(|_| malformed("salt"))?;
-    if commitment(salt, card, subject) == *bound { Ok(()) } else { Err(malformed("card")) }
+    if commitment(salt, card, subject) == *expected { Ok(()) } else { Err(malformed("card")) }
 }
 
 /// A change of a domain, with the domain's specification.
 #[derive(Debug)]
-pub struct DomainChanging {
+pub struct PlannedDomainChange {
     /// The change to carry out.
     pub change: DomainChange,
     spec: DomainSpec,
 }
 
-impl Ask for DomainChanging {
+impl Operation for PlannedDomainChange {
     fn policy_action(&self) -> PolicyAction<'_> {
         let key = self.change.key().map_or("", |key| key.as_str());
         PolicyAction::ManageDomain(domain_facts(&self.spec, self.change.as_str(), key))
@@ -230,14 +230,14 @@ impl Ask for DomainChanging {
     }
 }
 
-impl Started<DomainChanging> {
+impl ClearedPermit<PlannedDomainChange> {
     /// Returns the write batch with the change, its audit log entry and its response. The batch fails if the domain is
     /// frozen by commit time.
-    pub fn step(&self, mut writes: Vec<Write>, result: Vec<u8>, boot: &BootIdentity, now: UnixMillis) -> Step {
+    pub fn batch(&self, mut writes: Vec<Write>, result: Vec<u8>, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
         let intent = self.intent();
-        let leaf = changed_leaf(Some(self.opened()), &intent.key, self.ask().change.to_string());
+        let event = changed_event(Some(self.verified()), &intent.key, self.operation().change.to_string());
         writes.push(complete(intent, result, now));
-        unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &intent.key)
+        unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &intent.key)
     }
 }
 
@@ -246,19 +246,19 @@ impl Started<DomainChanging> {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when the domain lives elsewhere, `FROZEN`.
 pub fn admit_change_domain(
-    opened: Opened,
+    verified: VerifiedIntent,
     domain: DomainView<'_>,
     spec: Option<&DomainSpec>,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<DomainChanging>, Refusal> {
-    let intent = opened.intent();
+) -> Result<Permit<PlannedDomainChange>, Refusal> {
+    let intent = verified.intent();
     expect_action(intent, Action::ChangeDomain)?;
-    domain.check::<DomainChanging>(intent, me, bundle, now)?;
+    domain.check::<PlannedDomainChange>(intent, me, bundle, now)?;
     let change = DomainChange::from_bytes(&intent.content)?;
     let spec = spec.ok_or(Reason::Tampered)?.clone();
-    Permit::decide(opened, DomainChanging { change, spec }, me, bundle, now)
+    Permit::decide(verified, PlannedDomainChange { change, spec }, me, bundle, now)
 }
 
 /// The facts of a call that rules decide on.
@@ -271,16 +271,16 @@ pub(crate) fn token_facts(call: &TokenCall) -> TokenFacts<'_> {
 /// The facts of a domain that rules decide on.
 pub(crate) fn domain_facts<'a>(spec: &'a DomainSpec, change: &'a str, key: &'a str) -> DomainFacts<'a> {
     let mode = match spec.keeping {
-        Keeping::Reversible { mode: Mode::Strict, .. } => "strict",
-        Keeping::Reversible { mode: Mode::Hybrid, .. } => "hybrid",
-        Keeping::OneWay => "one-way",
+        Reversibility::Reversible { mode: Mode::Strict, .. } => "strict",
+        Reversibility::Reversible { mode: Mode::Hybrid, .. } => "hybrid",
+        Reversibility::OneWay => "one-way",
     };
     DomainFacts { change, key, mode, format: spec.format.as_str() }
 }
 
 /// Builds the audit log entry for a domain change, either requested or a consequence of a request.
-pub fn changed_leaf(by: Option<&Opened>, domain: &KeyName, what: String) -> What {
-    What::DomainChanged(DomainChanged { by: by.map(asked), domain: domain.clone(), what })
+pub fn changed_event(by: Option<&VerifiedIntent>, domain: &KeyName, what: String) -> EventBody {
+    EventBody::DomainChanged(DomainChanged { cause: by.map(request_ref), domain: domain.clone(), description: what })
 }
 
 /// Describes an intent for a token domain in words, for the log; `None` for other intents.

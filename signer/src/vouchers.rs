@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
-use tally_domain::boot::{BadStatement, BootCert, Statement};
+use tally_domain::boot::{BadSignedMessage, BootCert, SignedMessage};
 use tally_domain::dsse::content_digest;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
@@ -18,34 +18,34 @@ const VOUCHED_MAX: usize = 65_536;
 pub struct Vouchers(Mutex<BTreeMap<NodeName, BTreeSet<Digest>>>);
 
 impl Vouchers {
-    /// Verifies a certificate that `from` has sent. `open` must verify all its `statements` and check that they agree.
+    /// Verifies a certificate that `from` has sent. `verify` must verify all its `messages` and check that they agree.
     /// Returns `None` while too few nodes vouch for it.
     ///
     /// # Errors
     /// When it verifies under no roster, or the peer has sent too many.
-    pub fn open<T>(
+    pub fn verify<T>(
         &self,
         roster: &Roster,
         from: &NodeName,
-        statements: &[Statement],
-        open: impl Fn(&Roster) -> Result<T, BadStatement>,
-    ) -> Result<Option<T>, BadStatement> {
-        if let Ok(opened) = open(roster) {
-            return Ok(Some(opened));
+        messages: &[SignedMessage],
+        verify: impl Fn(&Roster) -> Result<T, BadSignedMessage>,
+    ) -> Result<Option<T>, BadSignedMessage> {
+        if let Ok(verified) = verify(roster) {
+            return Ok(Some(verified));
         }
-        let opened = roster.open_past(open)?;
-        let said = statements.first().and_then(|first| first.signed.as_ref()).ok_or(BadStatement::Malformed)?;
-        let said = content_digest(said);
-        let present = statements.iter().filter_map(|one| BootCert::open(one.boot_cert.as_ref()?, roster).ok());
-        let mut vouchers: BTreeSet<_> = present.map(|cert| cert.node).collect();
+        let verified = roster.verify_with_history(verify)?;
+        let content = messages.first().and_then(|first| first.signed.as_ref()).ok_or(BadSignedMessage::Malformed)?;
+        let content = content_digest(content);
+        let current_signers = messages.iter().filter_map(|one| BootCert::verify(one.boot_cert.as_ref()?, roster).ok());
+        let mut vouchers: BTreeSet<_> = current_signers.map(|cert| cert.node).collect();
         let mut sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_peer = sent.entry(from.clone()).or_default();
-        if of_peer.len() >= VOUCHED_MAX {
-            return Err(BadStatement::Malformed);
+        let peer_digests = sent.entry(from.clone()).or_default();
+        if peer_digests.len() >= VOUCHED_MAX {
+            return Err(BadSignedMessage::Malformed);
         }
-        of_peer.insert(said);
-        vouchers.extend(sent.iter().filter(|(_, all)| all.contains(&said)).map(|(peer, _)| peer.clone()));
-        Ok((vouchers.len() > usize::from(roster.tolerance.faulty)).then_some(opened))
+        peer_digests.insert(content);
+        vouchers.extend(sent.iter().filter(|(_, all)| all.contains(&content)).map(|(peer, _)| peer.clone()));
+        Ok((vouchers.len() > usize::from(roster.tolerance.faulty)).then_some(verified))
     }
 
     /// Forgets the certificates sent by a machine that is no longer a member.

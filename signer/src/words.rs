@@ -3,16 +3,16 @@
 
 use tally_chains::not_readable;
 use tally_domain::{Action, ContentKind, Edition, Intent};
-use tally_policy::{Bundle, Decision, Denied, Words};
+use tally_policy::{Bundle, Decision, Denial, ClientText};
 
 /// The attribute in rules that says whether a message is text.
 const IS_TEXT: &str = "message.text";
 
 /// Returns the client-supplied text as shown to approvers.
-pub(crate) fn words(edition: Edition, intent: &Intent) -> Words<'_> {
+pub(crate) fn client_text(edition: Edition, intent: &Intent) -> ClientText<'_> {
     let message = message(intent);
     let no_text = message.and_then(|message| not_readable(edition, message)).map(|why| why.to_string());
-    Words { message, no_text, note: &intent.note }
+    ClientText { message, why_not_text: no_text, note: &intent.note }
 }
 
 fn message(intent: &Intent) -> Option<&[u8]> {
@@ -24,12 +24,12 @@ fn message(intent: &Intent) -> Option<&[u8]> {
 }
 
 /// If a rule that requires readable text caused a denial, adds the reason why the message is not readable.
-pub(crate) fn explained(decision: Decision, bundle: &Bundle, intent: &Intent) -> Decision {
+pub(crate) fn explain_denial(decision: Decision, bundle: &Bundle, intent: &Intent) -> Decision {
     let Decision::Deny(denied) = decision else { return decision };
-    let mut forbids = bundle.rules_in_full().iter().filter(|rule| denied.forbidden_by.contains(&rule.id));
-    let wants_text = forbids.any(|rule| rule.text.contains(IS_TEXT))
+    let mut forbids = bundle.full_rules().iter().filter(|rule| denied.forbidden_by.contains(&rule.id));
+    let requires_text = forbids.any(|rule| rule.text.contains(IS_TEXT))
         || denied.near_misses.iter().any(|miss| miss.condition.contains(IS_TEXT));
-    let why = message(intent).filter(|_| wants_text).and_then(|message| not_readable(bundle.edition(), message));
-    let no_text = why.map(|why| format!("the message is not readable text: {why}; {}", why.way_out()));
-    Decision::Deny(Denied { no_text, ..denied })
+    let why = message(intent).filter(|_| requires_text).and_then(|message| not_readable(bundle.edition(), message));
+    let no_text = why.map(|why| format!("the message is not readable text: {why}; {}", why.advice()));
+    Decision::Deny(Denial { why_not_text: no_text, ..denied })
 }

@@ -8,12 +8,12 @@ mod as_voter;
 mod done;
 
 pub use as_voter::{FactsFromHome, admit_wrap_as_voter};
-pub use done::{WrapDone, WrapInProgress};
+pub use done::{WrapOutcome, WrapInProgress};
 
-use crate::admit::{Opened, expect_action};
+use crate::admit::{VerifiedIntent, expect_action};
 use crate::kek::{KekView, version_refusal};
-use crate::request::{Ask, Permit, Started};
-use tally_domain::ports::hsm::Seal;
+use crate::request::{Operation, Permit, ClearedPermit};
+use tally_domain::ports::hsm::SealParams;
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, SALT_BYTES, commitment};
 use tally_domain::{
     ContentKind, Digest, EncryptionContext, Intent, KekChange, KekNumber, KekSpec, KekState, KekVersion, NodeName,
@@ -39,46 +39,46 @@ pub enum AttachedData {
 /// The operation for the HSM.
 pub enum Job {
     /// Generate a data key and encrypt it.
-    Draw {
+    Generate {
         /// The data key's length.
         bytes: usize,
         /// The key version to encrypt under, and the context to bind.
-        under: Seal,
+        params: SealParams,
         /// Whether the plaintext is also returned.
         plaintext: bool,
     },
     /// Encrypt.
-    Seal {
+    Encrypt {
         /// The data to encrypt.
         plaintext: SecretBytes,
         /// The key version to encrypt under, and the context to bind.
-        under: Seal,
+        params: SealParams,
     },
     /// Decrypt.
-    Open {
+    Decrypt {
         /// The ciphertext.
         sealed: Vec<u8>,
         /// The key version and context that it was encrypted under.
-        under: Seal,
+        params: SealParams,
     },
     /// Decrypt and re-encrypt.
-    Reseal {
+    Reencrypt {
         /// The ciphertext.
         sealed: Vec<u8>,
         /// The key version and context that it was encrypted under.
-        from: Seal,
+        from: SealParams,
         /// The key version and context to re-encrypt it under.
-        to: Seal,
+        to: SealParams,
     },
 }
 
 /// A call to a KEK, planned against its versions.
-pub struct Wrapping {
+pub struct WrapOperation {
     spec: WrapSpec,
-    planned: Planned,
+    planned: WrapPlan,
 }
 
-impl Ask for Wrapping {
+impl Operation for WrapOperation {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::Wrap(facts(&self.spec, (&self.planned.label).into()))
     }
@@ -92,11 +92,11 @@ impl Ask for Wrapping {
     }
 }
 
-impl Started<Wrapping> {
+impl ClearedPermit<WrapOperation> {
     /// Returns the HSM's job, and the state that turns the HSM's output into a result.
     pub fn into_job(self) -> (Job, WrapInProgress) {
-        let (opened, Wrapping { spec, planned: Planned { job, label, from } }, work) = self.into_parts();
-        (job, WrapInProgress { opened, work, call: spec.call, label, from })
+        let (verified, WrapOperation { spec, planned: WrapPlan { job, label, from } }, work) = self.into_parts();
+        (job, WrapInProgress { verified, work, call: spec.call, label, from })
     }
 }
 
@@ -105,27 +105,27 @@ fn facts(spec: &WrapSpec, FactsFromHome { bytes, version }: FactsFromHome) -> Wr
     WrapFacts { kind: spec.call.kind(), context: &spec.context, bytes, plaintext: has_plaintext(&spec.call), version }
 }
 
-/// Decides whether a KEK of this node carries out a call. If this very intent was done before, `before` is the data
+/// Decides whether a KEK of this node carries out a call. If this very intent was done before, `previous` is the data
 /// that it wrapped, or empty if it wrapped nothing.
 ///
 /// # Errors
 /// A [`Refusal`]: `HOME_NODE` if the KEK is on another node, `FROZEN`, or `BLOB_TAMPERED` if the wrapped data cannot be
 /// from this KEK.
 pub fn admit_wrap(
-    opened: Opened,
+    verified: VerifiedIntent,
     kek: KekView<'_>,
     attached: AttachedData,
-    before: Option<&[u8]>,
+    previous: Option<&[u8]>,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Permit<Wrapping>, Refusal> {
-    let intent = opened.intent();
+) -> Result<Permit<WrapOperation>, Refusal> {
+    let intent = verified.intent();
     WrapKind::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
     kek.check(intent, me, bundle, now)?;
     let spec = spec_of(intent)?;
-    let planned = plan(intent, &spec, kek, attached, before)?;
-    Ok(Permit::decide(opened, Wrapping { spec, planned }, me, bundle, now)?.charged_unless(before.is_some()))
+    let planned = plan(intent, &spec, kek, attached, previous)?;
+    Ok(Permit::decide(verified, WrapOperation { spec, planned }, me, bundle, now)?.charged_unless(previous.is_some()))
 }
 
 /// The specification in an intent, if it is for one of the four calls.
@@ -144,7 +144,7 @@ fn spec_of(intent: &Intent) -> Result<WrapSpec, Refusal> {
 }
 
 /// A job with the label whose length and version rules decide on.
-struct Planned {
+struct WrapPlan {
     job: Job,
     /// Label of the wrapped data.
     label: WrapLabel,
@@ -157,9 +157,9 @@ fn plan(
     spec: &WrapSpec,
     kek: KekView<'_>,
     attached: AttachedData,
-    before: Option<&[u8]>,
-) -> Result<Planned, Refusal> {
-    let under = |label: &WrapLabel| under(intent, label, &spec.context);
+    previous: Option<&[u8]>,
+) -> Result<WrapPlan, Refusal> {
+    let params = |label: &WrapLabel| params(intent, label, &spec.context);
     let label = |version: &KekVersion, bytes: usize| WrapLabel {
         kek: intent.key.clone(),
         number: version.number,
@@ -168,47 +168,47 @@ fn plan(
         bytes: u16::try_from(bytes).unwrap_or(u16::MAX),
     };
     match (&spec.call, attached) {
-        (WrapCall::GenerateDataKey { .. }, AttachedData::Nothing) if let Some(before) = before => {
-            let wrapped = WrappedKey::from_bytes(before).map_err(|_| Reason::Tampered)?;
-            check_can_open(kek, &wrapped.label)?;
-            let job = Job::Open { under: under(&wrapped.label), sealed: wrapped.sealed };
-            Ok(Planned { job, label: wrapped.label, from: None })
+        (WrapCall::GenerateDataKey { .. }, AttachedData::Nothing) if let Some(previous) = previous => {
+            let wrapped = WrappedKey::from_bytes(previous).map_err(|_| Reason::Tampered)?;
+            check_can_decrypt(kek, &wrapped.label)?;
+            let job = Job::Decrypt { params: params(&wrapped.label), sealed: wrapped.sealed };
+            Ok(WrapPlan { job, label: wrapped.label, from: None })
         }
         (WrapCall::GenerateDataKey { bytes, plaintext, version }, AttachedData::Nothing) => {
-            let version = sealing_version(kek, *version)?;
+            let version = wrapping_version(kek, *version)?;
             let label = label(version, *bytes);
-            let job = Job::Draw { bytes: *bytes, under: under(&label), plaintext: *plaintext };
-            Ok(Planned { job, label, from: None })
+            let job = Job::Generate { bytes: *bytes, params: params(&label), plaintext: *plaintext };
+            Ok(WrapPlan { job, label, from: None })
         }
         (WrapCall::Wrap { commitment, version }, AttachedData::Plaintext { salt, plaintext }) => {
             check_plaintext(commitment, &salt, &plaintext)?;
-            let version = sealing_version(kek, *version)?;
+            let version = wrapping_version(kek, *version)?;
             let label = label(version, plaintext.len());
-            let job = Job::Seal { plaintext, under: under(&label) };
-            Ok(Planned { job, label, from: None })
+            let job = Job::Encrypt { plaintext, params: params(&label) };
+            Ok(WrapPlan { job, label, from: None })
         }
         (WrapCall::Unwrap { blob }, AttachedData::Wrapped(bytes)) => {
             let wrapped = check_wrapped(blob, &bytes, kek)?;
-            let job = Job::Open { under: under(&wrapped.label), sealed: wrapped.sealed };
-            Ok(Planned { job, label: wrapped.label, from: None })
+            let job = Job::Decrypt { params: params(&wrapped.label), sealed: wrapped.sealed };
+            Ok(WrapPlan { job, label: wrapped.label, from: None })
         }
         (WrapCall::Rewrap { blob, version }, AttachedData::Wrapped(bytes)) => {
             let wrapped = check_wrapped(blob, &bytes, kek)?;
-            let version = sealing_version(kek, *version)?;
+            let version = wrapping_version(kek, *version)?;
             let bytes = usize::from(wrapped.label.bytes);
-            let (from, to) = (under(&wrapped.label), label(version, bytes));
-            let job = Job::Reseal { sealed: wrapped.sealed, from, to: under(&to) };
+            let (from, to) = (params(&wrapped.label), label(version, bytes));
+            let job = Job::Reencrypt { sealed: wrapped.sealed, from, to: params(&to) };
             let from = Some(wrapped.label.number);
-            Ok(Planned { job, label: to, from })
+            Ok(WrapPlan { job, label: to, from })
         }
         (_, _) => Err(Refusal::malformed("beside the intent")),
     }
 }
 
 /// The version that wraps: the one that is asked for, or the newest that is enabled.
-fn sealing_version(kek: KekView<'_>, wanted: Option<KekNumber>) -> Result<&KekVersion, Refusal> {
+fn wrapping_version(kek: KekView<'_>, requested: Option<KekNumber>) -> Result<&KekVersion, Refusal> {
     let enabled = |v: &&KekVersion| v.state == KekState::Enabled;
-    let found = match wanted {
+    let found = match requested {
         Some(number) => Some(kek.version(number)?),
         None => kek.versions.iter().rfind(enabled).or(kek.versions.last()),
     };
@@ -218,7 +218,7 @@ fn sealing_version(kek: KekView<'_>, wanted: Option<KekNumber>) -> Result<&KekVe
 
 /// Checks that the version in a label can decrypt the wrapped data. A label whose key ID and version number disagree
 /// has been modified. A flipped bit is therefore always reported as tampering, never as an unknown version.
-fn check_can_open(kek: KekView<'_>, label: &WrapLabel) -> Result<(), Refusal> {
+fn check_can_decrypt(kek: KekView<'_>, label: &WrapLabel) -> Result<(), Refusal> {
     let by_number = kek.versions.iter().find(|v| v.number == label.number);
     let by_id = kek.versions.iter().any(|v| v.id == label.id);
     match by_number {
@@ -229,34 +229,34 @@ fn check_can_open(kek: KekView<'_>, label: &WrapLabel) -> Result<(), Refusal> {
     }
 }
 
-fn check_plaintext(bound: &Digest, salt: &[u8], plaintext: &SecretBytes) -> Result<(), Refusal> {
+fn check_plaintext(expected: &Digest, salt: &[u8], plaintext: &SecretBytes) -> Result<(), Refusal> {
     let salt: &[u8; SALT_BYTES] = salt.try_into().map_err(|_| Refusal::malformed("salt"))?;
     if !(1..=PLAINTEXT_MAX_BYTES).contains(&plaintext.len()) {
         let detail =
             format!("the plaintext must be 1 to {PLAINTEXT_MAX_BYTES} bytes; encrypt larger data with a data key");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    if commitment(salt, plaintext.expose()) == *bound { Ok(()) } else { Err(Refusal::malformed("plaintext")) }
+    if commitment(salt, plaintext.expose()) == *expected { Ok(()) } else { Err(Refusal::malformed("plaintext")) }
 }
 
-fn check_wrapped(bound: &Digest, bytes: &[u8], kek: KekView<'_>) -> Result<WrappedKey, Refusal> {
-    if Digest::of(bytes) != *bound {
+fn check_wrapped(expected: &Digest, bytes: &[u8], kek: KekView<'_>) -> Result<WrappedKey, Refusal> {
+    if Digest::of(bytes) != *expected {
         return Err(Refusal::malformed("wrapped"));
     }
     let wrapped = WrappedKey::from_bytes(bytes).map_err(|_| Reason::BlobTampered)?;
     if wrapped.label.kek != kek.record.name {
         return Err(Reason::BlobTampered.into());
     }
-    check_can_open(kek, &wrapped.label)?;
+    check_can_decrypt(kek, &wrapped.label)?;
     Ok(wrapped)
 }
 
-fn under(intent: &Intent, label: &WrapLabel, context: &EncryptionContext) -> Seal {
-    Seal { kek: label.id, aad: label.aad(&intent.cluster, &intent.tenant, context).0.to_vec() }
+fn params(intent: &Intent, label: &WrapLabel, context: &EncryptionContext) -> SealParams {
+    SealParams { kek: label.id, aad: label.aad(&intent.cluster, &intent.tenant, context).0.to_vec() }
 }
 
 /// Whether the answer contains a plaintext.
-pub fn shows_plaintext(intent: &Intent) -> bool {
+pub fn returns_plaintext(intent: &Intent) -> bool {
     WrapSpec::from_bytes(&intent.content).is_ok_and(|spec| has_plaintext(&spec.call))
 }
 

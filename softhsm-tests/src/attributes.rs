@@ -1,7 +1,7 @@
 //! The key attributes that the module itself enforces, tested without the adapter. The adapter's key templates rely on
 //! these (S-4.4). They also rule out the one unsafe change that modules allow.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -9,7 +9,7 @@ use cryptoki::session::Session;
 use std::path::Path;
 
 /// Generates an AES session key, with safe defaults for the attributes not in `more`.
-fn made(session: &Session, more: &[Attribute]) -> ObjectHandle {
+fn generate_key(session: &Session, more: &[Attribute]) -> ObjectHandle {
     let safe = [
         Attribute::Token(false),
         Attribute::Private(true),
@@ -25,8 +25,8 @@ fn made(session: &Session, more: &[Attribute]) -> ObjectHandle {
         Attribute::Derive(false),
         Attribute::ValueLen(32.into()),
     ];
-    let said = |wanted: &Attribute| more.iter().any(|m| m.attribute_type() == wanted.attribute_type());
-    let template: Vec<_> = safe.into_iter().filter(|a| !said(a)).chain(more.iter().cloned()).collect();
+    let is_overridden = |wanted: &Attribute| more.iter().any(|m| m.attribute_type() == wanted.attribute_type());
+    let template: Vec<_> = safe.into_iter().filter(|a| !is_overridden(a)).chain(more.iter().cloned()).collect();
     session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
 }
 
@@ -41,7 +41,7 @@ fn ecb(session: &Session, key: ObjectHandle) -> bool {
 }
 
 fn wraps(session: &Session, key: ObjectHandle) -> bool {
-    let wrapped = made(session, &[Attribute::Extractable(true)]);
+    let wrapped = generate_key(session, &[Attribute::Extractable(true)]);
     let outcome = session.wrap_key(&Mechanism::AesKeyWrap, key, wrapped).is_ok();
     session.destroy_object(wrapped).unwrap();
     outcome
@@ -61,8 +61,8 @@ fn unwraps(session: &Session, key: ObjectHandle, blob: &[u8]) -> bool {
 }
 
 pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
-    let key = made(&session, &[Attribute::Encrypt(true)]);
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let key = generate_key(&session, &[Attribute::Encrypt(true)]);
     for downgrade in [Attribute::Sensitive(false), Attribute::Extractable(true)] {
         assert!(session.update_attributes(key, std::slice::from_ref(&downgrade)).is_err(), "{downgrade:?}");
         let copied = session.copy_object(key, std::slice::from_ref(&downgrade));
@@ -71,7 +71,7 @@ pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
     // Any caller can add usages to a modifiable key, which is why all the adapter's keys are unmodifiable.
     session.update_attributes(key, &[Attribute::Decrypt(true)]).unwrap();
 
-    let fixed = made(&session, &[Attribute::Encrypt(true), Attribute::Modifiable(false)]);
+    let fixed = generate_key(&session, &[Attribute::Encrypt(true), Attribute::Modifiable(false)]);
     let changes = [
         Attribute::Decrypt(true),
         Attribute::Wrap(true),
@@ -86,10 +86,10 @@ pub fn s_4_4_key_protection_attributes_cannot_be_weakened<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_key_value_cannot_be_read<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
-    let wrapping = made(&session, &[Attribute::Wrap(true)]);
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let wrapping = generate_key(&session, &[Attribute::Wrap(true)]);
     for (sensitive, extractable) in [(true, false), (true, true), (false, false)] {
-        let key = made(&session, &[Attribute::Sensitive(sensitive), Attribute::Extractable(extractable)]);
+        let key = generate_key(&session, &[Attribute::Sensitive(sensitive), Attribute::Extractable(extractable)]);
         let read = session.get_attributes(key, &[AttributeType::Value]).unwrap_or_default();
         assert!(read.is_empty(), "sensitive {sensitive}, extractable {extractable}");
         let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, wrapping, key);
@@ -98,24 +98,24 @@ pub fn s_4_4_key_value_cannot_be_read<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_key_usage_attributes_are_enforced<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
-    let able = made(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
-    let wrapped = made(&session, &[Attribute::Extractable(true)]);
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let able = generate_key(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
+    let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
     let blob = session.wrap_key(&Mechanism::AesKeyWrap, able, wrapped).unwrap();
     assert!(unwraps(&session, able, &blob) && !gcm(&session, able) && !ecb(&session, able));
 
-    let encrypts = made(&session, &[Attribute::Encrypt(true)]);
+    let encrypts = generate_key(&session, &[Attribute::Encrypt(true)]);
     assert!(gcm(&session, encrypts) && ecb(&session, encrypts));
     assert!(session.decrypt(&Mechanism::AesEcb, encrypts, &[0; 16]).is_err());
     assert!(!wraps(&session, encrypts) && !unwraps(&session, encrypts, &blob));
     assert!(session.sign(&Mechanism::AesCMac, encrypts, b"message").is_err());
 
-    let wraps_only = made(&session, &[Attribute::Wrap(true)]);
+    let wraps_only = generate_key(&session, &[Attribute::Wrap(true)]);
     assert!(wraps(&session, wraps_only) && !unwraps(&session, wraps_only, &blob));
 }
 
 pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
+    let session = TestHsm::create::<K>(dir).standalone_session();
     let able = |allowed| {
         let all = [
             Attribute::Encrypt(true),
@@ -124,7 +124,7 @@ pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
             Attribute::Unwrap(true),
             Attribute::Sign(true),
         ];
-        made(&session, &[&all[..], &[Attribute::AllowedMechanisms(vec![allowed])]].concat())
+        generate_key(&session, &[&all[..], &[Attribute::AllowedMechanisms(vec![allowed])]].concat())
     };
     let seals = able(MechanismType::AES_GCM);
     assert!(gcm(&session, seals) && !ecb(&session, seals) && !wraps(&session, seals));
@@ -133,15 +133,15 @@ pub fn s_4_4_allowed_mechanisms_are_enforced<K: Kind>(dir: &Path) {
 
     let kek = able(MechanismType::AES_KEY_WRAP);
     assert!(wraps(&session, kek) && !gcm(&session, kek) && !ecb(&session, kek));
-    let wrapped = made(&session, &[Attribute::Extractable(true)]);
+    let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
     let blob = session.wrap_key(&Mechanism::AesKeyWrap, kek, wrapped).unwrap();
     assert!(unwraps(&session, kek, &blob) && !unwraps(&session, seals, &blob));
 }
 
 pub fn modified_or_truncated_blob_does_not_unwrap<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
-    let key = made(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
-    let wrapped = made(&session, &[Attribute::Extractable(true)]);
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let key = generate_key(&session, &[Attribute::Wrap(true), Attribute::Unwrap(true)]);
+    let wrapped = generate_key(&session, &[Attribute::Extractable(true)]);
     let blob = session.wrap_key(&Mechanism::AesKeyWrap, key, wrapped).unwrap();
     assert_eq!(blob.len(), 40);
     for at in 0..blob.len() {

@@ -1,8 +1,8 @@
 //! Keys that an HSM wraps to a recovery key at creation, and that another HSM restores.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::pair::{another, kek};
+use crate::kind::{Kind, TestHsm};
+use crate::pair::{second_hsm, kek};
 use crate::process::wait;
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rsa::{KeyPair, KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecryptingKey, PrivateDecryptingKey};
@@ -10,11 +10,11 @@ use aws_lc_rs::signature::KeyPair as _;
 use cryptoki::object::Attribute;
 use std::path::Path;
 use tally_domain::ports::hsm::{
-    BackupHsm as _, HomeKey, Hsm, HsmError, IndexKeyId, Installed, ObjectId, Recoverable, Seal, StrictKey,
+    BackupHsm as _, HomeKey, Hsm, HsmError, IndexKeyId, InstalledKey, ObjectId, RecoverableKey, SealParams, StrictKey,
     VaultHsm as _, VaultKey,
 };
 use tally_domain::{HsmScheme, SecretBytes};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, TokenPair, provision, provision_pair};
+use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision, provision_pair};
 
 const INDEX: IndexKeyId = IndexKeyId([21; 16]);
 
@@ -33,13 +33,13 @@ impl Recovery {
         Self { modulus, private: OaepPrivateDecryptingKey::new(private).unwrap() }
     }
 
-    fn make(&self, hsm: &dyn Hsm, key: HomeKey) -> Result<Recoverable, HsmError> {
+    fn create(&self, hsm: &dyn Hsm, key: HomeKey) -> Result<RecoverableKey, HsmError> {
         wait(hsm.create_recoverable(key, self.modulus.clone()))
     }
 
-    fn restore(&self, hsm: &dyn Hsm, key: HomeKey, copy: &Recoverable) -> Result<Installed, HsmError> {
-        let mut room = [0; 256];
-        let carrier = self.private.decrypt(&OAEP_SHA1_MGF1SHA1, &copy.carrier, &mut room, None).unwrap();
+    fn restore(&self, hsm: &dyn Hsm, key: HomeKey, copy: &RecoverableKey) -> Result<InstalledKey, HsmError> {
+        let mut buffer = [0; 256];
+        let carrier = self.private.decrypt(&OAEP_SHA1_MGF1SHA1, &copy.carrier, &mut buffer, None).unwrap();
         wait(hsm.restore_key(key, secret(carrier), copy.wrapped.clone()))
     }
 }
@@ -48,101 +48,101 @@ fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
 }
 
-fn config(token: &Token) -> Config {
+fn config(token: &TestHsm) -> Config {
     Config { recoverable: true, ..token.config() }
 }
 
-fn ready(token: &Token) -> Pkcs11Hsm {
+fn ready(token: &TestHsm) -> Pkcs11Hsm {
     provision(token.config()).unwrap();
     Pkcs11Hsm::connect(config(token)).unwrap()
 }
 
-fn nothing_can_leave(token: &Token) {
-    assert_eq!(token.beside().find_objects(&[Attribute::Extractable(true)]).unwrap(), []);
+fn assert_no_extractable_keys(token: &TestHsm) {
+    assert_eq!(token.extra_session().find_objects(&[Attribute::Extractable(true)]).unwrap(), []);
 }
 
 pub fn secret_keys_are_restored_from_backups_on_both_hsms<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (Token::create::<K>(dir), another::<K>(dir), Recovery::new());
+    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), Recovery::new());
     provision_pair(first.config(), second.config()).unwrap();
-    let pair = TokenPair::connect(config(&first), config(&second)).unwrap();
+    let pair = HsmPair::connect(config(&first), config(&second)).unwrap();
     let vault = [VaultKey::Wrapping(kek(2)), VaultKey::Index(INDEX)];
-    let (of_kek, under) = (recovery.make(&pair, HomeKey::Kek(kek(1))).unwrap(), Seal { kek: kek(1), aad: vec![1] });
-    let copies = vault.map(|key| recovery.make(&pair, HomeKey::Vault(key)).unwrap());
-    assert!(matches!(recovery.make(&pair, HomeKey::Kek(kek(1))), Err(HsmError::KeyExists { .. })));
-    nothing_can_leave(&first);
+    let (kek_backup, under) = (recovery.create(&pair, HomeKey::Kek(kek(1))).unwrap(), SealParams { kek: kek(1), aad: vec![1] });
+    let copies = vault.map(|key| recovery.create(&pair, HomeKey::Vault(key)).unwrap());
+    assert!(matches!(recovery.create(&pair, HomeKey::Kek(kek(1))), Err(HsmError::KeyExists { .. })));
+    assert_no_extractable_keys(&first);
     let blob = wait(pair.wrap(under.clone(), secret(b"data key"))).unwrap();
     let strict = StrictKey { kek: kek(2), wrapped: wait(pair.create_strict_key(kek(2))).unwrap() };
-    let prints = wait(pair.fingerprints(INDEX, vec![secret(b"card")])).unwrap();
+    let fingerprints = wait(pair.fingerprints(INDEX, vec![secret(b"card")])).unwrap();
 
     wait(pair.destroy_kek(kek(1))).unwrap();
-    let mut changed = of_kek.clone();
+    let mut changed = kek_backup.clone();
     changed.wrapped[9] ^= 1;
     assert!(recovery.restore(&pair, HomeKey::Kek(kek(1)), &changed).is_err());
     assert!(matches!(wait(pair.restore_key(HomeKey::Kek(kek(1)), secret(b"short"), vec![])), Err(HsmError::Integrity)));
     for _again in 0..2 {
-        assert_eq!(recovery.restore(&pair, HomeKey::Kek(kek(1)), &of_kek).unwrap(), of_kek.installed);
+        assert_eq!(recovery.restore(&pair, HomeKey::Kek(kek(1)), &kek_backup).unwrap(), kek_backup.installed);
     }
-    wait(pair.replicate_kek(kek(1), of_kek.installed.transfer.unwrap())).unwrap();
+    wait(pair.replicate_kek(kek(1), kek_backup.installed.transfer.unwrap())).unwrap();
     for (key, copy) in vault.into_iter().zip(copies) {
         wait(pair.destroy_vault_key(key)).unwrap();
-        let back = recovery.restore(&pair, HomeKey::Vault(key), &copy).unwrap();
-        wait(pair.replicate_vault_key(key, back.transfer.unwrap())).unwrap();
+        let restored = recovery.restore(&pair, HomeKey::Vault(key), &copy).unwrap();
+        wait(pair.replicate_vault_key(key, restored.transfer.unwrap())).unwrap();
     }
-    nothing_can_leave(&first);
+    assert_no_extractable_keys(&first);
     drop(pair);
     for (token, role) in [(first, Role::Primary), (second, Role::Standby)] {
         let hsm = Pkcs11Hsm::connect(Config { role, ..config(&token) }).unwrap();
         assert_eq!(wait(hsm.unwrap(under.clone(), blob.clone())).unwrap().expose(), b"data key");
         assert_eq!(wait(hsm.rewrap_strict_key(strict.clone(), kek(2))).unwrap(), strict.wrapped);
-        assert_eq!(wait(hsm.fingerprints(INDEX, vec![secret(b"card")])).unwrap(), prints);
+        assert_eq!(wait(hsm.fingerprints(INDEX, vec![secret(b"card")])).unwrap(), fingerprints);
     }
 }
 
 pub fn signing_key_is_restored_on_another_hsm_or_reported_as_not_exportable<K: Kind>(dir: &Path) {
-    let (first, second, recovery) = (Token::create::<K>(dir), another::<K>(dir), Recovery::new());
+    let (first, second, recovery) = (TestHsm::create::<K>(dir), second_hsm::<K>(dir), Recovery::new());
     let (old, new) = (ready(&first), ready(&second));
     for (n, &scheme) in (1..).zip(K::SCHEMES) {
         let id = ObjectId([n; 16]);
-        match recovery.make(&old, HomeKey::Signing(id, scheme)) {
+        match recovery.create(&old, HomeKey::Signing(id, scheme)) {
             // SoftHSM 2.6 wraps no Edwards key. The id is still free for a key without a copy.
-            Err(HsmError::NotOffered { .. }) if scheme == HsmScheme::Ed25519 => {
+            Err(HsmError::Unsupported { .. }) if scheme == HsmScheme::Ed25519 => {
                 wait(old.create_signing_key(id, scheme)).unwrap();
             }
-            made => {
-                let copy = made.unwrap();
+            created => {
+                let copy = created.unwrap();
                 recovery.restore(&new, HomeKey::Signing(id, scheme), &copy).unwrap();
                 let signature = wait(new.sign(id, scheme, vec![7; 32])).unwrap();
                 copy.public_key.unwrap().verify(&[7; 32], &signature).unwrap();
             }
         }
     }
-    nothing_can_leave(&first);
-    nothing_can_leave(&second);
+    assert_no_extractable_keys(&first);
+    assert_no_extractable_keys(&second);
     drop(new);
     // Without backups configured, an imported key is still rejected as foreign.
     let refused = Pkcs11Hsm::connect(second.config()).map(drop);
-    assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("[recovery]")), "{refused:?}");
+    assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("[recovery]")), "{refused:?}");
 }
 
 pub fn failed_creation_leaves_no_extractable_key<K: Kind>(dir: &Path) {
     let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
-    faults.end();
+    faults.clear();
     let hsm = ready(&token);
     for call in ["C_WrapKey", "C_UnwrapKey"] {
         // CKR_MECHANISM_INVALID, after which the session lives on.
-        faults.order(&format!("{call} rv=0x70"));
-        assert!(matches!(recovery.make(&hsm, HomeKey::Kek(kek(1))), Err(HsmError::Configuration { .. })), "{call}");
-        faults.end();
-        nothing_can_leave(&token);
+        faults.set(&format!("{call} rv=0x70"));
+        assert!(matches!(recovery.create(&hsm, HomeKey::Kek(kek(1))), Err(HsmError::Configuration { .. })), "{call}");
+        faults.clear();
+        assert_no_extractable_keys(&token);
     }
-    recovery.make(&hsm, HomeKey::Kek(kek(1))).unwrap();
+    recovery.create(&hsm, HomeKey::Kek(kek(1))).unwrap();
 }
 
 pub fn luna_in_fips_mode_backs_up_and_restores_a_kek<K: Kind>(dir: &Path) {
     let ((token, faults), recovery) = (Faults::token::<K>(dir), Recovery::new());
-    faults.order("device luna-7-fips");
-    let (hsm, under) = (ready(&token), Seal { kek: kek(1), aad: vec![1] });
-    let copy = recovery.make(&hsm, HomeKey::Kek(kek(1))).unwrap();
+    faults.set("device luna-7-fips");
+    let (hsm, under) = (ready(&token), SealParams { kek: kek(1), aad: vec![1] });
+    let copy = recovery.create(&hsm, HomeKey::Kek(kek(1))).unwrap();
     let blob = wait(hsm.wrap(under.clone(), secret(b"data key"))).unwrap();
     wait(hsm.destroy_kek(kek(1))).unwrap();
     recovery.restore(&hsm, HomeKey::Kek(kek(1)), &copy).unwrap();

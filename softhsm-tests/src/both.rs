@@ -1,16 +1,16 @@
 //! Two vendors' modules in one process. Neither disturbs the other, and each decrypts and unwraps the other's output.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::process::{until, wait};
+use crate::kind::{Kind, TestHsm};
+use crate::process::{wait_until, wait};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, Seal, SealingKeyId};
-use tally_hsm_adapter::{Pkcs11Hsm, TokenPair, provision_pair};
+use tally_domain::ports::hsm::{Hsm, HsmError, KekId, SealParams, SealingKeyId};
+use tally_hsm_adapter::{Pkcs11Hsm, HsmPair, provision_pair};
 
 /// The wrapping and encryption key that both modules import.
 const KEY: [u8; 32] = [0x42; 32];
@@ -24,7 +24,7 @@ struct Module {
 
 impl Module {
     fn new<K: Kind>(dir: &Path) -> Self {
-        let session = Token::create::<K>(dir).alone();
+        let session = TestHsm::create::<K>(dir).standalone_session();
         let usage = [
             Attribute::Encrypt(true),
             Attribute::Decrypt(true),
@@ -114,63 +114,63 @@ pub fn both_modules_work_independently_in_one_process<A: Kind, B: Kind>(dir: &Pa
         for hsm in [&first, &first, &second, &second] {
             scope.spawn(move || {
                 for _ in 0..ROUNDS {
-                    serves(hsm);
+                    assert_works(hsm);
                 }
             });
         }
     });
     // One HSM cannot decrypt the other's ciphertext, because each has its own key under this ID.
     let sealed = wait(first.seal(ID, vec![], SecretBytes::new(b"x".to_vec()))).unwrap();
-    assert!(wait(second.open(ID, vec![], sealed.clone())).is_err());
+    assert!(wait(second.unseal(ID, vec![], sealed.clone())).is_err());
     first.shutdown();
-    serves(&second);
+    assert_works(&second);
     let first = Pkcs11Hsm::connect(first_token.config()).unwrap();
-    assert_eq!(wait(first.open(ID, vec![], sealed)).unwrap().expose(), b"x");
-    serves(&second);
+    assert_eq!(wait(first.unseal(ID, vec![], sealed)).unwrap().expose(), b"x");
+    assert_works(&second);
 }
 
 const ID: SealingKeyId = SealingKeyId([1; 16]);
 
-fn ready<K: Kind>(dir: &Path) -> (Pkcs11Hsm, Token) {
-    let (token, hsm) = Token::ready::<K>(dir);
+fn ready<K: Kind>(dir: &Path) -> (Pkcs11Hsm, TestHsm) {
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(ID)).unwrap();
     (hsm, token)
 }
 
-fn serves(hsm: &Pkcs11Hsm) {
+fn assert_works(hsm: &Pkcs11Hsm) {
     let sealed = wait(hsm.seal(ID, b"aad".to_vec(), SecretBytes::new(b"share".to_vec()))).unwrap();
-    assert_eq!(wait(hsm.open(ID, b"aad".to_vec(), sealed)).unwrap().expose(), b"share");
+    assert_eq!(wait(hsm.unseal(ID, b"aad".to_vec(), sealed)).unwrap().expose(), b"share");
     let signature = wait(hsm.sign_identity(b"vote".to_vec())).unwrap();
     hsm.identity().verify(b"vote", &signature).unwrap();
 }
 
 pub fn standby_from_another_vendor_unwraps_the_output_of_the_primary<A: Kind, B: Kind>(dir: &Path) {
     let (primary, faults) = Faults::token::<A>(dir);
-    faults.end();
-    let standby = Token::create::<B>(dir);
+    faults.clear();
+    let standby = TestHsm::create::<B>(dir);
     provision_pair(primary.config(), standby.config()).unwrap();
-    let pair = TokenPair::connect(primary.config(), standby.config()).unwrap();
-    let under = || Seal { kek: KekId([1; 16]), aad: b"order 7".to_vec() };
+    let pair = HsmPair::connect(primary.config(), standby.config()).unwrap();
+    let under = || SealParams { kek: KekId([1; 16]), aad: b"order 7".to_vec() };
     let secret = || SecretBytes::new(b"a data key".to_vec());
-    let made = wait(pair.create_kek(under().kek)).unwrap();
-    assert_eq!(wait(pair.replicate_kek(under().kek, made.transfer.unwrap())).unwrap(), made.check_value);
+    let created = wait(pair.create_kek(under().kek)).unwrap();
+    assert_eq!(wait(pair.replicate_kek(under().kek, created.transfer.unwrap())).unwrap(), created.check_value);
 
     let by_primary = wait(pair.wrap(under(), secret())).unwrap();
-    faults.order("* rv=0x30");
+    faults.set("* rv=0x30");
     assert_eq!(wait(pair.unwrap(under(), by_primary.clone())).unwrap().expose(), secret().expose());
     let mut changed = by_primary.clone();
     *changed.last_mut().unwrap() ^= 1;
     assert_eq!(wait(pair.unwrap(under(), changed)).err(), Some(HsmError::Integrity));
     let by_standby = wait(pair.wrap(under(), secret())).unwrap();
-    let drawn = wait(pair.generate_data_key(32, under())).unwrap();
-    faults.end();
-    until("the primary", || wait(pair.status()).fault.is_none());
+    let data_key = wait(pair.generate_data_key(32, under())).unwrap();
+    faults.clear();
+    wait_until("the primary", || wait(pair.status()).fault.is_none());
     // The primary unwraps the standby's output.
     for sealed in [by_primary, by_standby] {
         assert_eq!(wait(pair.unwrap(under(), sealed)).unwrap().expose(), secret().expose());
     }
-    assert_eq!(wait(pair.unwrap(under(), drawn.sealed)).unwrap().expose(), drawn.plaintext.expose());
+    assert_eq!(wait(pair.unwrap(under(), data_key.sealed)).unwrap().expose(), data_key.plaintext.expose());
     let status = wait(pair.status());
-    let makes = [&status.capabilities, &status.standby.unwrap().capabilities].map(|c| c.contains("kryoptic"));
-    assert_ne!(makes[0], makes[1]);
+    let is_kryoptic = [&status.capabilities, &status.standby.unwrap().capabilities].map(|c| c.contains("kryoptic"));
+    assert_ne!(is_kryoptic[0], is_kryoptic[1]);
 }

@@ -1,6 +1,6 @@
 //! The adapter's behaviour without faults, and the input that it refuses.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use crate::process::wait;
 use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::mechanism::{Mechanism, MechanismType};
@@ -22,32 +22,32 @@ fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
 }
 
-fn opened(hsm: &Pkcs11Hsm, n: u8, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
-    wait(hsm.open(id(n), aad.to_vec(), sealed.to_vec())).map(|s| s.expose().to_vec())
+fn decrypt(hsm: &Pkcs11Hsm, n: u8, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
+    wait(hsm.unseal(id(n), aad.to_vec(), sealed.to_vec())).map(|s| s.expose().to_vec())
 }
 
-fn only(session: &Session, class: ObjectClass) -> ObjectHandle {
+fn only_object(session: &Session, class: ObjectClass) -> ObjectHandle {
     let found = session.find_objects(&[Attribute::Class(class)]).unwrap();
     assert_eq!(found.len(), 1);
     found[0]
 }
 
-fn refused(config: Config) -> String {
+fn connect_error(config: Config) -> String {
     match Pkcs11Hsm::connect(config).err() {
-        Some(HsmError::Configuration { what }) => what,
+        Some(HsmError::Configuration { detail: what }) => what,
         other => panic!("{other:?}"),
     }
 }
 
 pub fn s_4_1_sealed_data_round_trips<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     for length in [0, 1, 32, 4_096] {
         let plain: Vec<u8> = (0..length).map(|i: u32| i as u8).collect();
         for aad in [&b""[..], b"share of node-1"] {
             let sealed = wait(hsm.seal(id(1), aad.to_vec(), secret(&plain))).unwrap();
             assert_eq!((sealed[0], sealed.len()), (2, 1 + 12 + 32 + plain.len() + 16));
-            assert_eq!(opened(&hsm, 1, aad, &sealed).unwrap(), plain);
+            assert_eq!(decrypt(&hsm, 1, aad, &sealed).unwrap(), plain);
             let again = wait(hsm.seal(id(1), aad.to_vec(), secret(&plain))).unwrap();
             assert_ne!(sealed[1..13], again[1..13], "an IV was repeated");
         }
@@ -56,15 +56,15 @@ pub fn s_4_1_sealed_data_round_trips<K: Kind>(dir: &Path) {
 }
 
 pub fn large_share_uses_a_data_key_and_the_old_format_still_decrypts<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let plain = vec![7; 210_000];
     let [sealed, again] = [(); 2].map(|()| wait(hsm.seal(id(1), b"aad".to_vec(), secret(&plain))).unwrap());
     let body = 3 + (1 + 12 + 32 + 32 + 16);
     assert_eq!((sealed[0], sealed.len()), (4, body + plain.len() + 16));
     assert_ne!(sealed[body..][..32], again[body..][..32], "a data key was repeated");
-    assert_eq!(opened(&hsm, 1, b"aad", &sealed).unwrap(), plain);
-    assert_eq!(opened(&hsm, 1, b"axd", &sealed), Err(HsmError::Integrity));
+    assert_eq!(decrypt(&hsm, 1, b"aad", &sealed).unwrap(), plain);
+    assert_eq!(decrypt(&hsm, 1, b"axd", &sealed), Err(HsmError::Integrity));
     // The encrypted data key alone, and that key followed by another blob's encrypted share.
     let mut bad = vec![sealed[3..body].to_vec(), [&sealed[..body], &again[body..]].concat()];
     for at in (0..body + 20).chain([sealed.len() - 1]) {
@@ -73,23 +73,23 @@ pub fn large_share_uses_a_data_key_and_the_old_format_still_decrypts<K: Kind>(di
         bad.extend([flipped, sealed[..at].to_vec()]);
     }
     for (n, blob) in bad.iter().enumerate() {
-        assert_eq!(opened(&hsm, 1, b"aad", blob).err(), Some(HsmError::Integrity), "{n}");
+        assert_eq!(decrypt(&hsm, 1, b"aad", blob).err(), Some(HsmError::Integrity), "{n}");
     }
 
     // Encrypt the whole share in the HSM, as the released version does.
-    let (session, mut iv) = (token.beside(), [9; 12]);
+    let (session, mut iv) = (token.extra_session(), [9; 12]);
     let digest = TaggedHash::new("tally/v1/sealed").field(b"aad").field(&plain).finish().0;
     let gcm = Mechanism::AesGcm(GcmParams::new(&mut iv, b"aad", 128.into()).unwrap());
     let whole =
-        session.encrypt(&gcm, only(&session, ObjectClass::SECRET_KEY), &[&digest[..], &plain].concat()).unwrap();
-    assert_eq!(opened(&hsm, 1, b"aad", &[&[2], &iv[..], &whole].concat()).unwrap(), plain);
+        session.encrypt(&gcm, only_object(&session, ObjectClass::SECRET_KEY), &[&digest[..], &plain].concat()).unwrap();
+    assert_eq!(decrypt(&hsm, 1, b"aad", &[&[2], &iv[..], &whole].concat()).unwrap(), plain);
 
     wait(hsm.destroy_sealing_key(id(1))).unwrap();
-    assert!(matches!(opened(&hsm, 1, b"aad", &sealed), Err(HsmError::KeyNotFound { .. })));
+    assert!(matches!(decrypt(&hsm, 1, b"aad", &sealed), Err(HsmError::KeyNotFound { .. })));
 }
 
 pub fn s_4_2_modified_or_foreign_ciphertext_is_an_integrity_error<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     for n in [1, 2] {
         wait(hsm.create_sealing_key(id(n))).unwrap();
     }
@@ -104,32 +104,32 @@ pub fn s_4_2_modified_or_foreign_ciphertext_is_an_integrity_error<K: Kind>(dir: 
     }
     bad.push((1, b"aad", [sealed.as_slice(), &[0]].concat()));
     for (n, aad, blob) in bad {
-        assert_eq!(opened(&hsm, n, aad, &blob), Err(HsmError::Integrity), "{blob:?}");
+        assert_eq!(decrypt(&hsm, n, aad, &blob), Err(HsmError::Integrity), "{blob:?}");
     }
-    assert_eq!(opened(&hsm, 1, b"aad", &sealed).unwrap(), [7; 32]);
+    assert_eq!(decrypt(&hsm, 1, b"aad", &sealed).unwrap(), [7; 32]);
 }
 
 pub fn sealing_keys_are_created_once_and_destroyed_permanently<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     let not_found = |r: Result<(), HsmError>| assert!(matches!(r, Err(HsmError::KeyNotFound { .. })), "{r:?}");
     not_found(wait(hsm.seal(id(1), vec![], secret(b"x"))).map(|_| ()));
-    not_found(opened(&hsm, 1, b"", &[2; 80]).map(|_| ()));
+    not_found(decrypt(&hsm, 1, b"", &[2; 80]).map(|_| ()));
     not_found(wait(hsm.destroy_sealing_key(id(1))));
 
     wait(hsm.create_sealing_key(id(1))).unwrap();
     assert!(matches!(wait(hsm.create_sealing_key(id(1))), Err(HsmError::KeyExists { .. })));
     let sealed = wait(hsm.seal(id(1), vec![], secret(b"x"))).unwrap();
     wait(hsm.destroy_sealing_key(id(1))).unwrap();
-    not_found(opened(&hsm, 1, b"", &sealed).map(|_| ()));
+    not_found(decrypt(&hsm, 1, b"", &sealed).map(|_| ()));
 
     wait(hsm.create_sealing_key(id(1))).unwrap();
-    assert_eq!(opened(&hsm, 1, b"", &sealed), Err(HsmError::Integrity));
+    assert_eq!(decrypt(&hsm, 1, b"", &sealed), Err(HsmError::Integrity));
 }
 
 pub fn identity_key_is_created_once_and_its_signatures_verify<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     let without = Pkcs11Hsm::connect(token.config()).err();
-    assert!(matches!(&without, Some(HsmError::KeyNotFound { what }) if what.contains("tally-identity")), "{without:?}");
+    assert!(matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")), "{without:?}");
 
     let identity = provision(token.config()).unwrap();
     assert_eq!(provision(token.config()).unwrap(), identity);
@@ -148,22 +148,22 @@ pub fn identity_key_is_created_once_and_its_signatures_verify<K: Kind>(dir: &Pat
     assert!(status.capabilities.contains("(tested)"), "{}", status.capabilities);
     let of = |name| status.latencies.iter().find(|l| l.operation == name);
     assert!(of("signing").is_some_and(|l| l.count == 3 && l.p50_us <= l.p99_us), "{:?}", status.latencies);
-    assert!(of("sealing").is_none() && status.proven_ms_ago.is_some());
+    assert!(of("sealing").is_none() && status.last_signed_ms_ago.is_some());
 }
 
 pub fn hsm_capabilities_match_its_profile<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     let profile: toml::Table = toml::from_str(K::PROFILE).unwrap();
-    let said = |key: &str| profile[key].as_str().unwrap();
-    let seen = wait(hsm.status()).capabilities;
+    let profile_value = |key: &str| profile[key].as_str().unwrap();
+    let capabilities = wait(hsm.status()).capabilities;
     let expected = [
-        format!("profile {} (tested)", said("name")),
-        format!("GCM IV by {}", said("gcm_iv")),
-        format!("EC point {}", said("ec_point")),
-        format!("unwrap length {}", said("unwrap_value_len")),
+        format!("profile {} (tested)", profile_value("name")),
+        format!("GCM IV by {}", profile_value("gcm_iv")),
+        format!("EC point {}", profile_value("ec_point")),
+        format!("unwrap length {}", profile_value("unwrap_value_len")),
     ];
     for part in expected {
-        assert!(seen.split(", ").any(|s| s == part), "{part}: {seen}");
+        assert!(capabilities.split(", ").any(|s| s == part), "{part}: {capabilities}");
     }
     // RFC 5649 has two mechanism numbers. Check the one that `cryptoki` can name.
     let (context, slot) = token.raw();
@@ -172,10 +172,10 @@ pub fn hsm_capabilities_match_its_profile<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
-    let session = token.beside();
-    let kept = [
+    let session = token.extra_session();
+    let protected = [
         Attribute::Token(true),
         Attribute::Private(true),
         Attribute::Sensitive(true),
@@ -196,23 +196,23 @@ pub fn s_4_4_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
     let signing =
         [Attribute::Sign(true), Attribute::Decrypt(false), Attribute::AllowedMechanisms(vec![MechanismType::EDDSA])];
     for (class, usage) in [(ObjectClass::SECRET_KEY, &sealing[..]), (ObjectClass::PRIVATE_KEY, &signing[..])] {
-        let key = only(&session, class);
-        for wanted in kept.iter().chain(usage) {
-            assert_eq!(session.get_attributes(key, &[wanted.attribute_type()]).unwrap().first(), Some(wanted));
+        let key = only_object(&session, class);
+        for expected_attribute in protected.iter().chain(usage) {
+            assert_eq!(session.get_attributes(key, &[expected_attribute.attribute_type()]).unwrap().first(), Some(expected_attribute));
         }
         assert!(session.get_attributes(key, &[AttributeType::Value]).unwrap_or_default().is_empty());
         assert!(session.update_attributes(key, &[Attribute::Extractable(true)]).is_err());
         assert!(session.update_attributes(key, &[Attribute::Wrap(true)]).is_err());
     }
-    let sealing_key = only(&session, ObjectClass::SECRET_KEY);
+    let sealing_key = only_object(&session, ObjectClass::SECRET_KEY);
     assert!(session.encrypt(&Mechanism::AesEcb, sealing_key, &[0; 16]).is_err());
     assert!(session.wrap_key(&Mechanism::AesKeyWrap, sealing_key, sealing_key).is_err());
 }
 
 pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
-    let session = token.beside();
-    let made = |id: &[u8], label: &str, more: &[Attribute]| {
+    let (token, hsm) = TestHsm::ready::<K>(dir);
+    let session = token.extra_session();
+    let generate_key = |id: &[u8], label: &str, more: &[Attribute]| {
         let common = [
             Attribute::Token(true),
             Attribute::Private(true),
@@ -231,22 +231,22 @@ pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
         let template: Vec<_> = common.iter().chain(more).cloned().collect();
         session.generate_key(&Mechanism::AesKeyGen, &template).unwrap()
     };
-    let (kept, fixed, one_job) = (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
+    let (protected, fixed, one_job) = (Attribute::Extractable(false), Attribute::Modifiable(false), Attribute::Wrap(false));
     let ours = "tally-sealing";
     let bad: [(&[u8], &str, [Attribute; 3], &str); 5] = [
         (&[1; 16], ours, [Attribute::Extractable(true), fixed.clone(), one_job.clone()], "Extractable(false)"),
-        (&[1; 16], ours, [kept.clone(), Attribute::Modifiable(true), one_job.clone()], "Modifiable(false)"),
-        (&[1; 16], ours, [kept.clone(), fixed.clone(), Attribute::Wrap(true)], "Wrap(false)"),
-        (&[1; 16], "theirs", [kept.clone(), fixed.clone(), one_job.clone()], "Label"),
-        (&[1; 3], "theirs", [kept, fixed, one_job], "this node did not create"),
+        (&[1; 16], ours, [protected.clone(), Attribute::Modifiable(true), one_job.clone()], "Modifiable(false)"),
+        (&[1; 16], ours, [protected.clone(), fixed.clone(), Attribute::Wrap(true)], "Wrap(false)"),
+        (&[1; 16], "theirs", [protected.clone(), fixed.clone(), one_job.clone()], "Label"),
+        (&[1; 3], "theirs", [protected, fixed, one_job], "this node did not create"),
     ];
     for (id_bytes, label, attributes, why) in bad {
-        let key = made(id_bytes, label, &attributes);
+        let key = generate_key(id_bytes, label, &attributes);
         if id_bytes.len() == 16 {
             let used = wait(hsm.seal(id(1), vec![], secret(b"x")));
-            assert!(matches!(&used, Err(HsmError::Configuration { what }) if what.contains(why)), "{used:?}");
+            assert!(matches!(&used, Err(HsmError::Configuration { detail: what }) if what.contains(why)), "{used:?}");
         }
-        let what = refused(token.config());
+        let what = connect_error(token.config());
         assert!(what.contains(why), "{what}");
         session.destroy_object(key).unwrap();
     }
@@ -254,7 +254,7 @@ pub fn s_4_4_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_5_a_wrong_pin_is_tried_once<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     let wrong = Config { pin: secret(b"not the pin"), ..token.config() };
     assert_eq!(Pkcs11Hsm::connect(wrong).err(), Some(HsmError::PinRefused));
     // The correct PIN would be accepted, so these errors show that it is not tried.
@@ -263,29 +263,29 @@ pub fn s_4_5_a_wrong_pin_is_tried_once<K: Kind>(dir: &Path) {
 }
 
 pub fn lost_login_is_renewed_transparently<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let sealed = wait(hsm.seal(id(1), vec![], secret(b"x"))).unwrap();
     for _ in 0..5 {
-        token.beside().logout().unwrap();
-        assert_eq!(opened(&hsm, 1, b"", &sealed).unwrap(), b"x");
-        token.beside().logout().unwrap();
+        token.extra_session().logout().unwrap();
+        assert_eq!(decrypt(&hsm, 1, b"", &sealed).unwrap(), b"x");
+        token.extra_session().logout().unwrap();
         wait(hsm.sign_identity(b"vote".to_vec())).unwrap();
-        token.beside().logout().unwrap();
+        token.extra_session().logout().unwrap();
         let missing = wait(hsm.seal(id(9), vec![], secret(b"x")));
         assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
-        token.beside().logout().unwrap();
+        token.extra_session().logout().unwrap();
         wait(hsm.create_sealing_key(id(2))).unwrap();
-        token.beside().logout().unwrap();
+        token.extra_session().logout().unwrap();
         wait(hsm.destroy_sealing_key(id(2))).unwrap();
     }
 }
 
 pub fn serial_number_selects_between_hsms_with_the_same_label<K: Kind>(dir: &Path) {
-    let (first, second) = (Token::create::<K>(dir), Token::create::<K>(dir));
+    let (first, second) = (TestHsm::create::<K>(dir), TestHsm::create::<K>(dir));
     assert_ne!(first.serial, second.serial);
     let without = Config { token_serial: None, ..first.config() };
-    assert!(refused(without).contains("more than one HSM has label `node-1`"));
+    assert!(connect_error(without).contains("more than one HSM has label `node-1`"));
     let one = provision(first.config()).unwrap();
     let two = provision(second.config()).unwrap();
     assert_ne!(one, two);
@@ -293,17 +293,17 @@ pub fn serial_number_selects_between_hsms_with_the_same_label<K: Kind>(dir: &Pat
     assert_eq!(Pkcs11Hsm::connect(second.config()).unwrap().identity(), two);
 
     let elsewhere = Config { token_label: "node-2".into(), ..first.config() };
-    assert!(refused(elsewhere).contains("no HSM with label `node-2`"));
+    assert!(connect_error(elsewhere).contains("no HSM with label `node-2`"));
     let swapped = Config { token_serial: Some("0000".into()), ..first.config() };
-    assert!(refused(swapped).contains("serial `0000`"));
+    assert!(connect_error(swapped).contains("serial `0000`"));
 }
 
 pub fn invalid_module_or_settings_are_named_in_the_error<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     let text = dir.join("text.so");
     std::fs::write(&text, "not a library").unwrap();
     for module in [PathBuf::from("/bin/true"), text, dir.join("missing.so")] {
-        let what = refused(Config { module: module.clone(), ..token.config() });
+        let what = connect_error(Config { module: module.clone(), ..token.config() });
         assert!(what.contains(module.to_str().unwrap()), "{what}");
     }
     for bad in [
@@ -311,16 +311,16 @@ pub fn invalid_module_or_settings_are_named_in_the_error<K: Kind>(dir: &Path) {
         Config { workers: 65, ..token.config() },
         Config { deadline: Duration::ZERO, ..token.config() },
     ] {
-        assert!(refused(bad).contains("1 to 64 workers"));
+        assert!(connect_error(bad).contains("1 to 64 workers"));
     }
     // A missing storage directory stops the module, and the error has a hint.
     std::fs::remove_dir_all(K::storage(dir)).unwrap();
-    let what = refused(token.config());
+    let what = connect_error(token.config());
     assert!(what.contains(K::ENV) && what.contains("CKR_"), "{what}");
 }
 
 pub fn s_4_5_spy_module_is_rejected_in_production<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     let copy = |name: &str, inside: &[u8]| {
         let path = dir.join(name);
         let mut bytes = std::fs::read(&token.real).unwrap();
@@ -333,23 +333,23 @@ pub fn s_4_5_spy_module_is_rejected_in_production<K: Kind>(dir: &Path) {
     let linked = dir.join("link.so");
     std::os::unix::fs::symlink(&called, &linked).unwrap();
     for module in [&called, &renamed, &linked] {
-        let what = refused(Config { module: module.clone(), ..token.config() });
+        let what = connect_error(Config { module: module.clone(), ..token.config() });
         assert!(what.contains("production mode") && what.contains(module.to_str().unwrap()), "{what}");
     }
-    let looked_into = Config { module: called, mode: Mode::Development, ..token.config() };
-    provision(looked_into).unwrap();
+    let development = Config { module: called, mode: Mode::Development, ..token.config() };
+    provision(development).unwrap();
 }
 
 pub fn expired_deadline_is_reported_as_not_started<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     provision(token.config()).unwrap();
-    let hurried = Config { deadline: Duration::from_nanos(1), ..token.config() };
-    let hsm = Pkcs11Hsm::connect(hurried).unwrap();
+    let short_deadline = Config { deadline: Duration::from_nanos(1), ..token.config() };
+    let hsm = Pkcs11Hsm::connect(short_deadline).unwrap();
     assert_eq!(wait(hsm.sign_identity(vec![])), Err(HsmError::Deadline { operation: "signing", started: false }));
 }
 
 pub fn concurrent_encryption_works_while_keys_are_created_and_destroyed<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(0xff))).unwrap();
     /// Enough for the threads to overlap in every combination of calls, on any machine.
     const ROUNDS: usize = 50;
@@ -365,7 +365,7 @@ pub fn concurrent_encryption_works_while_keys_are_created_and_destroyed<K: Kind>
                     }
                     let plain = [next.fetch_add(1, Ordering::Relaxed); 100];
                     let sealed = wait(hsm.seal(id(key), vec![thread], secret(&plain))).unwrap();
-                    assert_eq!(opened(hsm, key, &[thread], &sealed).unwrap(), plain);
+                    assert_eq!(decrypt(hsm, key, &[thread], &sealed).unwrap(), plain);
                     wait(hsm.sign_identity(sealed)).unwrap();
                     if thread < 3 {
                         wait(hsm.destroy_sealing_key(id(key))).unwrap();
@@ -377,11 +377,11 @@ pub fn concurrent_encryption_works_while_keys_are_created_and_destroyed<K: Kind>
 }
 
 pub fn keys_persist_across_a_shutdown<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_sealing_key(id(1))).unwrap();
     let sealed = wait(hsm.seal(id(1), vec![], secret(b"x"))).unwrap();
     let identity = hsm.identity();
     hsm.shutdown();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    assert_eq!((opened(&hsm, 1, b"", &sealed).unwrap(), hsm.identity()), (b"x".to_vec(), identity));
+    assert_eq!((decrypt(&hsm, 1, b"", &sealed).unwrap(), hsm.identity()), (b"x".to_vec(), identity));
 }

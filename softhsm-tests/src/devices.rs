@@ -1,8 +1,8 @@
 //! The adapter on devices as their vendors' documents describe them: `p11fault` in front of SoftHSM.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::pair::{another, kek, secret, under, unwraps};
+use crate::kind::{Kind, TestHsm};
+use crate::pair::{second_hsm, kek, secret, under, unwraps};
 use crate::process::wait;
 use cryptoki::context::Pkcs11;
 use cryptoki::mechanism::Mechanism;
@@ -14,7 +14,7 @@ use tally_domain::ports::hsm::{
 };
 use tally_domain::wrap::PLAINTEXT_MAX_BYTES;
 use tally_domain::{HsmScheme, SecretBytes};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Profile, Role, TokenPair, provision, provision_pair};
+use tally_hsm_adapter::{Config, Pkcs11Hsm, Profile, Role, HsmPair, provision, provision_pair};
 
 const LUNA: &str = "device luna-7-fips";
 const CLOUDHSM: &str = "device cloudhsm-5";
@@ -24,8 +24,8 @@ const KEYS: u8 = 6;
 
 pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
-    faults.order(LUNA);
-    let (hsm, wrapped) = holds_a_node(&token, "profile luna-7 (not tested), GCM IV by token (appended),");
+    faults.set(LUNA);
+    let (hsm, wrapped) = exercise_node_keys(&token, "profile luna-7 (not tested), GCM IV by token (appended),");
     assert!(encrypts(&token, &mut [], 32) && !encrypts(&token, &mut [0; 12], 32));
 
     wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9)))).unwrap();
@@ -36,7 +36,7 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     rows[1].seal.iv[0] ^= 1;
     *rows[2].seal.ciphertext.last_mut().unwrap() ^= 1;
     let only_the_first_opens = |hsm: &Pkcs11Hsm| {
-        let opened = wait(hsm.open_rows(key.clone(), rows.clone())).unwrap();
+        let opened = wait(hsm.unseal_rows(key.clone(), rows.clone())).unwrap();
         assert!(matches!(&opened[..], [Some(first), None, None] if first.expose() == secret().expose()));
     };
     only_the_first_opens(&hsm);
@@ -44,7 +44,7 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
     // After leaving FIPS mode, the node keeps its identity and can still decrypt its data.
     let identity = hsm.identity();
     hsm.shutdown();
-    faults.end();
+    faults.clear();
     assert_eq!(provision(token.config()).unwrap(), identity);
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     unwraps(&hsm, 1, &wrapped).unwrap();
@@ -53,28 +53,28 @@ pub fn luna_in_fips_mode_supports_all_node_keys<K: Kind>(dir: &Path) {
 
 pub fn cloudhsm_supports_all_node_keys_that_need_no_aes_kw<K: Kind>(dir: &Path) {
     let (token, faults) = Faults::token::<K>(dir);
-    faults.order(CLOUDHSM);
+    faults.set(CLOUDHSM);
     let unknown = Config { profile: Some(Profile::of("ACME", "").unwrap()), ..token.config() };
-    let said = provision(unknown).unwrap_err().to_string();
-    assert!(said.contains("CKA_SIGN_RECOVER") && said.contains("tally hsm doctor"), "{said}");
+    let message = provision(unknown).unwrap_err().to_string();
+    assert!(message.contains("CKA_SIGN_RECOVER") && message.contains("tally hsm doctor"), "{message}");
 
-    let (hsm, _) = holds_a_node(&token, "profile cloudhsm-5 (not tested), GCM IV by token,");
+    let (hsm, _) = exercise_node_keys(&token, "profile cloudhsm-5 (not tested), GCM IV by token,");
     assert!(encrypts(&token, &mut [0; 12], 32));
     assert!(!encrypts(&token, &mut [1; 12], 32) && !encrypts(&token, &mut [0; 12], 17_000));
     let strict = wait(hsm.create_vault_key(VaultKey::Wrapping(kek(9))));
-    assert!(matches!(strict, Err(HsmError::NotOffered { .. })), "{strict:?}");
+    assert!(matches!(strict, Err(HsmError::Unsupported { .. })), "{strict:?}");
 }
 
 pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) {
     let [(first, faults), (second, _), (third, _)] = [(); 3].map(|()| Faults::token::<K>(dir));
-    let usual = another::<K>(dir);
-    faults.order(LUNA);
-    let said = provision_pair(third.config(), usual.config()).unwrap_err().to_string();
-    assert!(said.contains("in the same mode"), "{said}");
+    let usual = second_hsm::<K>(dir);
+    faults.set(LUNA);
+    let message = provision_pair(third.config(), usual.config()).unwrap_err().to_string();
+    assert!(message.contains("in the same mode"), "{message}");
     Pkcs11Hsm::connect(third.config()).unwrap();
 
     provision_pair(first.config(), second.config()).unwrap();
-    let pair = TokenPair::connect(first.config(), second.config()).unwrap();
+    let pair = HsmPair::connect(first.config(), second.config()).unwrap();
     let [one, _] = [1, 2].map(|n| wait(pair.create_kek(kek(n))).unwrap().transfer.unwrap());
     wait(pair.replicate_kek(kek(1), one.clone())).unwrap();
     assert_eq!(wait(pair.replicate_kek(kek(2), one)), Err(HsmError::Integrity), "another key under this id");
@@ -84,22 +84,22 @@ pub fn hsms_without_check_values_pair_only_with_each_other<K: Kind>(dir: &Path) 
 
 /// Exercises the identity key, shares, a signing key, a KEK and an index key, before and after a restart. Returns the
 /// adapter and a blob that the KEK wrapped.
-fn holds_a_node(token: &Token, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
+fn exercise_node_keys(token: &TestHsm, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
     let identity = provision(token.config()).unwrap();
     assert!(identity.to_string().starts_with("p256:"), "{identity}");
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    let seen = wait(hsm.status()).capabilities;
-    assert!(seen.starts_with(capabilities) && !seen.contains("ed25519"), "{seen}");
+    let reported = wait(hsm.status()).capabilities;
+    assert!(reported.starts_with(capabilities) && !reported.contains("ed25519"), "{reported}");
     // About half of an HSM's ECDSA signatures have a high s.
     for n in 0..24 {
         identity.verify(&[n; 100], &wait(hsm.sign_identity(vec![n; 100])).unwrap()).unwrap();
     }
     let shares = sealed_by_all_workers(&hsm);
-    handles_hold_in_one_session(token);
+    assert_handles_are_per_session(token);
     let (signing, scheme) = (ObjectId([1; 16]), HsmScheme::EcdsaSecp256k1);
     let public = wait(hsm.create_signing_key(signing, scheme)).unwrap();
     let edwards = wait(hsm.create_signing_key(ObjectId([2; 16]), HsmScheme::Ed25519));
-    assert!(matches!(edwards, Err(HsmError::NotOffered { .. })), "{edwards:?}");
+    assert!(matches!(edwards, Err(HsmError::Unsupported { .. })), "{edwards:?}");
     assert_eq!(wait(hsm.create_kek(kek(1))).unwrap().check_value.to_string(), "000000");
     let wrapped = wait(hsm.wrap(under(1), secret())).unwrap();
     wait(hsm.wrap(under(1), SecretBytes::new(vec![1; PLAINTEXT_MAX_BYTES]))).unwrap();
@@ -111,7 +111,7 @@ fn holds_a_node(token: &Token, capabilities: &str) -> (Pkcs11Hsm, Vec<u8>) {
     let hsm = Pkcs11Hsm::connect(Config { workers: 1, ..token.config() }).unwrap();
     assert_eq!(hsm.identity(), identity);
     for (n, sealed) in shares {
-        assert_eq!(wait(hsm.open(sealing(n), vec![n], sealed)).unwrap().expose(), share(n).expose());
+        assert_eq!(wait(hsm.unseal(sealing(n), vec![n], sealed)).unwrap().expose(), share(n).expose());
     }
     public.verify(&[3; 32], &wait(hsm.sign(signing, scheme, vec![3; 32])).unwrap()).unwrap();
     assert!(wait(hsm.fingerprints(index, vec![secret()])).unwrap() == fingerprints);
@@ -139,17 +139,17 @@ fn share(n: u8) -> SecretBytes {
 /// succeed.
 fn sealed_by_all_workers(hsm: &Pkcs11Hsm) -> Vec<(u8, Vec<u8>)> {
     (0..KEYS).for_each(|n| wait(hsm.create_sealing_key(sealing(n))).unwrap());
-    let asked: Vec<_> = (0..KEYS).cycle().take(48).map(|n| (n, hsm.seal(sealing(n), vec![n], share(n)))).collect();
-    asked.into_iter().map(|(n, sealed)| (n, wait(sealed).unwrap())).collect()
+    let pending: Vec<_> = (0..KEYS).cycle().take(48).map(|n| (n, hsm.seal(sealing(n), vec![n], share(n)))).collect();
+    pending.into_iter().map(|(n, sealed)| (n, wait(sealed).unwrap())).collect()
 }
 
-fn at_the_device(token: &Token) -> cryptoki::session::Session {
+fn device_session(token: &TestHsm) -> cryptoki::session::Session {
     Pkcs11::new(&token.module).unwrap().open_rw_session(token.raw().1).unwrap()
 }
 
 /// Checks that the emulation is as strict as the device: one handle value means different keys in two sessions.
-fn handles_hold_in_one_session(token: &Token) {
-    let (one, other) = (at_the_device(token), at_the_device(token));
+fn assert_handles_are_per_session(token: &TestHsm) {
+    let (one, other) = (device_session(token), device_session(token));
     let id = |n| [Attribute::Id(sealing(n).0.to_vec())];
     let handle = one.find_objects(&id(0)).unwrap()[0];
     other.find_objects(&id(1)).unwrap();
@@ -157,8 +157,8 @@ fn handles_hold_in_one_session(token: &Token) {
 }
 
 /// Whether the device itself encrypts so many bytes with this IV.
-fn encrypts(token: &Token, iv: &mut [u8], bytes: usize) -> bool {
-    let session = at_the_device(token);
+fn encrypts(token: &TestHsm, iv: &mut [u8], bytes: usize) -> bool {
+    let session = device_session(token);
     let key = session.find_objects(&[Attribute::Id(sealing(0).0.to_vec())]).unwrap()[0];
     let params = GcmParams::new(iv, b"aad", 128.into()).unwrap();
     session.encrypt(&Mechanism::AesGcm(params), key, &vec![1; bytes]).is_ok()

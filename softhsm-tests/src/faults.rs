@@ -1,6 +1,6 @@
 //! Controls the fault injection module, `p11fault`.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use std::path::{Path, PathBuf};
 
 /// The rules in force for this process.
@@ -11,16 +11,16 @@ pub struct Faults {
 
 impl Faults {
     /// Creates an HSM behind the fault injection module, and the controller for its faults.
-    pub fn token<K: Kind>(dir: &Path) -> (Token, Self) {
+    pub fn token<K: Kind>(dir: &Path) -> (TestHsm, Self) {
         // This crate depends on the module, so Cargo builds it next to the test binary.
         let module = std::env::current_exe().unwrap().with_file_name(p11fault::FILE_NAME);
         assert!(module.exists(), "{} is missing: run `cargo build -p tally-p11fault`", module.display());
-        let token = Token { module, ..Token::create::<K>(dir) };
+        let token = TestHsm { module, ..TestHsm::create::<K>(dir) };
         (token, Self { file: dir.join("faults"), log: dir.join("faulted") })
     }
 
     /// Replaces the fault rules and resets the call counts. Releases any hung calls.
-    pub fn order(&self, rules: &str) {
+    pub fn set(&self, rules: &str) {
         let next = self.file.with_extension("next");
         std::fs::write(&next, rules).unwrap();
         let _none = std::fs::remove_file(&self.log);
@@ -28,8 +28,8 @@ impl Faults {
     }
 
     /// Ends all faults.
-    pub fn end(&self) {
-        self.order("");
+    pub fn clear(&self) {
+        self.set("");
     }
 
     /// The number of faults injected into `function` since the rules were last set.

@@ -1,44 +1,44 @@
 //! Keys that wrap other keys.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use crate::process::wait;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass};
 use std::collections::HashSet;
 use std::path::Path;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, Seal, SealingKeyId};
+use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, SealParams, SealingKeyId};
 use tally_hsm_adapter::Pkcs11Hsm;
 
 /// Bytes of a wrapped blob before the IV: a version and the KEK's id.
 const HEADER: usize = 1 + 16;
 
 /// The overhead of a wrapped blob: header, IV, digest and tag.
-const BESIDE: usize = HEADER + 12 + 32 + 16;
+const OVERHEAD: usize = HEADER + 12 + 32 + 16;
 
 fn kek(n: u8) -> KekId {
     KekId([n; 16])
 }
 
-fn under(n: u8, aad: &[u8]) -> Seal {
-    Seal { kek: kek(n), aad: aad.to_vec() }
+fn under(n: u8, aad: &[u8]) -> SealParams {
+    SealParams { kek: kek(n), aad: aad.to_vec() }
 }
 
 fn secret(bytes: &[u8]) -> SecretBytes {
     SecretBytes::new(bytes.to_vec())
 }
 
-fn unwrapped(hsm: &dyn Hsm, under: Seal, sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
+fn unwrapped(hsm: &dyn Hsm, under: SealParams, sealed: &[u8]) -> Result<Vec<u8>, HsmError> {
     wait(hsm.unwrap(under, sealed.to_vec())).map(|s| s.expose().to_vec())
 }
 
 fn not_found<T>(outcome: Result<T, HsmError>) {
     let error = outcome.err();
-    assert!(matches!(&error, Some(HsmError::KeyNotFound { what }) if what.starts_with("KEK 0")), "{error:?}");
+    assert!(matches!(&error, Some(HsmError::KeyNotFound { detail: what }) if what.starts_with("KEK 0")), "{error:?}");
 }
 
 pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     let first = wait(hsm.create_kek(kek(1))).unwrap();
     let second = wait(hsm.create_kek(kek(2))).unwrap();
     assert_ne!(first.check_value, second.check_value);
@@ -46,7 +46,7 @@ pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
     for length in [0, 1, 16, 32, 4096] {
         let plain = vec![length as u8; length];
         let sealed = wait(hsm.wrap(under(1, b"order 7"), secret(&plain))).unwrap();
-        assert_eq!((sealed[0], &sealed[1..HEADER], sealed.len()), (3, &[1; 16][..], BESIDE + length));
+        assert_eq!((sealed[0], &sealed[1..HEADER], sealed.len()), (3, &[1; 16][..], OVERHEAD + length));
         assert_eq!(unwrapped(&hsm, under(1, b"order 7"), &sealed).unwrap(), plain);
         let again = wait(hsm.rewrap(under(1, b"order 7"), sealed.clone(), under(2, b"order 8"))).unwrap();
         assert_eq!(again[1..HEADER], [2; 16]);
@@ -59,7 +59,7 @@ pub fn kek_wrap_unwrap_and_rewrap_round_trip<K: Kind>(dir: &Path) {
 }
 
 pub fn data_keys_are_generated_in_the_hsm_and_returned_wrapped<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     let mut all = Vec::new();
     for length in [16, 24, 32, 64] {
@@ -76,7 +76,7 @@ pub fn data_keys_are_generated_in_the_hsm_and_returned_wrapped<K: Kind>(dir: &Pa
 }
 
 pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     for n in [1, 2] {
         wait(hsm.create_kek(kek(n))).unwrap();
     }
@@ -105,7 +105,7 @@ pub fn s_4_2_modified_blob_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(d
 }
 
 pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     let all_not_found = |hsm: &Pkcs11Hsm, blob: &[u8]| {
         not_found(unwrapped(hsm, under(1, b""), blob));
         not_found(wait(hsm.wrap(under(1, b""), secret(b"x"))));
@@ -113,7 +113,7 @@ pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
         not_found(wait(hsm.rewrap(under(1, b""), blob.to_vec(), under(2, b""))));
     };
     all_not_found(&hsm, &[3; 90]);
-    let made = wait(hsm.create_kek(kek(1))).unwrap();
+    let created = wait(hsm.create_kek(kek(1))).unwrap();
     assert!(matches!(wait(hsm.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
     let sealed = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
     not_found(wait(hsm.rewrap(under(1, b""), sealed.clone(), under(2, b""))));
@@ -123,12 +123,12 @@ pub fn missing_or_destroyed_kek_is_reported_as_not_found<K: Kind>(dir: &Path) {
         all_not_found(&hsm, &sealed);
     }
     // A new key under the old id is another key.
-    assert_ne!(wait(hsm.create_kek(kek(1))).unwrap().check_value, made.check_value);
+    assert_ne!(wait(hsm.create_kek(kek(1))).unwrap().check_value, created.check_value);
     assert_eq!(unwrapped(&hsm, under(1, b""), &sealed), Err(HsmError::Integrity));
 }
 
 pub fn keks_and_sealing_keys_are_not_interchangeable<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
     let wrapped = wait(hsm.wrap(under(1, b""), secret(b"x"))).unwrap();
@@ -140,13 +140,13 @@ pub fn keks_and_sealing_keys_are_not_interchangeable<K: Kind>(dir: &Path) {
     let as_sealing_key = wait(hsm.seal(SealingKeyId([1; 16]), vec![], secret(b"x"))).map(drop);
     let destroyed = wait(hsm.destroy_kek(kek(2)));
     for refused in [as_kek, as_sealing_key, destroyed] {
-        assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("Label")), "{refused:?}");
+        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("Label")), "{refused:?}");
     }
     wait(hsm.seal(SealingKeyId([2; 16]), vec![], secret(b"x"))).unwrap();
 }
 
 pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
     wait(hsm.create_sealing_key(SealingKeyId([2; 16]))).unwrap();
     hsm.shutdown();
@@ -167,12 +167,12 @@ pub fn s_4_3_ivs_are_unique_across_keys_and_restarts<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_keks_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     wait(hsm.create_kek(kek(1))).unwrap();
-    let session = token.beside();
+    let session = token.extra_session();
     let found = session.find_objects(&[Attribute::Class(ObjectClass::SECRET_KEY)]).unwrap();
     let [key] = found[..] else { panic!("{found:?}") };
-    for wanted in [
+    for expected in [
         Attribute::Label("tally-kek".into()),
         Attribute::Id(vec![1; 16]),
         Attribute::KeyType(KeyType::AES),
@@ -194,7 +194,7 @@ pub fn s_4_4_keks_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
         Attribute::Derive(false),
         Attribute::AllowedMechanisms(vec![MechanismType::AES_GCM]),
     ] {
-        assert_eq!(session.get_attributes(key, &[wanted.attribute_type()]).unwrap().first(), Some(&wanted));
+        assert_eq!(session.get_attributes(key, &[expected.attribute_type()]).unwrap().first(), Some(&expected));
     }
     assert!(session.get_attributes(key, &[AttributeType::Value]).unwrap_or_default().is_empty());
     assert!(session.update_attributes(key, &[Attribute::Extractable(true)]).is_err());

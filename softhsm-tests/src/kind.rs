@@ -17,7 +17,7 @@ pub use kryoptic::Kryoptic;
 pub use softhsm::SoftHsm;
 
 /// A timeout that is ample for a software HSM, even on a loaded machine.
-pub const PATIENT: Duration = Duration::from_secs(30);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A kind of module: how to load it, and how its behaviour differs from others.
 pub trait Kind {
@@ -28,11 +28,11 @@ pub trait Kind {
     /// Whether wrong PINs lock the HSM.
     const PIN_LOCKS: bool;
     /// Whether a process sees that another has tried a wrong PIN.
-    const TELLS_WRONG_PINS: bool;
+    const REPORTS_WRONG_PINS: bool;
     /// Whether a process that has used the HSM sees that another has changed its PIN.
     const SEES_A_NEW_PIN: bool;
     /// Whether keys can still be used while the HSM's storage is unavailable.
-    const READS_WHILE_AWAY: bool;
+    const READS_WITHOUT_STORAGE: bool;
     /// The test vectors that it is known to deviate from.
     const DEVIATIONS: &'static [Deviation];
     /// The variable in a process's environment that names its configuration.
@@ -51,7 +51,7 @@ pub trait Kind {
 
 /// An HSM (a PKCS#11 token), and the library that accesses it.
 #[derive(Clone)]
-pub struct Token {
+pub struct TestHsm {
     /// The library that the adapter is given.
     pub module: PathBuf,
     /// The real library.
@@ -62,7 +62,7 @@ pub struct Token {
     pub serial: String,
 }
 
-impl Token {
+impl TestHsm {
     /// Creates an HSM.
     pub fn create<K: Kind>(dir: &Path) -> Self {
         Self { module: K::module(), real: K::module(), label: "node-1".into(), serial: K::create(dir, "node-1") }
@@ -84,7 +84,7 @@ impl Token {
             token_serial: Some(self.serial.clone()),
             pin: SecretBytes::new(PIN.as_bytes().to_vec()),
             workers: 4,
-            deadline: PATIENT,
+            deadline: LONG_TIMEOUT,
             profile: None,
             role: Role::Only,
             recoverable: false,
@@ -101,20 +101,20 @@ impl Token {
     }
 
     /// A session beside the adapter's, under the same login.
-    pub fn beside(&self) -> Session {
+    pub fn extra_session(&self) -> Session {
         let (context, slot) = self.raw();
         context.open_rw_session(slot).unwrap()
     }
 
     /// Opens a session without an adapter, by initializing the module and logging in.
-    pub fn alone(&self) -> Session {
+    pub fn standalone_session(&self) -> Session {
         use cryptoki::context::{CInitializeArgs, CInitializeFlags};
         use cryptoki::session::UserType;
         use cryptoki::types::AuthPin;
 
         let context = Pkcs11::new(&self.real).unwrap();
         context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
-        let session = self.beside();
+        let session = self.extra_session();
         session.login(UserType::User, Some(&AuthPin::new(PIN.into()))).unwrap();
         session
     }

@@ -2,12 +2,12 @@
 //! fault ends.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::process::{case, until, wait};
+use crate::kind::{Kind, TestHsm};
+use crate::process::{case, wait_until, wait};
 use std::path::Path;
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, KeyCheckValue, Seal, SealingKeyId};
+use tally_domain::ports::hsm::{Hsm, HsmError, KekId, KeyCheckValue, SealParams, SealingKeyId};
 use tally_hsm_adapter::{Config, Pkcs11Hsm, provision};
 
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_millis(800);
 const TOO_LONG: &str = "delay_ms=1200 count=1";
 
 /// The call has been made; its reply says that the device is broken.
-const LOST: &str = "rv=0x30 after count=1";
+const LOST_REPLY: &str = "rv=0x30 after count=1";
 
 /// The calls that an adapter makes once it is connected.
 const CALLS: [&str; 18] = [
@@ -42,11 +42,11 @@ const CALLS: [&str; 18] = [
 ];
 
 /// Calls that return data.
-const GIVING: [&str; 7] =
+const CALLS_WITH_OUTPUT: [&str; 7] =
     ["C_Sign", "C_Encrypt", "C_Decrypt", "C_GenerateRandom", "C_FindObjects", "C_GetAttributeValue", "C_GenerateKey"];
 
 /// Calls that are made again while an operation is under way: their second reply can be lost too.
-const TWICE: [&str; 5] = ["C_Sign", "C_Encrypt", "C_Decrypt", "C_FindObjects", "C_GetAttributeValue"];
+const REPEATED_CALLS: [&str; 5] = ["C_Sign", "C_Encrypt", "C_Decrypt", "C_FindObjects", "C_GetAttributeValue"];
 
 /// A return code of each class, and some that do not belong: session, login, device, memory, general, failed, input, refused,
 /// handle, stuck operation, not initialized, a vendor's.
@@ -68,21 +68,21 @@ const CODES: [&str; 14] = [
 ];
 
 /// The results of the adapter operations that each case runs.
-struct Asked {
+struct Outcomes {
     signed: Result<(), HsmError>,
     opened: Result<(), HsmError>,
     sealed: Result<Vec<u8>, HsmError>,
-    made: Result<(), HsmError>,
+    created: Result<(), HsmError>,
     destroyed: Result<(), HsmError>,
     unwrapped: Result<(), HsmError>,
     /// A data key's plaintext and ciphertext.
-    drawn: Result<(Vec<u8>, Vec<u8>), HsmError>,
-    kek_made: Result<KeyCheckValue, HsmError>,
+    data_key: Result<(Vec<u8>, Vec<u8>), HsmError>,
+    kek_created: Result<KeyCheckValue, HsmError>,
     kek_destroyed: Result<(), HsmError>,
 }
 
 /// Data that was encrypted before the faults.
-struct Lasting {
+struct ExistingData {
     sealed: Vec<u8>,
     wrapped: Vec<u8>,
 }
@@ -90,15 +90,15 @@ struct Lasting {
 pub fn every_call_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
     let Some(call) = case::<K>("every_call_fault_gives_a_typed_error_and_recovers", &CALLS) else { return };
     let (token, faults) = Faults::token::<K>(dir);
-    faults.end();
+    faults.clear();
     provision(token.config()).unwrap();
-    let lasting = {
+    let existing = {
         let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-        wait(hsm.create_sealing_key(LASTING)).unwrap();
-        wait(hsm.create_kek(LASTING_KEK)).unwrap();
-        Lasting {
-            sealed: wait(hsm.seal(LASTING, b"aad".to_vec(), secret())).unwrap(),
-            wrapped: wait(hsm.wrap(under(LASTING_KEK), secret())).unwrap(),
+        wait(hsm.create_sealing_key(EXISTING_KEY)).unwrap();
+        wait(hsm.create_kek(EXISTING_KEK)).unwrap();
+        ExistingData {
+            sealed: wait(hsm.seal(EXISTING_KEY, b"aad".to_vec(), secret())).unwrap(),
+            wrapped: wait(hsm.wrap(under(EXISTING_KEK), secret())).unwrap(),
         }
     };
     let hsm = Pkcs11Hsm::connect(Config { deadline: DEADLINE, ..token.config() }).unwrap();
@@ -108,37 +108,37 @@ pub fn every_call_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path) {
     for (n, fault) in (1_u8..).zip(faults_of(&call, slot)) {
         let what = format!("{call} {fault}");
         // Every key needs a unique ID.
-        let fresh = Fresh { sealing: SealingKeyId([n; 16]), kek: KekId([0x80 | n; 16]) };
-        faults.order(&format!("{first}{call} {fault}\n"));
-        let asked = ask(&hsm, &fresh, &lasting);
+        let fresh = FreshKeys { sealing: SealingKeyId([n; 16]), kek: KekId([0x80 | n; 16]) };
+        faults.set(&format!("{first}{call} {fault}\n"));
+        let outcomes = run_operations(&hsm, &fresh, &existing);
         wait(hsm.status());
         assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
         let wrong_tag = fault.contains("rv=0x40") || fault.contains("rv=0x42");
-        check(&asked, &what, call == "C_Decrypt" && wrong_tag);
+        check(&outcomes, &what, call == "C_Decrypt" && wrong_tag);
         if call == "C_Decrypt" && wrong_tag {
-            assert_eq!(asked.opened, Err(HsmError::Integrity), "{what}: modified data is not an HSM fault");
+            assert_eq!(outcomes.opened, Err(HsmError::Integrity), "{what}: modified data is not an HSM fault");
         }
-        if fault == LOST {
-            reconciled(&asked, &call);
+        if fault == LOST_REPLY {
+            assert_reconciled(&outcomes, &call);
         }
-        faults.end();
-        recovered(&hsm, &lasting, &what);
-        settled(&hsm, fresh.sealing, &asked, &what);
-        settled_keks(&hsm, fresh.kek, &asked, &what);
+        faults.clear();
+        await_recovery(&hsm, &existing, &what);
+        assert_key_state(&hsm, fresh.sealing, &outcomes, &what);
+        assert_kek_state(&hsm, fresh.kek, &outcomes, &what);
     }
 }
 
-const LASTING: SealingKeyId = SealingKeyId([0xff; 16]);
-const LASTING_KEK: KekId = KekId([0xfe; 16]);
+const EXISTING_KEY: SealingKeyId = SealingKeyId([0xff; 16]);
+const EXISTING_KEK: KekId = KekId([0xfe; 16]);
 
 /// Keys that a case makes and destroys.
-struct Fresh {
+struct FreshKeys {
     sealing: SealingKeyId,
     kek: KekId,
 }
 
-fn under(kek: KekId) -> Seal {
-    Seal { kek, aad: b"aad".to_vec() }
+fn under(kek: KekId) -> SealParams {
+    SealParams { kek, aad: b"aad".to_vec() }
 }
 
 /// The faults of a call.
@@ -147,141 +147,141 @@ pub fn faults_of(call: &str, slot: u64) -> Vec<String> {
     // Persistent faults, which open the circuit breaker or exhaust the retries.
     all.extend(["rv=0x30", "rv=0x5", "rv=0xb3"].map(String::from));
     // The reply is lost; the call has been made.
-    all.extend([LOST, "rv=0xb3 after count=1"].map(String::from));
-    if TWICE.contains(&call) {
+    all.extend([LOST_REPLY, "rv=0xb3 after count=1"].map(String::from));
+    if REPEATED_CALLS.contains(&call) {
         all.extend(["rv=0x30 skip=1 count=1", "rv=0x30 after skip=1 count=1"].map(String::from));
     }
     all.extend([format!("close_all={slot} count=1"), format!("close_all={slot} rv=0xb3 count=1")]);
-    if GIVING.contains(&call) {
+    if CALLS_WITH_OUTPUT.contains(&call) {
         all.extend(["flip count=1", "flip"].map(String::from));
     }
     all.extend([TOO_LONG, "hang count=1"].map(String::from));
     all
 }
 
-fn ask(hsm: &Pkcs11Hsm, fresh: &Fresh, lasting: &Lasting) -> Asked {
+fn run_operations(hsm: &Pkcs11Hsm, fresh: &FreshKeys, existing: &ExistingData) -> Outcomes {
     let signed = wait(hsm.sign_identity(b"vote".to_vec()));
-    let opened = wait(hsm.open(LASTING, b"aad".to_vec(), lasting.sealed.clone()));
-    let sealed = wait(hsm.seal(LASTING, b"aad".to_vec(), secret()));
-    let unwrapped = wait(hsm.unwrap(under(LASTING_KEK), lasting.wrapped.clone()));
-    let drawn = wait(hsm.generate_data_key(32, under(LASTING_KEK)));
-    let made = wait(hsm.create_sealing_key(fresh.sealing));
-    let kek_made = wait(hsm.create_kek(fresh.kek));
-    let right = |p: SecretBytes| assert_eq!(p.expose(), secret().expose(), "a wrong plaintext");
-    Asked {
+    let opened = wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), existing.sealed.clone()));
+    let sealed = wait(hsm.seal(EXISTING_KEY, b"aad".to_vec(), secret()));
+    let unwrapped = wait(hsm.unwrap(under(EXISTING_KEK), existing.wrapped.clone()));
+    let data_key = wait(hsm.generate_data_key(32, under(EXISTING_KEK)));
+    let created = wait(hsm.create_sealing_key(fresh.sealing));
+    let kek_created = wait(hsm.create_kek(fresh.kek));
+    let assert_plaintext = |p: SecretBytes| assert_eq!(p.expose(), secret().expose(), "a wrong plaintext");
+    Outcomes {
         signed: signed.map(|s| hsm.identity().verify(b"vote", &s).expect("a wrong signature")),
-        opened: opened.map(right),
+        opened: opened.map(assert_plaintext),
         sealed,
-        unwrapped: unwrapped.map(right),
-        drawn: drawn.map(|key| (key.plaintext.expose().to_vec(), key.sealed)),
-        made,
+        unwrapped: unwrapped.map(assert_plaintext),
+        data_key: data_key.map(|key| (key.plaintext.expose().to_vec(), key.sealed)),
+        created,
         destroyed: wait(hsm.destroy_sealing_key(fresh.sealing)),
-        kek_made: kek_made.map(|made| made.check_value),
+        kek_created: kek_created.map(|created| created.check_value),
         kek_destroyed: wait(hsm.destroy_kek(fresh.kek)),
     }
 }
 
 /// Whether an error is acceptable during an HSM fault. It may report the fault or a timeout, but never bad data or
 /// keys.
-pub fn excused(error: &HsmError) -> bool {
+pub fn is_acceptable(error: &HsmError) -> bool {
     matches!(
         error,
         HsmError::Device { .. } | HsmError::Deadline { .. } | HsmError::Down { .. } | HsmError::Configuration { .. }
     )
 }
 
-fn check(asked: &Asked, what: &str, may_be_integrity: bool) {
+fn check(outcomes: &Outcomes, what: &str, may_be_integrity: bool) {
     for (operation, error) in [
-        ("signing", asked.signed.as_ref().err()),
-        ("sealing", asked.sealed.as_ref().err()),
-        ("making", asked.made.as_ref().err()),
-        ("drawing a data key", asked.drawn.as_ref().err()),
-        ("making a KEK", asked.kek_made.as_ref().err()),
+        ("signing", outcomes.signed.as_ref().err()),
+        ("sealing", outcomes.sealed.as_ref().err()),
+        ("making", outcomes.created.as_ref().err()),
+        ("drawing a data key", outcomes.data_key.as_ref().err()),
+        ("making a KEK", outcomes.kek_created.as_ref().err()),
         // Destroying a KEK that was never created succeeds too.
-        ("destroying a KEK", asked.kek_destroyed.as_ref().err()),
+        ("destroying a KEK", outcomes.kek_destroyed.as_ref().err()),
     ] {
-        assert!(error.is_none_or(excused), "{what}: {operation}: {error:?}");
+        assert!(error.is_none_or(is_acceptable), "{what}: {operation}: {error:?}");
     }
-    for (operation, error) in [("opening", asked.opened.as_ref().err()), ("unwrapping", asked.unwrapped.as_ref().err())]
+    for (operation, error) in [("opening", outcomes.opened.as_ref().err()), ("unwrapping", outcomes.unwrapped.as_ref().err())]
     {
         assert!(
-            error.is_none_or(|e| excused(e) || (may_be_integrity && *e == HsmError::Integrity)),
+            error.is_none_or(|e| is_acceptable(e) || (may_be_integrity && *e == HsmError::Integrity)),
             "{what}: {operation}: {error:?}"
         );
     }
     // The key may never have been made.
-    let destroyed = asked.destroyed.as_ref().err();
-    let unmade = asked.made.is_err();
+    let destroyed = outcomes.destroyed.as_ref().err();
+    let not_created = outcomes.created.is_err();
     assert!(
-        destroyed.is_none_or(|e| excused(e) || (unmade && matches!(e, HsmError::KeyNotFound { .. }))),
+        destroyed.is_none_or(|e| is_acceptable(e) || (not_created && matches!(e, HsmError::KeyNotFound { .. }))),
         "{what}: destroying: {destroyed:?}"
     );
 }
 
 /// Checks that the adapter looks up the real outcome when a call that changes the HSM loses its reply.
-fn reconciled(asked: &Asked, call: &str) {
+fn assert_reconciled(outcomes: &Outcomes, call: &str) {
     let outcome = match call {
-        "C_GenerateKey" => &asked.made,
-        "C_DestroyObject" => &asked.destroyed,
+        "C_GenerateKey" => &outcomes.created,
+        "C_DestroyObject" => &outcomes.destroyed,
         _ => return,
     };
     // On a machine so busy that the deadline passes, the outcome is unknown after all.
     assert!(matches!(outcome, Ok(()) | Err(HsmError::Deadline { .. })), "{call}: {outcome:?}");
 }
 
-fn recovered(hsm: &Pkcs11Hsm, lasting: &Lasting, what: &str) {
-    until(&format!("{what}: no recovery"), || {
+fn await_recovery(hsm: &Pkcs11Hsm, existing: &ExistingData, what: &str) {
+    wait_until(&format!("{what}: no recovery"), || {
         wait(hsm.sign_identity(b"again".to_vec())).is_ok()
-            && wait(hsm.open(LASTING, b"aad".to_vec(), lasting.sealed.clone())).is_ok()
-            && wait(hsm.unwrap(under(LASTING_KEK), lasting.wrapped.clone())).is_ok()
+            && wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), existing.sealed.clone())).is_ok()
+            && wait(hsm.unwrap(under(EXISTING_KEK), existing.wrapped.clone())).is_ok()
     });
-    until(&format!("{what}: workers missing"), || {
+    wait_until(&format!("{what}: workers missing"), || {
         let status = wait(hsm.status());
         (status.sessions, status.hung, status.fault) == (4, 0, None)
     });
 }
 
 /// Checks that the HSM's state matches the reported outcomes.
-fn settled(hsm: &Pkcs11Hsm, fresh: SealingKeyId, asked: &Asked, what: &str) {
-    if let Ok(sealed) = &asked.sealed {
-        let opened = wait(hsm.open(LASTING, b"aad".to_vec(), sealed.clone()));
+fn assert_key_state(hsm: &Pkcs11Hsm, fresh: SealingKeyId, outcomes: &Outcomes, what: &str) {
+    if let Ok(sealed) = &outcomes.sealed {
+        let opened = wait(hsm.unseal(EXISTING_KEY, b"aad".to_vec(), sealed.clone()));
         assert!(opened.is_ok(), "{what}: the ciphertext does not decrypt: {:?}", opened.err());
     }
-    let there = match wait(hsm.seal(fresh, vec![], secret())) {
+    let exists = match wait(hsm.seal(fresh, vec![], secret())) {
         Ok(_) => true,
         Err(HsmError::KeyNotFound { .. }) => false,
         Err(other) => panic!("{what}: {other}"),
     };
-    match (&asked.made, &asked.destroyed) {
+    match (&outcomes.created, &outcomes.destroyed) {
         // The creation may still complete at any time.
         (Err(HsmError::Deadline { started: true, .. }), _) => {}
-        (_, Ok(())) => assert!(!there, "{what}: the key was not destroyed"),
+        (_, Ok(())) => assert!(!exists, "{what}: the key was not destroyed"),
         // An unknown outcome may go either way, but an operation that never started must have no effect.
         (Ok(()), Err(HsmError::Down { .. } | HsmError::Deadline { started: false, .. })) => {
-            assert!(there, "{what}: the key was not made, or was destroyed");
+            assert!(exists, "{what}: the key was not made, or was destroyed");
         }
-        (_, Err(HsmError::KeyNotFound { .. })) => assert!(!there, "{what}: the key is there after all"),
+        (_, Err(HsmError::KeyNotFound { .. })) => assert!(!exists, "{what}: the key is there after all"),
         _ => {}
     }
-    if there {
+    if exists {
         wait(hsm.destroy_sealing_key(fresh)).unwrap();
     }
 }
 
 /// Checks that the KEKs' state matches the reported outcomes.
-fn settled_keks(hsm: &Pkcs11Hsm, fresh: KekId, asked: &Asked, what: &str) {
-    if let Ok((plain, sealed)) = &asked.drawn {
-        let unwrapped = wait(hsm.unwrap(under(LASTING_KEK), sealed.clone()));
+fn assert_kek_state(hsm: &Pkcs11Hsm, fresh: KekId, outcomes: &Outcomes, what: &str) {
+    if let Ok((plain, sealed)) = &outcomes.data_key {
+        let unwrapped = wait(hsm.unwrap(under(EXISTING_KEK), sealed.clone()));
         let unwrapped = unwrapped.unwrap_or_else(|e| panic!("{what}: a data key does not unwrap: {e}"));
         assert_eq!(unwrapped.expose(), plain, "{what}");
     }
-    let there = match wait(hsm.wrap(under(fresh), secret())) {
+    let exists = match wait(hsm.wrap(under(fresh), secret())) {
         Ok(_) => true,
         Err(HsmError::KeyNotFound { .. }) => false,
         Err(other) => panic!("{what}: {other}"),
     };
-    let may_come_about = matches!(asked.kek_made, Err(HsmError::Deadline { started: true, .. }));
-    assert!(may_come_about || asked.kek_destroyed.is_err() || !there, "{what}: the KEK was not destroyed");
+    let may_complete = matches!(outcomes.kek_created, Err(HsmError::Deadline { started: true, .. }));
+    assert!(may_complete || outcomes.kek_destroyed.is_err() || !exists, "{what}: the KEK was not destroyed");
     wait(hsm.destroy_kek(fresh)).unwrap();
     assert!(matches!(wait(hsm.wrap(under(fresh), secret())), Err(HsmError::KeyNotFound { .. })), "{what}");
 }
@@ -291,7 +291,7 @@ fn secret() -> SecretBytes {
 }
 
 /// Injects faults into the calls made while connecting.
-pub fn connect_matrix(token: &Token, faults: &Faults) {
+pub fn connect_matrix(token: &TestHsm, faults: &Faults) {
     const CALLS: [&str; 22] = [
         "C_GetSlotList",
         "C_OpenSession",
@@ -319,7 +319,7 @@ pub fn connect_matrix(token: &Token, faults: &Faults) {
     for call in CALLS {
         for code in ["0x30", "0x5", "0xb3", "0x80000001"] {
             // The fault is persistent, because the adapter survives a single one.
-            faults.order(&format!("{call} rv={code}"));
+            faults.set(&format!("{call} rv={code}"));
             let outcome = Pkcs11Hsm::connect(token.config());
             assert!(faults.count(call) > 0, "{call} is not made");
             match outcome.err() {
@@ -328,24 +328,24 @@ pub fn connect_matrix(token: &Token, faults: &Faults) {
                 Some(HsmError::Device { .. } | HsmError::Configuration { .. }) => {}
                 Some(other) => panic!("{call} {code}: {other}"),
             }
-            faults.end();
+            faults.clear();
         }
     }
     for (call, mechanism) in [("C_Encrypt", "AES-GCM"), ("C_Decrypt", "AES-GCM"), ("C_WrapKey", "AES-KW")] {
         // The HSM returns wrong results, from its self-test onwards.
-        faults.order(&format!("{call} flip"));
+        faults.set(&format!("{call} flip"));
         let outcome = Pkcs11Hsm::connect(token.config()).err();
         let names = |what: &str| what.contains(mechanism) && what.contains("self-test");
-        assert!(matches!(&outcome, Some(HsmError::Configuration { what }) if names(what)), "{call}: {outcome:?}");
+        assert!(matches!(&outcome, Some(HsmError::Configuration { detail: what }) if names(what)), "{call}: {outcome:?}");
     }
     // An HSM that cannot import keys is self-tested without vectors.
-    faults.order("C_CreateObject rv=0xd1");
+    faults.set("C_CreateObject rv=0xd1");
     let status = wait(Pkcs11Hsm::connect(token.config()).unwrap().status());
     assert!(
         faults.count("C_CreateObject") > 0 && status.capabilities.contains("self-test by round trip"),
         "{status:?}"
     );
-    faults.end();
+    faults.clear();
     let status = wait(Pkcs11Hsm::connect(token.config()).unwrap().status());
     assert!(status.capabilities.contains("self-test by vectors"), "{status:?}");
 }

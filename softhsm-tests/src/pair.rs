@@ -2,8 +2,8 @@
 //! primary.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::process::{until, wait};
+use crate::kind::{Kind, TestHsm};
+use crate::process::{wait_until, wait};
 use cryptoki::mechanism::MechanismType;
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
@@ -12,8 +12,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, KekMade, Seal, SealingKeyId};
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, TokenPair, provision, provision_pair};
+use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, KekId, GeneratedKek, SealParams, SealingKeyId};
+use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision, provision_pair};
 
 /// The timeout for hung calls.
 const DEADLINE: Duration = Duration::from_millis(500);
@@ -21,28 +21,28 @@ const DEADLINE: Duration = Duration::from_millis(500);
 const CALLERS: u32 = 8;
 
 /// Creates an HSM without fault injection. Call this before using the module, which does not see HSMs created later.
-pub fn another<K: Kind>(dir: &Path) -> Token {
+pub fn second_hsm<K: Kind>(dir: &Path) -> TestHsm {
     let copy = dir.join("second.so");
     if !copy.exists() {
         std::fs::copy(K::module(), &copy).unwrap();
     }
-    Token { module: copy.clone(), real: copy, ..Token::create::<K>(dir) }
+    TestHsm { module: copy.clone(), real: copy, ..TestHsm::create::<K>(dir) }
 }
 
 /// Creates two paired HSMs, the first behind the fault injection module.
-fn two<K: Kind>(dir: &Path) -> (Token, Token, Faults) {
+fn two<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults) {
     let (first, faults) = Faults::token::<K>(dir);
-    faults.end();
-    let second = another::<K>(dir);
+    faults.clear();
+    let second = second_hsm::<K>(dir);
     let identity = provision_pair(first.config(), second.config()).unwrap();
     assert_eq!(provision_pair(first.config(), second.config()).unwrap(), identity, "pairing is idempotent");
     assert_eq!(provision(first.config()).unwrap(), identity, "the node is the primary's identity");
     (first, second, faults)
 }
 
-fn ready<K: Kind>(dir: &Path) -> (Token, Token, Faults, TokenPair) {
+fn ready<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
     let (first, second, faults) = two::<K>(dir);
-    let pair = TokenPair::connect(first.config(), second.config()).unwrap();
+    let pair = HsmPair::connect(first.config(), second.config()).unwrap();
     (first, second, faults, pair)
 }
 
@@ -50,8 +50,8 @@ pub fn kek(n: u8) -> KekId {
     KekId([n; 16])
 }
 
-pub fn under(n: u8) -> Seal {
-    Seal { kek: kek(n), aad: b"aad".to_vec() }
+pub fn under(n: u8) -> SealParams {
+    SealParams { kek: kek(n), aad: b"aad".to_vec() }
 }
 
 pub fn secret() -> SecretBytes {
@@ -63,14 +63,14 @@ pub fn unwraps(hsm: &dyn Hsm, n: u8, sealed: &[u8]) -> Result<(), HsmError> {
 }
 
 /// Creates a KEK on both HSMs.
-fn shared(pair: &TokenPair, n: u8) -> KekMade {
-    let made = wait(pair.create_kek(kek(n))).unwrap();
-    let taken = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
-    assert_eq!(taken, made.check_value);
-    made
+fn replicated_kek(pair: &HsmPair, n: u8) -> GeneratedKek {
+    let created = wait(pair.create_kek(kek(n))).unwrap();
+    let imported = wait(pair.replicate_kek(kek(n), created.transfer.clone().unwrap())).unwrap();
+    assert_eq!(imported, created.check_value);
+    created
 }
 
-fn one_as(token: &Token, role: Role) -> Result<Pkcs11Hsm, HsmError> {
+fn connect_as(token: &TestHsm, role: Role) -> Result<Pkcs11Hsm, HsmError> {
     Pkcs11Hsm::connect(Config { role, ..token.config() })
 }
 
@@ -82,40 +82,40 @@ fn labelled(session: &Session, label: &str) -> ObjectHandle {
 
 pub fn replicated_kek_works_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
-    let made = shared(&pair, 1);
-    let transfer = made.transfer.unwrap();
+    let created = replicated_kek(&pair, 1);
+    let transfer = created.transfer.unwrap();
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
-    assert_eq!(wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(), made.check_value, "replication is idempotent");
-    let other = shared(&pair, 2);
-    assert_ne!(other.check_value, made.check_value);
-    let drawn = wait(pair.generate_data_key(32, under(1))).unwrap();
+    assert_eq!(wait(pair.replicate_kek(kek(1), transfer.clone())).unwrap(), created.check_value, "replication is idempotent");
+    let other = replicated_kek(&pair, 2);
+    assert_ne!(other.check_value, created.check_value);
+    let data_key = wait(pair.generate_data_key(32, under(1))).unwrap();
     let status = wait(pair.status());
     assert_eq!((status.serial, status.standby.unwrap().serial), (first.serial.clone(), second.serial.clone()));
     drop(pair);
 
-    let primary = one_as(&first, Role::Primary).unwrap();
-    let standby = one_as(&second, Role::Standby).unwrap();
+    let primary = connect_as(&first, Role::Primary).unwrap();
+    let standby = connect_as(&second, Role::Standby).unwrap();
     assert_ne!(primary.identity(), standby.identity());
     for (from, to) in [(&primary, &standby), (&standby, &primary)] {
         let sealed = wait(from.wrap(under(1), secret())).unwrap();
         unwraps(to, 1, &sealed).unwrap();
         let again = wait(to.rewrap(under(1), sealed, under(2))).unwrap();
         unwraps(from, 2, &again).unwrap();
-        let opened = wait(to.unwrap(under(1), drawn.sealed.clone())).unwrap();
-        assert_eq!(opened.expose(), drawn.plaintext.expose());
+        let opened = wait(to.unwrap(under(1), data_key.sealed.clone())).unwrap();
+        assert_eq!(opened.expose(), data_key.plaintext.expose());
     }
     // Each HSM refuses the other role's operation, with an explanation.
     for refused in [wait(standby.create_kek(kek(3))).map(drop), wait(primary.replicate_kek(kek(1), transfer)).map(drop)]
     {
-        assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("standby")), "{refused:?}");
+        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")), "{refused:?}");
     }
     assert!(matches!(wait(primary.create_kek(kek(1))), Err(HsmError::KeyExists { .. })));
 }
 
 pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
-    shared(&pair, 1);
-    let kept = [
+    replicated_kek(&pair, 1);
+    let protections = [
         Attribute::KeyType(KeyType::AES),
         Attribute::Token(true),
         Attribute::Private(true),
@@ -126,7 +126,7 @@ pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
         Attribute::Verify(false),
         Attribute::Derive(false),
     ];
-    let jobs = |encrypts: bool, mechanism| {
+    let usage = |encrypts: bool, mechanism| {
         [
             Attribute::Encrypt(encrypts),
             Attribute::Decrypt(encrypts),
@@ -136,17 +136,17 @@ pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
         ]
     };
     let kinds = [
-        ("tally-kek", jobs(true, MechanismType::AES_GCM)),
-        ("tally-transfer", jobs(false, MechanismType::AES_KEY_WRAP)),
+        ("tally-kek", usage(true, MechanismType::AES_GCM)),
+        ("tally-transfer", usage(false, MechanismType::AES_KEY_WRAP)),
     ];
     for token in [&first, &second] {
-        let session = token.beside();
-        for (label, jobs) in &kinds {
+        let session = token.extra_session();
+        for (label, usage) in &kinds {
             let key = labelled(&session, label);
-            for wanted in kept.iter().chain(jobs) {
+            for expected in protections.iter().chain(usage) {
                 assert_eq!(
-                    session.get_attributes(key, &[wanted.attribute_type()]).unwrap().first(),
-                    Some(wanted),
+                    session.get_attributes(key, &[expected.attribute_type()]).unwrap().first(),
+                    Some(expected),
                     "{label}"
                 );
             }
@@ -166,7 +166,7 @@ pub fn s_4_4_replicated_keys_are_not_extractable<K: Kind>(dir: &Path) {
 /// The key 00 01 .. 1f, whose check value was computed with OpenSSL.
 pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
     let (_first, second, _faults, pair) = ready::<K>(dir);
-    let session = second.beside();
+    let session = second.extra_session();
     let known = [
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -194,8 +194,8 @@ pub fn key_check_value_matches_a_known_answer<K: Kind>(dir: &Path) {
 
 pub fn s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault<K: Kind>(dir: &Path) {
     let (_first, _second, _faults, pair) = ready::<K>(dir);
-    let made = wait(pair.create_kek(kek(1))).unwrap();
-    let transfer = made.transfer.unwrap();
+    let created = wait(pair.create_kek(kek(1))).unwrap();
+    let transfer = created.transfer.unwrap();
     let mut bad: Vec<Vec<u8>> = vec![vec![], transfer[..32].to_vec(), [transfer.as_slice(), &[0; 8]].concat()];
     bad.extend((0..transfer.len()).map(|at| {
         let mut flipped = transfer.clone();
@@ -207,33 +207,33 @@ pub fn s_4_2_modified_transfer_is_an_integrity_error_and_not_an_hsm_fault<K: Kin
     }
     let standby = wait(pair.status()).standby.unwrap();
     assert_eq!((standby.breaker, standby.fault), (BreakerState::Closed, None));
-    assert_eq!(wait(pair.replicate_kek(kek(1), transfer)).unwrap(), made.check_value);
+    assert_eq!(wait(pair.replicate_kek(kek(1), transfer)).unwrap(), created.check_value);
 }
 
 pub fn unpaired_hsms_are_rejected_with_a_reason<K: Kind>(dir: &Path) {
     let refused = |outcome: Result<(), HsmError>, why: &str| {
-        assert!(matches!(&outcome, Err(HsmError::Configuration { what }) if what.contains(why)), "{outcome:?}");
+        assert!(matches!(&outcome, Err(HsmError::Configuration { detail: what }) if what.contains(why)), "{outcome:?}");
     };
     // These HSMs share one module, and each has its own login.
-    let [one, two, three, four] = [(); 4].map(|()| Token::create::<K>(dir));
+    let [one, two, three, four] = [(); 4].map(|()| TestHsm::create::<K>(dir));
     for token in [&one, &two] {
         provision(token.config()).unwrap();
-        refused(one_as(token, Role::Primary).map(drop), "no transfer key");
+        refused(connect_as(token, Role::Primary).map(drop), "no transfer key");
     }
     refused(provision_pair(one.config(), one.config()).map(drop), "as primary and as standby");
     provision_pair(one.config(), two.config()).unwrap();
-    refused(TokenPair::connect(one.config(), one.config()).map(drop), "as primary and as standby");
+    refused(HsmPair::connect(one.config(), one.config()).map(drop), "as primary and as standby");
     // An HSM with a transferred key cannot be used standalone.
-    let pair = TokenPair::connect(one.config(), two.config()).unwrap();
-    shared(&pair, 1);
+    let pair = HsmPair::connect(one.config(), two.config()).unwrap();
+    replicated_kek(&pair, 1);
     drop(pair);
-    refused(one_as(&one, Role::Only).map(drop), "with another HSM, but no second HSM");
+    refused(connect_as(&one, Role::Only).map(drop), "with another HSM, but no second HSM");
     // Half of one pair, and half of another.
     refused(provision_pair(one.config(), three.config()).map(drop), "only the HSM");
     refused(provision_pair(three.config(), two.config()).map(drop), "only the HSM");
     provision_pair(three.config(), four.config()).unwrap();
     refused(provision_pair(one.config(), four.config()).map(drop), "not a pair");
-    let mixed = TokenPair::connect(one.config(), four.config()).unwrap();
+    let mixed = HsmPair::connect(one.config(), four.config()).unwrap();
     let standby = wait(mixed.status()).standby.unwrap();
     refused(standby.fault.map_or(Ok(()), Err), "not a pair");
     let sealed = wait(mixed.wrap(under(1), secret())).unwrap();
@@ -242,22 +242,22 @@ pub fn unpaired_hsms_are_rejected_with_a_reason<K: Kind>(dir: &Path) {
 
 pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
-    let made = shared(&pair, 1);
+    let created = replicated_kek(&pair, 1);
     drop(pair);
     let gone = Config { token_serial: Some("0000".into()), ..second.config() };
-    let pair = TokenPair::connect(first.config(), gone).unwrap();
+    let pair = HsmPair::connect(first.config(), gone).unwrap();
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();
     let status = wait(pair.status());
     let standby = status.standby.unwrap();
     assert_eq!((status.fault, standby.sessions, standby.breaker), (None, 0, BreakerState::Open));
-    assert!(matches!(&standby.fault, Some(HsmError::Configuration { what }) if what.contains("0000")));
+    assert!(matches!(&standby.fault, Some(HsmError::Configuration { detail: what }) if what.contains("0000")));
     // Operations that need the standby fail with its error. An operation that fails on the primary returns the
     // primary's error.
-    let taken = wait(pair.replicate_kek(kek(1), made.transfer.unwrap())).map(drop);
-    for needs in [taken, wait(pair.destroy_kek(kek(1)))] {
-        assert!(matches!(&needs, Err(HsmError::Configuration { what }) if what.contains("0000")), "{needs:?}");
+    let imported = wait(pair.replicate_kek(kek(1), created.transfer.unwrap())).map(drop);
+    for needs in [imported, wait(pair.destroy_kek(kek(1)))] {
+        assert!(matches!(&needs, Err(HsmError::Configuration { detail: what }) if what.contains("0000")), "{needs:?}");
     }
-    faults.order("C_DecryptInit rv=0x30");
+    faults.set("C_DecryptInit rv=0x30");
     let lost = unwraps(&pair, 1, &sealed);
     assert!(
         matches!(lost, Err(HsmError::Device { .. } | HsmError::Down { .. } | HsmError::KeyNotFound { .. })),
@@ -267,10 +267,10 @@ pub fn node_starts_without_its_standby_and_reports_it<K: Kind>(dir: &Path) {
 
 pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path) {
     let (first, second, faults) = two::<K>(dir);
-    let config = |token: &Token| Config { workers: 2, deadline: DEADLINE, ..token.config() };
-    let patient = Config { workers: 2, ..second.config() };
-    let pair = TokenPair::connect(config(&first), patient).unwrap();
-    shared(&pair, 1);
+    let config = |token: &TestHsm| Config { workers: 2, deadline: DEADLINE, ..token.config() };
+    let standby_config = Config { workers: 2, ..second.config() };
+    let pair = HsmPair::connect(config(&first), standby_config).unwrap();
+    replicated_kek(&pair, 1);
     for (fault, may_be_lost) in [
         ("* rv=0x30", false),
         ("C_EncryptInit rv=0x32\nC_DecryptInit rv=0x32\nC_SignInit rv=0x32", false),
@@ -292,14 +292,14 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
             }
             let more = |what: &str| {
                 let before = done.load(Ordering::Relaxed);
-                until(what, || done.load(Ordering::Relaxed) > before + 200);
+                wait_until(what, || done.load(Ordering::Relaxed) > before + 200);
             };
             more("work at the primary");
-            faults.order(fault);
-            until("faults", || !std::fs::read_to_string(dir.join("faulted")).unwrap_or_default().is_empty());
+            faults.set(fault);
+            wait_until("faults", || !std::fs::read_to_string(dir.join("faulted")).unwrap_or_default().is_empty());
             more("work at the standby");
-            faults.end();
-            until("the primary", || wait(pair.status()).fault.is_none());
+            faults.clear();
+            wait_until("the primary", || wait(pair.status()).fault.is_none());
             more("work at the primary again");
             stop.store(true, Ordering::Relaxed);
         });
@@ -311,19 +311,19 @@ pub fn failover_under_load_loses_only_calls_that_had_started<K: Kind>(dir: &Path
         assert_eq!((status.breaker, status.standby.unwrap().breaker), (BreakerState::Closed, BreakerState::Closed));
     }
     // The primary is asked again, and not only the standby.
-    faults.order("C_EncryptInit delay_ms=0");
+    faults.set("C_EncryptInit delay_ms=0");
     wait(pair.wrap(under(1), secret())).unwrap();
     assert!(faults.count("C_EncryptInit") > 0);
 }
 
 pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
     let (_first, second, faults, pair) = ready::<K>(dir);
-    shared(&pair, 1);
+    replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();
     let mut changed = sealed.clone();
     changed[40] ^= 1;
-    let before = second.beside().find_objects(&[]).unwrap().len();
-    faults.order("* rv=0x30");
+    let before = second.extra_session().find_objects(&[]).unwrap().len();
+    faults.set("* rv=0x30");
     for _ in 0..4 {
         unwraps(&pair, 1, &sealed).unwrap();
         assert_eq!(unwraps(&pair, 1, &changed), Err(HsmError::Integrity));
@@ -339,9 +339,9 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
             assert!(matches!(refused, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{refused:?}");
         }
     }
-    assert_eq!(second.beside().find_objects(&[]).unwrap().len(), before, "something was made on the standby");
-    faults.end();
-    until("the primary", || wait(pair.sign_identity(vec![])).is_ok());
+    assert_eq!(second.extra_session().find_objects(&[]).unwrap().len(), before, "something was made on the standby");
+    faults.clear();
+    wait_until("the primary", || wait(pair.sign_identity(vec![])).is_ok());
     // If a healthy primary lacks the KEK, the call does not fail over to the standby.
     wait(pair.destroy_kek(kek(1))).unwrap();
     let missing = unwraps(&pair, 1, &sealed);
@@ -350,19 +350,19 @@ pub fn creation_and_signing_never_fail_over<K: Kind>(dir: &Path) {
 
 pub fn kek_destruction_succeeds_only_when_both_hsms_confirm<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
-    shared(&pair, 1);
+    replicated_kek(&pair, 1);
     let sealed = wait(pair.wrap(under(1), secret())).unwrap();
-    faults.order("* rv=0x30");
+    faults.set("* rv=0x30");
     for _ in 0..4 {
-        let away = wait(pair.destroy_kek(kek(1)));
-        assert!(matches!(away, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{away:?}");
+        let result = wait(pair.destroy_kek(kek(1)));
+        assert!(matches!(result, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{result:?}");
     }
-    faults.end();
-    until("both", || wait(pair.destroy_kek(kek(1))).is_ok());
+    faults.clear();
+    wait_until("both", || wait(pair.destroy_kek(kek(1))).is_ok());
     wait(pair.destroy_kek(kek(1))).unwrap();
     drop(pair);
     for (token, role) in [(&first, Role::Primary), (&second, Role::Standby)] {
-        let gone = unwraps(&one_as(token, role).unwrap(), 1, &sealed);
+        let gone = unwraps(&connect_as(token, role).unwrap(), 1, &sealed);
         assert!(matches!(gone, Err(HsmError::KeyNotFound { .. })), "{gone:?}");
     }
 }

@@ -1,14 +1,14 @@
 //! Injects every fault into every call that transfers a KEK between HSMs, at either end, and faults into pairing.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::matrix::{excused, faults_of};
-use crate::pair::{another, kek, secret, under, unwraps};
-use crate::process::{case, until, wait};
+use crate::kind::{Kind, TestHsm};
+use crate::matrix::{is_acceptable, faults_of};
+use crate::pair::{second_hsm, kek, secret, under, unwraps};
+use crate::process::{case, wait_until, wait};
 use std::path::Path;
 use std::time::Duration;
-use tally_domain::ports::hsm::{Hsm, HsmError, KekId, KekMade};
-use tally_hsm_adapter::{Config, TokenPair, provision_pair};
+use tally_domain::ports::hsm::{Hsm, HsmError, KekId, GeneratedKek};
+use tally_hsm_adapter::{Config, HsmPair, provision_pair};
 
 /// Short, so that a call that hangs does not make the test long; many times what an operation takes.
 const DEADLINE: Duration = Duration::from_millis(800);
@@ -34,50 +34,50 @@ pub fn every_transfer_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &Path
     let Some(case) = case::<K>("every_transfer_fault_gives_a_typed_error_and_recovers", &CALLS) else { return };
     let (end, call) = case.split_once(' ').unwrap();
     let (faulted, faults) = Faults::token::<K>(dir);
-    faults.end();
-    let healthy = another::<K>(dir);
+    faults.clear();
+    let healthy = second_hsm::<K>(dir);
     let (primary, standby) = if end == "primary" { (&faulted, &healthy) } else { (&healthy, &faulted) };
     provision_pair(primary.config(), standby.config()).unwrap();
-    let config = |token: &Token| Config { deadline: DEADLINE, ..token.config() };
-    let pair = TokenPair::connect(config(primary), config(standby)).unwrap();
+    let config = |token: &TestHsm| Config { deadline: DEADLINE, ..token.config() };
+    let pair = HsmPair::connect(config(primary), config(standby)).unwrap();
     let slot = faulted.raw().1.id();
     for (n, fault) in (1_u8..).zip(faults_of(call, slot)) {
         let what = format!("{case} {fault}");
         // A busy machine can fail a call without any fault, so creation on the healthy HSM is retried.
         let made = if end == "primary" {
-            faults.order(&format!("{call} {fault}\n"));
+            faults.set(&format!("{call} {fault}\n"));
             wait(pair.create_kek(kek(n)))
         } else {
             let made = made(&pair, kek(n), &what);
-            faults.order(&format!("{call} {fault}\n"));
+            faults.set(&format!("{call} {fault}\n"));
             Ok(made)
         };
-        assert!(made.as_ref().err().is_none_or(excused), "{what}: making: {:?}", made.err());
-        let taken = made.as_ref().ok().map(|made| {
-            let taken = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap()));
+        assert!(made.as_ref().err().is_none_or(is_acceptable), "{what}: making: {:?}", made.err());
+        let imported = made.as_ref().ok().map(|made| {
+            let imported = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap()));
             // An `Integrity` error would wrongly blame the blob.
-            assert!(taken.as_ref().err().is_none_or(excused), "{what}: taking: {:?}", taken.err());
-            taken
+            assert!(imported.as_ref().err().is_none_or(is_acceptable), "{what}: taking: {:?}", imported.err());
+            imported
         });
         assert!(faults.count(call) > 0, "{what}: the fault was not triggered");
-        faults.end();
-        until(&format!("{what}: no recovery"), || {
+        faults.clear();
+        wait_until(&format!("{what}: no recovery"), || {
             let status = wait(pair.status());
-            let well = |fault: &Option<HsmError>, sessions, hung| (fault.is_none(), sessions, hung) == (true, 4, 0);
+            let is_healthy = |fault: &Option<HsmError>, sessions, hung| (fault.is_none(), sessions, hung) == (true, 4, 0);
             let other = status.standby.unwrap();
-            well(&status.fault, status.sessions, status.hung) && well(&other.fault, other.sessions, other.hung)
+            is_healthy(&status.fault, status.sessions, status.hung) && is_healthy(&other.fault, other.sessions, other.hung)
         });
         // A KEK reported as created or imported must have the reported check value, and be the same on both HSMs.
         if let Ok(made) = &made {
             let again = wait(pair.replicate_kek(kek(n), made.transfer.clone().unwrap())).unwrap();
             assert_eq!(again, made.check_value, "{what}");
-            assert!(taken.and_then(Result::ok).is_none_or(|said| said == again), "{what}: another check value");
+            assert!(imported.and_then(Result::ok).is_none_or(|reported| reported == again), "{what}: another check value");
             let sealed = wait(pair.wrap(under(n), secret())).unwrap();
-            faults.order("C_DecryptInit rv=0x30");
+            faults.set("C_DecryptInit rv=0x30");
             unwraps(&pair, n, &sealed).unwrap();
-            faults.end();
+            faults.clear();
         }
-        until(&format!("{what}: not destroyed"), || wait(pair.destroy_kek(kek(n))).is_ok());
+        wait_until(&format!("{what}: not destroyed"), || wait(pair.destroy_kek(kek(n))).is_ok());
     }
 }
 
@@ -86,24 +86,24 @@ pub fn interrupted_pairing_can_be_retried<K: Kind>(dir: &Path) {
     // Each case needs two HSMs with RSA keys, so only some faults are tested.
     let cases =
         [("primary", "rv=0x30 after count=1"), ("standby", "rv=0x30 after count=1"), ("primary", "flip count=1")];
-    let tokens = cases.map(|_| (Faults::token::<K>(dir), another::<K>(dir)));
+    let tokens = cases.map(|_| (Faults::token::<K>(dir), second_hsm::<K>(dir)));
     for ((end, fault), ((faulted, faults), healthy)) in cases.into_iter().zip(tokens) {
         let (primary, standby) = if end == "primary" { (&faulted, &healthy) } else { (&healthy, &faulted) };
-        faults.order(&format!("{call} {fault}\n"));
-        let disturbed = provision_pair(primary.config(), standby.config()).err();
-        assert!(disturbed.as_ref().is_none_or(excused), "{end} {call} {fault}: {disturbed:?}");
-        faults.end();
+        faults.set(&format!("{call} {fault}\n"));
+        let first_error = provision_pair(primary.config(), standby.config()).err();
+        assert!(first_error.as_ref().is_none_or(is_acceptable), "{end} {call} {fault}: {first_error:?}");
+        faults.clear();
         let again = provision_pair(primary.config(), standby.config());
-        assert!(again.is_ok(), "{end} {call} {fault}: {disturbed:?} and then {:?}", again.err());
-        let pair = TokenPair::connect(primary.config(), standby.config()).unwrap();
+        assert!(again.is_ok(), "{end} {call} {fault}: {first_error:?} and then {:?}", again.err());
+        let pair = HsmPair::connect(primary.config(), standby.config()).unwrap();
         assert_eq!(wait(pair.status()).standby.unwrap().fault, None, "{end} {call} {fault}");
     }
 }
 
 /// Creates a KEK on a healthy HSM, retrying if the machine is busy.
-fn made(pair: &TokenPair, id: KekId, what: &str) -> KekMade {
+fn made(pair: &HsmPair, id: KekId, what: &str) -> GeneratedKek {
     let mut made = None;
-    until(&format!("{what}: not made"), || {
+    wait_until(&format!("{what}: not made"), || {
         made = wait(pair.create_kek(id)).ok();
         if made.is_none() {
             // The KEK may have been created despite the error.

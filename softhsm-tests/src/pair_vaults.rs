@@ -2,109 +2,109 @@
 //! destroyed on both.
 
 use crate::faults::Faults;
-use crate::kind::{Kind, Token};
-use crate::pair::{another, kek};
-use crate::process::{until, wait};
+use crate::kind::{Kind, TestHsm};
+use crate::pair::{second_hsm, kek};
+use crate::process::{wait_until, wait};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass};
 use std::path::Path;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{
-    BreakerState, Hsm, HsmError, IndexKeyId, PlainRow, RowSeal, SealedRow, StrictKey, VaultHsm, VaultKey,
+    BreakerState, Hsm, HsmError, IndexKeyId, PlainRow, RowCiphertext, SealedRow, StrictKey, VaultHsm, VaultKey,
 };
 use tally_domain::token::Fingerprint;
-use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, TokenPair, provision_pair};
+use tally_hsm_adapter::{Config, Pkcs11Hsm, Role, HsmPair, provision_pair};
 
 /// No KEK of these tests has this id.
 const INDEX_ID: IndexKeyId = IndexKeyId([21; 16]);
 
 const INDEX: VaultKey = VaultKey::Index(INDEX_ID);
 
-fn ready<K: Kind>(dir: &Path) -> (Token, Token, Faults, TokenPair) {
+fn ready<K: Kind>(dir: &Path) -> (TestHsm, TestHsm, Faults, HsmPair) {
     let (first, faults) = Faults::token::<K>(dir);
-    faults.end();
-    let second = another::<K>(dir);
+    faults.clear();
+    let second = second_hsm::<K>(dir);
     provision_pair(first.config(), second.config()).unwrap();
-    let pair = TokenPair::connect(first.config(), second.config()).unwrap();
+    let pair = HsmPair::connect(first.config(), second.config()).unwrap();
     (first, second, faults, pair)
 }
 
 /// Creates a key on both HSMs and returns its transfer blob.
-fn shared(pair: &TokenPair, key: VaultKey) -> Vec<u8> {
+fn replicated_key(pair: &HsmPair, key: VaultKey) -> Vec<u8> {
     let transfer = wait(pair.create_vault_key(key)).unwrap().unwrap();
     wait(pair.replicate_vault_key(key, transfer.clone())).unwrap();
     transfer
 }
 
-fn prints(hsm: &dyn Hsm) -> Result<Vec<Fingerprint>, HsmError> {
+fn fingerprints(hsm: &dyn Hsm) -> Result<Vec<Fingerprint>, HsmError> {
     let inputs = [&b"one"[..], b"other"].map(|input| SecretBytes::new(input.to_vec()));
     wait(hsm.fingerprints(INDEX_ID, inputs.into()))
 }
 
-fn sealed(hsm: &dyn Hsm, key: &StrictKey) -> RowSeal {
+fn sealed(hsm: &dyn Hsm, key: &StrictKey) -> RowCiphertext {
     let row = PlainRow { aad: b"aad".to_vec(), plaintext: SecretBytes::new(b"card".to_vec()) };
     wait(hsm.seal_rows(key.clone(), vec![row])).unwrap().remove(0)
 }
 
-fn opened(hsm: &dyn Hsm, key: &StrictKey, seal: &RowSeal) -> Result<(), HsmError> {
+fn opened(hsm: &dyn Hsm, key: &StrictKey, seal: &RowCiphertext) -> Result<(), HsmError> {
     let row = SealedRow { aad: b"aad".to_vec(), seal: seal.clone() };
-    let rows = wait(hsm.open_rows(key.clone(), vec![row]))?;
+    let rows = wait(hsm.unseal_rows(key.clone(), vec![row]))?;
     assert_eq!(rows[0].as_ref().unwrap().expose(), b"card");
     Ok(())
 }
 
-fn one_as(token: &Token, role: Role) -> Result<Pkcs11Hsm, HsmError> {
+fn connect_as(token: &TestHsm, role: Role) -> Result<Pkcs11Hsm, HsmError> {
     Pkcs11Hsm::connect(Config { role, ..token.config() })
 }
 
 pub fn replicated_token_domain_keys_work_on_both_hsms<K: Kind>(dir: &Path) {
     let (first, second, faults, pair) = ready::<K>(dir);
-    let transfer = shared(&pair, INDEX);
+    let transfer = replicated_key(&pair, INDEX);
     assert_eq!(transfer.len(), 40, "a 256-bit key under AES-KW");
     wait(pair.replicate_vault_key(INDEX, transfer.clone())).unwrap();
     for n in [1, 2] {
-        shared(&pair, VaultKey::Wrapping(kek(n)));
+        replicated_key(&pair, VaultKey::Wrapping(kek(n)));
     }
     let strict = StrictKey { kek: kek(1), wrapped: wait(pair.create_strict_key(kek(1))).unwrap() };
-    let (before, seal) = (prints(&pair).unwrap(), sealed(&pair, &strict));
+    let (before, seal) = (fingerprints(&pair).unwrap(), sealed(&pair, &strict));
     assert!(before[0] != before[1]);
 
-    faults.order("* rv=0x30");
+    faults.set("* rv=0x30");
     for _ in 0..4 {
-        assert_eq!(prints(&pair).unwrap(), before);
+        assert_eq!(fingerprints(&pair).unwrap(), before);
         opened(&pair, &strict, &seal).unwrap();
-        let made = wait(pair.create_vault_key(VaultKey::Index(IndexKeyId([9; 16]))));
-        assert!(matches!(made, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{made:?}");
+        let created = wait(pair.create_vault_key(VaultKey::Index(IndexKeyId([9; 16]))));
+        assert!(matches!(created, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{created:?}");
     }
     let meanwhile = sealed(&pair, &strict);
     let again = StrictKey { kek: kek(2), wrapped: wait(pair.rewrap_strict_key(strict.clone(), kek(2))).unwrap() };
     opened(&pair, &again, &meanwhile).unwrap();
-    faults.end();
-    until("the primary", || wait(pair.status()).fault.is_none());
+    faults.clear();
+    wait_until("the primary", || wait(pair.status()).fault.is_none());
     opened(&pair, &again, &meanwhile).unwrap();
     drop(pair);
 
-    let (primary, standby) = (one_as(&first, Role::Primary).unwrap(), one_as(&second, Role::Standby).unwrap());
+    let (primary, standby) = (connect_as(&first, Role::Primary).unwrap(), connect_as(&second, Role::Standby).unwrap());
     for hsm in [&primary, &standby] {
-        assert_eq!(prints(hsm).unwrap(), before);
+        assert_eq!(fingerprints(hsm).unwrap(), before);
         opened(hsm, &again, &seal).unwrap();
     }
     // Each HSM refuses the other role's operation, with an explanation.
-    let made = wait(standby.create_vault_key(VaultKey::Index(IndexKeyId([3; 16])))).map(drop);
-    for refused in [made, wait(primary.replicate_vault_key(INDEX, transfer))] {
-        assert!(matches!(&refused, Err(HsmError::Configuration { what }) if what.contains("standby")), "{refused:?}");
+    let created = wait(standby.create_vault_key(VaultKey::Index(IndexKeyId([3; 16])))).map(drop);
+    for refused in [created, wait(primary.replicate_vault_key(INDEX, transfer))] {
+        assert!(matches!(&refused, Err(HsmError::Configuration { detail: what }) if what.contains("standby")), "{refused:?}");
     }
     assert!(matches!(wait(primary.create_vault_key(INDEX)), Err(HsmError::KeyExists { .. })));
     // An HSM that shares a key with another cannot be used standalone.
     drop((primary, standby));
-    let alone = one_as(&first, Role::Only).map(drop);
-    assert!(matches!(&alone, Err(HsmError::Configuration { what }) if what.contains("another HSM")), "{alone:?}");
+    let alone = connect_as(&first, Role::Only).map(drop);
+    assert!(matches!(&alone, Err(HsmError::Configuration { detail: what }) if what.contains("another HSM")), "{alone:?}");
 }
 
 pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Path) {
     let (first, second, _faults, pair) = ready::<K>(dir);
-    shared(&pair, INDEX);
-    shared(&pair, VaultKey::Wrapping(kek(1)));
-    let kept = [
+    replicated_key(&pair, INDEX);
+    replicated_key(&pair, VaultKey::Wrapping(kek(1)));
+    let protections = [
         Attribute::Token(true),
         Attribute::Private(true),
         Attribute::Sensitive(true),
@@ -116,19 +116,19 @@ pub fn s_4_4_replicated_token_domain_keys_are_not_extractable<K: Kind>(dir: &Pat
     ];
     let kinds = [("tally-index", KeyType::GENERIC_SECRET, true), ("tally-kek-w", KeyType::AES, false)];
     for token in [&first, &second] {
-        let session = token.beside();
+        let session = token.extra_session();
         for (label, key_type, signs) in kinds {
             let found = session.find_objects(&[Attribute::Label(label.into())]).unwrap();
             assert_eq!(found.len(), 1, "{label}");
-            let jobs = [
+            let usage = [
                 Attribute::KeyType(key_type),
                 Attribute::Sign(signs),
                 Attribute::Wrap(!signs),
                 Attribute::Unwrap(!signs),
             ];
-            for wanted in kept.iter().chain(&jobs) {
-                let given = session.get_attributes(found[0], &[wanted.attribute_type()]).unwrap();
-                assert_eq!(given.first(), Some(wanted), "{label}");
+            for expected in protections.iter().chain(&usage) {
+                let actual = session.get_attributes(found[0], &[expected.attribute_type()]).unwrap();
+                assert_eq!(actual.first(), Some(expected), "{label}");
             }
             assert!(session.get_attributes(found[0], &[AttributeType::Value]).unwrap_or_default().is_empty());
             assert!(session.update_attributes(found[0], &[Attribute::Extractable(true)]).is_err());
@@ -149,24 +149,24 @@ pub fn modified_domain_key_is_rejected_and_destruction_needs_both_hsms<K: Kind>(
     let standby = wait(pair.status()).standby.unwrap();
     assert_eq!((standby.breaker, standby.fault), (BreakerState::Closed, None));
     wait(pair.replicate_vault_key(INDEX, transfer)).unwrap();
-    shared(&pair, VaultKey::Wrapping(kek(1)));
+    replicated_key(&pair, VaultKey::Wrapping(kek(1)));
     let strict = StrictKey { kek: kek(1), wrapped: wait(pair.create_strict_key(kek(1))).unwrap() };
     let seal = sealed(&pair, &strict);
 
-    faults.order("* rv=0x30");
+    faults.set("* rv=0x30");
     for _ in 0..4 {
-        let away = wait(pair.destroy_vault_key(INDEX));
-        assert!(matches!(away, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{away:?}");
+        let result = wait(pair.destroy_vault_key(INDEX));
+        assert!(matches!(result, Err(HsmError::Device { .. } | HsmError::Down { .. })), "{result:?}");
     }
-    faults.end();
+    faults.clear();
     for key in [INDEX, VaultKey::Wrapping(kek(1))] {
-        until("both", || wait(pair.destroy_vault_key(key)).is_ok());
+        wait_until("both", || wait(pair.destroy_vault_key(key)).is_ok());
         wait(pair.destroy_vault_key(key)).unwrap();
     }
     drop(pair);
     for (token, role) in [(&first, Role::Primary), (&second, Role::Standby)] {
-        let hsm = one_as(token, role).unwrap();
-        for gone in [prints(&hsm).map(drop), opened(&hsm, &strict, &seal)] {
+        let hsm = connect_as(token, role).unwrap();
+        for gone in [fingerprints(&hsm).map(drop), opened(&hsm, &strict, &seal)] {
             assert!(matches!(gone, Err(HsmError::KeyNotFound { .. })), "{gone:?}");
         }
     }

@@ -1,6 +1,6 @@
 //! Runs each test in its own process, and lets it start other processes that act on its HSM.
 
-use crate::kind::{Kind, Kryoptic, SoftHsm, Token};
+use crate::kind::{Kind, Kryoptic, SoftHsm, TestHsm};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::object::{Attribute, AttributeType};
 use cryptoki::session::UserType;
@@ -16,11 +16,11 @@ use tally_hsm_adapter::testing::PIN;
 
 const DIR: &str = "TALLY_HSM_TEST_DIR";
 const CASE: &str = "TALLY_HSM_TEST_CASE";
-const DEED: &str = "TALLY_HSM_TEST_DEED";
+const ACTION: &str = "TALLY_HSM_TEST_DEED";
 
 /// The last line that a successful test process prints. Exit code 0 is not enough, because a test name that matches
 /// nothing also produces it.
-const THROUGH: &str = "through";
+const SUCCESS_MARKER: &str = "through";
 
 /// Processes that run at the same time: they mostly sleep.
 const PARALLEL: usize = 8;
@@ -29,21 +29,21 @@ const PARALLEL: usize = 8;
 const WRONG_PINS: usize = 12;
 
 /// Longest that anything here takes on a loaded machine.
-pub const LONG: Duration = Duration::from_secs(30);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs `test` with an empty directory, in a process of its own.
 pub fn alone<K: Kind>(name: &str, test: impl FnOnce(&Path)) {
     match std::env::var_os(DIR).map(PathBuf::from) {
         Some(dir) => {
-            match std::env::var(DEED) {
-                Ok(deed) => elsewhere::<K>(&deed),
+            match std::env::var(ACTION) {
+                Ok(action) => run_action::<K>(&action),
                 Err(_) => test(&dir),
             }
-            leave();
+            exit_successfully();
         }
         None => {
             let dir = tempfile::tempdir().unwrap();
-            finished(start::<K>(name, dir.path(), &[]), name);
+            assert_success(start::<K>(name, dir.path(), &[]), name);
         }
     }
 }
@@ -61,7 +61,7 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
                     let next = queue.lock().unwrap().next();
                     let Some(case) = next else { return };
                     let dir = tempfile::tempdir().unwrap();
-                    finished(start::<K>(name, dir.path(), &[(CASE, case)]), case);
+                    assert_success(start::<K>(name, dir.path(), &[(CASE, case)]), case);
                 }
             });
         }
@@ -70,16 +70,16 @@ pub fn case<K: Kind>(name: &str, cases: &[&str]) -> Option<String> {
 }
 
 /// Runs an action on the HSM of the test `name` in another process, and waits for it.
-pub fn in_another_process<K: Kind>(name: &str, dir: &Path, token: &Token, deed: &str) {
-    let deed = format!("{deed} {}", token.serial);
-    finished(start::<K>(name, dir, &[(DEED, &deed)]), &deed);
+pub fn in_another_process<K: Kind>(name: &str, dir: &Path, token: &TestHsm, action: &str) {
+    let action = format!("{action} {}", token.serial);
+    assert_success(start::<K>(name, dir, &[(ACTION, &action)]), &action);
 }
 
 /// Performs the requested action in the other process.
-fn elsewhere<K: Kind>(deed: &str) {
-    let (deed, serial) = deed.split_once(' ').unwrap();
-    let token = Token { module: K::module(), real: K::module(), label: "node-1".into(), serial: serial.into() };
-    match deed {
+fn run_action<K: Kind>(action: &str) {
+    let (action, serial) = action.split_once(' ').unwrap();
+    let token = TestHsm { module: K::module(), real: K::module(), label: "node-1".into(), serial: serial.into() };
+    match action {
         "be-refused" => {
             assert_eq!(Pkcs11Hsm::connect(token.config()).err(), Some(HsmError::PinRefused));
             return;
@@ -95,7 +95,7 @@ fn elsewhere<K: Kind>(deed: &str) {
     let (context, slot) = token.raw();
     let (pin, other) = (AuthPin::new(PIN.into()), AuthPin::new("another pin".into()));
     let open = || context.open_rw_session(slot).unwrap();
-    match deed {
+    match action {
         "wrong-pin" => assert!(open().login(UserType::User, Some(&other)).is_err()),
         "wrong-pins" => {
             let session = open();
@@ -112,9 +112,9 @@ fn elsewhere<K: Kind>(deed: &str) {
             let session = open();
             session.login(UserType::User, Some(&pin)).unwrap();
             for key in session.find_objects(&[Attribute::Token(true)]).unwrap() {
-                let kept = session.get_attributes(key, &[AttributeType::Label]).unwrap()
+                let is_identity = session.get_attributes(key, &[AttributeType::Label]).unwrap()
                     == [Attribute::Label("tally-identity".into())];
-                if deed == "delete-all" || !kept {
+                if action == "delete-all" || !is_identity {
                     session.destroy_object(key).unwrap();
                 }
             }
@@ -141,14 +141,14 @@ pub fn fork(child: impl FnOnce() -> bool) -> bool {
     // in the child. The child exits with `_exit`, which runs none of our code.
     let child = match unsafe { libc::fork() } {
         0 => {
-            let fine = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).unwrap_or(false);
+            let passed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(child)).unwrap_or(false);
             // SAFETY: `_exit` takes only an integer.
-            unsafe { libc::_exit(i32::from(!fine)) }
+            unsafe { libc::_exit(i32::from(!passed)) }
         }
         pid => pid,
     };
     assert!(child > 0, "no fork");
-    let (mut status, end) = (0, Instant::now() + LONG);
+    let (mut status, end) = (0, Instant::now() + WAIT_TIMEOUT);
     // SAFETY: `status` is valid for writing one integer.
     while unsafe { libc::waitpid(child, &raw mut status, libc::WNOHANG) } != child {
         if Instant::now() >= end {
@@ -180,17 +180,17 @@ fn start<K: Kind>(name: &str, dir: &Path, more: &[(&str, &str)]) -> Child {
 /// still closing its session.
 #[expect(unsafe_code, reason = "nothing else ends a process without running what the module left for its end")]
 #[expect(clippy::print_stdout, reason = "the process that waits reads it there")]
-fn leave() -> ! {
-    println!("{THROUGH}");
+fn exit_successfully() -> ! {
+    println!("{SUCCESS_MARKER}");
     // SAFETY: `_exit` takes only an integer and does not return.
     unsafe { libc::_exit(0) }
 }
 
-fn finished(child: Child, what: &str) {
+fn assert_success(child: Child, what: &str) {
     let output = child.wait_with_output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    let through = output.status.success() && out.lines().any(|line| line.ends_with(THROUGH));
-    assert!(through, "{what}: {}\n{out}\n{err}", output.status);
+    let passed = output.status.success() && out.lines().any(|line| line.ends_with(SUCCESS_MARKER));
+    assert!(passed, "{what}: {}\n{out}\n{err}", output.status);
 }
 
 struct Unpark(std::thread::Thread);
@@ -213,9 +213,9 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 }
 
 /// Waits until something holds.
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + LONG;
-    while !holds() {
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let end = Instant::now() + WAIT_TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < end, "{what}");
         std::thread::sleep(Duration::from_millis(20));
     }

@@ -1,6 +1,6 @@
 //! Signing keys.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use crate::process::wait;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PSS_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
@@ -25,9 +25,9 @@ fn id(n: u8) -> ObjectId {
     ObjectId([n; 16])
 }
 
-fn private_half(session: &Session, n: u8) -> ObjectHandle {
-    let wanted = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(vec![n; 16])];
-    let found = session.find_objects(&wanted).unwrap();
+fn private_key(session: &Session, n: u8) -> ObjectHandle {
+    let expected = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(vec![n; 16])];
+    let found = session.find_objects(&expected).unwrap();
     assert_eq!(found.len(), 1);
     found[0]
 }
@@ -40,7 +40,7 @@ fn to_sign(scheme: HsmScheme, message: &[u8]) -> Vec<u8> {
 }
 
 /// Verifies with libraries that the adapter does not use: AWS-LC and libsecp256k1.
-fn foreign(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
+fn verifies_independently(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
     match (key.scheme(), key.parts()) {
         (HsmScheme::EcdsaP256, Parts::Point { x, y }) => {
             let point = [&[4], &x[..], &y].concat();
@@ -60,7 +60,7 @@ fn foreign(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
 }
 
 pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     for (n, scheme) in offered::<K>() {
         let key = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(key.scheme(), scheme);
@@ -69,14 +69,14 @@ pub fn every_scheme_signs_and_other_libraries_verify<K: Kind>(dir: &Path) {
             let message = [b"message ", &[i][..]].concat();
             let signature = wait(hsm.sign(id(n), scheme, to_sign(scheme, &message))).unwrap();
             key.verify(&to_sign(scheme, &message), &signature).unwrap();
-            assert!(foreign(&key, &message, &signature), "{scheme}");
-            assert!(!foreign(&key, b"another", &signature), "{scheme}");
+            assert!(verifies_independently(&key, &message, &signature), "{scheme}");
+            assert!(!verifies_independently(&key, b"another", &signature), "{scheme}");
         }
     }
 }
 
 pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     for (n, scheme) in offered::<K>() {
         let first = wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         assert_eq!(wait(hsm.create_signing_key(id(n), scheme)).unwrap(), first);
@@ -99,19 +99,19 @@ pub fn retried_creation_returns_the_same_key_and_rejects_another_scheme<K: Kind>
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
     for ((n, scheme), key) in offered::<K>().zip(keys) {
         let signature = wait(hsm.sign(id(n), scheme, to_sign(scheme, b"later"))).unwrap();
-        assert!(foreign(&key, b"later", &signature), "{scheme}");
+        assert!(verifies_independently(&key, b"later", &signature), "{scheme}");
     }
 }
 
 pub fn unsupported_scheme_is_reported_as_not_offered<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     let capabilities = wait(hsm.status()).capabilities;
-    let shown = capabilities.split_once(", keys ").unwrap().1.split(' ').collect::<Vec<_>>();
-    assert_eq!(shown, K::SCHEMES.iter().map(|s| s.as_str()).collect::<Vec<_>>());
+    let listed = capabilities.split_once(", keys ").unwrap().1.split(' ').collect::<Vec<_>>();
+    assert_eq!(listed, K::SCHEMES.iter().map(|s| s.as_str()).collect::<Vec<_>>());
     for scheme in ALL.into_iter().filter(|s| !K::SCHEMES.contains(s)) {
         for _ in 0..5 {
             let refused = wait(hsm.create_signing_key(id(1), scheme)).err();
-            assert_eq!(refused, Some(HsmError::NotOffered { what: format!("{scheme} keys") }));
+            assert_eq!(refused, Some(HsmError::Unsupported { detail: format!("{scheme} keys") }));
         }
     }
     // This does not count as an HSM fault.
@@ -119,7 +119,7 @@ pub fn unsupported_scheme_is_reported_as_not_offered<K: Kind>(dir: &Path) {
 }
 
 pub fn missing_signing_key_is_reported_as_not_found<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     for scheme in ALL {
         let missing = wait(hsm.sign(id(9), scheme, vec![1; 32]));
         assert!(matches!(missing, Err(HsmError::KeyNotFound { .. })), "{missing:?}");
@@ -127,7 +127,7 @@ pub fn missing_signing_key_is_reported_as_not_found<K: Kind>(dir: &Path) {
 }
 
 pub fn destroying_a_signing_key_removes_only_its_key_pair<K: Kind>(dir: &Path) {
-    let (_token, hsm) = Token::ready::<K>(dir);
+    let (_token, hsm) = TestHsm::ready::<K>(dir);
     let scheme = HsmScheme::EcdsaP256;
     let [first, other] = [1, 2].map(|n| wait(hsm.create_signing_key(id(n), scheme)).unwrap());
     for _ in 0..2 {
@@ -141,8 +141,8 @@ pub fn destroying_a_signing_key_removes_only_its_key_pair<K: Kind>(dir: &Path) {
 }
 
 pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
-    let session = token.beside();
+    let (token, hsm) = TestHsm::ready::<K>(dir);
+    let session = token.extra_session();
     for (n, scheme) in offered::<K>() {
         wait(hsm.create_signing_key(id(n), scheme)).unwrap();
         let (key_type, mechanism, value) = match scheme {
@@ -152,8 +152,8 @@ pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &
             HsmScheme::Ed25519 => (KeyType::EC_EDWARDS, MechanismType::EDDSA, AttributeType::Value),
             HsmScheme::Rsa3072 => (KeyType::RSA, MechanismType::RSA_PKCS_PSS, AttributeType::PrivateExponent),
         };
-        let key = private_half(&session, n);
-        for wanted in [
+        let key = private_key(&session, n);
+        for expected in [
             Attribute::KeyType(key_type),
             Attribute::Token(true),
             Attribute::Private(true),
@@ -170,26 +170,26 @@ pub fn s_4_4_signing_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &
             Attribute::Derive(false),
             Attribute::AllowedMechanisms(vec![mechanism]),
         ] {
-            let given = session.get_attributes(key, &[wanted.attribute_type()]).unwrap();
-            assert_eq!(given.first(), Some(&wanted), "{scheme}");
+            let actual = session.get_attributes(key, &[expected.attribute_type()]).unwrap();
+            assert_eq!(actual.first(), Some(&expected), "{scheme}");
         }
         assert!(session.get_attributes(key, &[value]).unwrap_or_default().is_empty(), "{scheme}");
         assert!(session.update_attributes(key, &[Attribute::Extractable(true)]).is_err());
         assert!(session.update_attributes(key, &[Attribute::Decrypt(true)]).is_err());
     }
     // The mechanism that a key was made for, and no other.
-    assert!(session.sign(&Mechanism::RsaPkcs, private_half(&session, 4), &[1; 32]).is_err());
+    assert!(session.sign(&Mechanism::RsaPkcs, private_key(&session, 4), &[1; 32]).is_err());
     let kek =
         [Attribute::Token(false), Attribute::ValueLen(32.into()), Attribute::Wrap(true), Attribute::Sensitive(true)];
     let kek = session.generate_key(&Mechanism::AesKeyGen, &kek).unwrap();
     for (n, _) in offered::<K>() {
-        assert!(session.wrap_key(&Mechanism::AesKeyWrap, kek, private_half(&session, n)).is_err());
+        assert!(session.wrap_key(&Mechanism::AesKeyWrap, kek, private_key(&session, n)).is_err());
     }
 }
 
 pub fn s_4_4_signing_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) {
-    let (token, hsm) = Token::ready::<K>(dir);
-    let session = token.beside();
+    let (token, hsm) = TestHsm::ready::<K>(dir);
+    let session = token.extra_session();
     let p256 = [0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
     let public = [Attribute::Token(true), Attribute::EcParams(p256.to_vec()), Attribute::Id(vec![1; 16])];
     let loose = [
@@ -200,9 +200,9 @@ pub fn s_4_4_signing_key_with_wrong_attributes_is_rejected<K: Kind>(dir: &Path) 
         Attribute::Id(vec![1; 16]),
     ];
     session.generate_key_pair(&Mechanism::EccKeyPairGen, &public, &loose).unwrap();
-    let made = wait(hsm.create_signing_key(id(1), HsmScheme::EcdsaP256)).map(drop);
+    let created = wait(hsm.create_signing_key(id(1), HsmScheme::EcdsaP256)).map(drop);
     let signed = wait(hsm.sign(id(1), HsmScheme::EcdsaP256, vec![1; 32])).map(drop);
-    for refused in [made, signed] {
+    for refused in [created, signed] {
         assert!(matches!(&refused, Err(HsmError::Configuration { .. })), "{refused:?}");
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::faults::Faults;
 use crate::kind::Kind;
-use crate::matrix::{excused, faults_of};
-use crate::process::{case, until, wait};
+use crate::matrix::{is_acceptable, faults_of};
+use crate::process::{case, wait_until, wait};
 use std::path::Path;
 use tally_domain::ports::hsm::{Hsm, HsmError, ObjectId};
 use tally_domain::{HsmScheme, PublicKey};
@@ -21,10 +21,10 @@ const CALLS: [&str; 8] = [
 ];
 
 const SCHEME: HsmScheme = HsmScheme::EcdsaP256;
-const LASTING: ObjectId = ObjectId([0xff; 16]);
+const EXISTING_KEY: ObjectId = ObjectId([0xff; 16]);
 const DIGEST: [u8; 32] = [7; 32];
 
-fn make(hsm: &Pkcs11Hsm, id: ObjectId) -> Result<PublicKey, HsmError> {
+fn create(hsm: &Pkcs11Hsm, id: ObjectId) -> Result<PublicKey, HsmError> {
     wait(hsm.create_signing_key(id, SCHEME))
 }
 
@@ -36,10 +36,10 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
     const NAME: &str = "every_signing_key_fault_gives_a_typed_error_and_recovers";
     let Some(call) = case::<K>(NAME, &CALLS) else { return };
     let (token, faults) = Faults::token::<K>(dir);
-    faults.end();
+    faults.clear();
     provision(token.config()).unwrap();
     let hsm = Pkcs11Hsm::connect(token.config()).unwrap();
-    let lasting = make(&hsm, LASTING).unwrap();
+    let existing = create(&hsm, EXISTING_KEY).unwrap();
     let slot = token.raw().1.id();
     // Key pair generation has a long timeout, so hung calls are tested with other operations.
     for (n, fault) in (1_u8..).zip(faults_of(&call, slot)).filter(|(_, fault)| !fault.starts_with("hang")) {
@@ -50,22 +50,22 @@ pub fn every_signing_key_fault_gives_a_typed_error_and_recovers<K: Kind>(dir: &P
         } else {
             String::new()
         };
-        faults.order(&format!("{lost}{call} {fault}\n"));
-        let (signed, made) = (sign(&hsm, LASTING), make(&hsm, fresh));
+        faults.set(&format!("{lost}{call} {fault}\n"));
+        let (signed, created) = (sign(&hsm, EXISTING_KEY), create(&hsm, fresh));
         assert!(faults.count(&call) > 0, "{what}: the fault was not triggered");
-        for error in [signed.as_ref().err(), made.as_ref().err()] {
-            assert!(error.is_none_or(excused), "{what}: {error:?}");
+        for error in [signed.as_ref().err(), created.as_ref().err()] {
+            assert!(error.is_none_or(is_acceptable), "{what}: {error:?}");
         }
-        faults.end();
-        until(&format!("{what}: no recovery"), || sign(&hsm, LASTING).is_ok());
+        faults.clear();
+        wait_until(&format!("{what}: no recovery"), || sign(&hsm, EXISTING_KEY).is_ok());
         // The caller verifies signatures. One may be invalid only if the HSM itself returned corrupt bytes.
         if let Ok(signature) = &signed {
-            let right = lasting.verify(&DIGEST, signature).is_ok();
-            assert!(right || (call == "C_Sign" && fault.starts_with("flip")), "{what}: a wrong signature");
+            let is_valid = existing.verify(&DIGEST, signature).is_ok();
+            assert!(is_valid || (call == "C_Sign" && fault.starts_with("flip")), "{what}: a wrong signature");
         }
         // A key reported as created exists. One that was created despite an error is found by a retry.
-        let again = make(&hsm, fresh).unwrap_or_else(|e| panic!("{what}: {e}"));
-        assert!(made.as_ref().is_ok_and(|made| *made == again) || made.is_err(), "{what}: another key");
+        let again = create(&hsm, fresh).unwrap_or_else(|e| panic!("{what}: {e}"));
+        assert!(created.as_ref().is_ok_and(|created| *created == again) || created.is_err(), "{what}: another key");
         again.verify(&DIGEST, &sign(&hsm, fresh).unwrap()).unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Token domain keys: fingerprints, and data keys that never leave the HSM.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use crate::process::wait;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{
-    BreakerState, Hsm as _, HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowSeal, SealedRow, StrictKey,
+    BreakerState, Hsm as _, HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey,
     VaultHsm as _, VaultKey,
 };
 use tally_hsm_adapter::Pkcs11Hsm;
@@ -22,8 +22,8 @@ fn index(n: u8) -> IndexKeyId {
     IndexKeyId([n; 16])
 }
 
-fn made<K: Kind>(dir: &Path, keys: &[VaultKey]) -> (Token, Pkcs11Hsm) {
-    let (token, hsm) = Token::ready::<K>(dir);
+fn hsm_with_keys<K: Kind>(dir: &Path, keys: &[VaultKey]) -> (TestHsm, Pkcs11Hsm) {
+    let (token, hsm) = TestHsm::ready::<K>(dir);
     keys.iter().for_each(|key| assert_eq!(wait(hsm.create_vault_key(*key)), Ok(None), "it stays on the one token"));
     (token, hsm)
 }
@@ -32,7 +32,7 @@ fn strict(hsm: &Pkcs11Hsm, n: u8) -> StrictKey {
     StrictKey { kek: kek(n), wrapped: wait(hsm.create_strict_key(kek(n))).unwrap() }
 }
 
-fn sealed(hsm: &Pkcs11Hsm, key: &StrictKey, rows: &[(&[u8], &[u8])]) -> Vec<RowSeal> {
+fn sealed(hsm: &Pkcs11Hsm, key: &StrictKey, rows: &[(&[u8], &[u8])]) -> Vec<RowCiphertext> {
     let row = |(aad, plaintext): &(&[u8], &[u8])| PlainRow {
         aad: aad.to_vec(),
         plaintext: SecretBytes::new(plaintext.to_vec()),
@@ -40,9 +40,9 @@ fn sealed(hsm: &Pkcs11Hsm, key: &StrictKey, rows: &[(&[u8], &[u8])]) -> Vec<RowS
     wait(hsm.seal_rows(key.clone(), rows.iter().map(row).collect())).unwrap()
 }
 
-fn opened(hsm: &Pkcs11Hsm, key: &StrictKey, aad: &[u8], seal: &RowSeal) -> Result<Option<Vec<u8>>, HsmError> {
+fn opened(hsm: &Pkcs11Hsm, key: &StrictKey, aad: &[u8], seal: &RowCiphertext) -> Result<Option<Vec<u8>>, HsmError> {
     let row = SealedRow { aad: aad.to_vec(), seal: seal.clone() };
-    let rows = wait(hsm.open_rows(key.clone(), vec![row]))?;
+    let rows = wait(hsm.unseal_rows(key.clone(), vec![row]))?;
     Ok(rows.into_iter().next().unwrap().map(|row| row.expose().to_vec()))
 }
 
@@ -52,7 +52,7 @@ fn secret_keys(session: &Session, token: bool) -> Vec<ObjectHandle> {
 
 pub fn fingerprints_depend_only_on_input_and_key<K: Kind>(dir: &Path) {
     let keys = [VaultKey::Index(index(1)), VaultKey::Index(index(2))];
-    let (_token, hsm) = made::<K>(dir, &keys);
+    let (_token, hsm) = hsm_with_keys::<K>(dir, &keys);
     let of = |key, inputs: &[&[u8]]| {
         let inputs = inputs.iter().map(|i| SecretBytes::new(i.to_vec())).collect();
         wait(hsm.fingerprints(key, inputs))
@@ -76,7 +76,7 @@ pub fn fingerprints_depend_only_on_input_and_key<K: Kind>(dir: &Path) {
 
 pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
     let keys = [VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))];
-    let (token, hsm) = made::<K>(dir, &keys);
+    let (token, hsm) = hsm_with_keys::<K>(dir, &keys);
     let (key, other, elsewhere) = (strict(&hsm, 1), strict(&hsm, 1), strict(&hsm, 2));
     let seals = sealed(&hsm, &key, &[(b"row 1", b"4111111111111111"), (b"row 2", b"4111111111111111")]);
     assert_ne!((seals[0].iv, &seals[0].ciphertext), (seals[1].iv, &seals[1].ciphertext));
@@ -93,8 +93,8 @@ pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
         assert_eq!(opened(&hsm, &key, b"row 1", &bad), Ok(None));
     }
     // One bad row leaves the others alone.
-    let row = |aad: &[u8], seal: &RowSeal| SealedRow { aad: aad.to_vec(), seal: seal.clone() };
-    let both = wait(hsm.open_rows(key.clone(), vec![row(b"row 2", &seals[0]), row(b"row 2", &seals[1])])).unwrap();
+    let row = |aad: &[u8], seal: &RowCiphertext| SealedRow { aad: aad.to_vec(), seal: seal.clone() };
+    let both = wait(hsm.unseal_rows(key.clone(), vec![row(b"row 2", &seals[0]), row(b"row 2", &seals[1])])).unwrap();
     assert_eq!(both.iter().map(Option::is_some).collect::<Vec<_>>(), [false, true]);
     // A data key unwraps only under the KEK that wrapped it, and only if it is unmodified.
     let foreign = StrictKey { kek: kek(2), wrapped: key.wrapped.clone() };
@@ -115,28 +115,28 @@ pub fn rows_decrypt_only_with_their_own_key_and_aad<K: Kind>(dir: &Path) {
 }
 
 pub fn destroyed_or_discarded_data_keys_are_removed_from_all_sessions<K: Kind>(dir: &Path) {
-    let (token, hsm) = made::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))]);
-    let (key, stays) = (strict(&hsm, 1), strict(&hsm, 2));
+    let (token, hsm) = hsm_with_keys::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Wrapping(kek(2))]);
+    let (key, surviving_key) = (strict(&hsm, 1), strict(&hsm, 2));
     let seals = sealed(&hsm, &key, &[(b"a", b"x")]);
-    let kept = sealed(&hsm, &stays, &[(b"a", b"y")]);
+    let surviving_rows = sealed(&hsm, &surviving_key, &[(b"a", b"y")]);
     // Every worker has the key in a session of its own.
     for _ in 0..32 {
         opened(&hsm, &key, b"a", &seals[0]).unwrap();
     }
-    assert!(!secret_keys(&token.beside(), false).is_empty());
-    wait(hsm.forget_strict_keys()).unwrap();
-    assert_eq!(secret_keys(&token.beside(), false), []);
+    assert!(!secret_keys(&token.extra_session(), false).is_empty());
+    wait(hsm.evict_strict_keys()).unwrap();
+    assert_eq!(secret_keys(&token.extra_session(), false), []);
     assert_eq!(opened(&hsm, &key, b"a", &seals[0]).unwrap().unwrap(), b"x");
     for _ in 0..2 {
         wait(hsm.destroy_vault_key(VaultKey::Wrapping(kek(1)))).unwrap();
-        assert_eq!(secret_keys(&token.beside(), false), []);
+        assert_eq!(secret_keys(&token.extra_session(), false), []);
         for _ in 0..8 {
             let gone = opened(&hsm, &key, b"a", &seals[0]);
             assert!(matches!(gone, Err(HsmError::KeyNotFound { .. })), "{gone:?}");
         }
     }
     for _ in 0..8 {
-        assert_eq!(opened(&hsm, &stays, b"a", &kept[0]).unwrap().unwrap(), b"y");
+        assert_eq!(opened(&hsm, &surviving_key, b"a", &surviving_rows[0]).unwrap().unwrap(), b"y");
     }
     // More keys than a session keeps.
     let many: Vec<_> = (0..40).map(|_| strict(&hsm, 2)).collect();
@@ -147,12 +147,12 @@ pub fn destroyed_or_discarded_data_keys_are_removed_from_all_sessions<K: Kind>(d
 }
 
 pub fn s_4_4_token_domain_keys_are_single_purpose_and_not_extractable<K: Kind>(dir: &Path) {
-    let (token, hsm) = made::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Index(index(2))]);
+    let (token, hsm) = hsm_with_keys::<K>(dir, &[VaultKey::Wrapping(kek(1)), VaultKey::Index(index(2))]);
     let key = strict(&hsm, 1);
     sealed(&hsm, &key, &[(b"a", b"x")]);
-    let session = token.beside();
+    let session = token.extra_session();
     let of = |id: u8| session.find_objects(&[Attribute::Id(vec![id; 16])]).unwrap()[0];
-    let never = [
+    let protections = [
         Attribute::Sensitive(true),
         Attribute::Extractable(false),
         Attribute::Modifiable(false),
@@ -178,8 +178,8 @@ pub fn s_4_4_token_domain_keys_are_single_purpose_and_not_extractable<K: Kind>(d
         Attribute::AllowedMechanisms(vec![MechanismType::SHA256_HMAC]),
     ];
     for (object, own) in [(of(1), &wraps[..]), (of(2), &authenticates[..])] {
-        for wanted in never.iter().chain(own) {
-            assert_eq!(session.get_attributes(object, &[wanted.attribute_type()]).unwrap().first(), Some(wanted));
+        for expected in protections.iter().chain(own) {
+            assert_eq!(session.get_attributes(object, &[expected.attribute_type()]).unwrap().first(), Some(expected));
         }
         assert!(session.get_attributes(object, &[AttributeType::Value]).unwrap_or_default().is_empty());
         assert!(session.encrypt(&Mechanism::AesEcb, object, &[0; 16]).is_err());

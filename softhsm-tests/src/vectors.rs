@@ -1,7 +1,7 @@
 //! Checks the HSM's AES-GCM, with imported keys, against the test cases of the mode's authors (McGrew and Viega, "The
 //! Galois/Counter Mode of Operation", appendix B). Cases 13 to 16 are those with 256-bit keys and 96-bit IVs.
 
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
@@ -55,10 +55,10 @@ fn cases() -> [Case; 4] {
 }
 
 pub fn gcm_matches_the_mcgrew_viega_vectors<K: Kind>(dir: &Path) {
-    let token = Token::create::<K>(dir);
+    let token = TestHsm::create::<K>(dir);
     let context = cryptoki::context::Pkcs11::new(&token.real).unwrap();
     context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
-    let session = token.beside();
+    let session = token.extra_session();
     session.login(UserType::User, Some(&AuthPin::new(PIN.into()))).unwrap();
     for case in cases() {
         let template = [

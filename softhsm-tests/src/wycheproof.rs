@@ -35,39 +35,39 @@ pub struct Deviation {
 /// The module's verdicts on one set.
 struct Verdicts {
     set: &'static str,
-    seen: usize,
+    count: usize,
     /// The outcome of each vector that the module deviated from.
-    wrong: BTreeMap<usize, String>,
+    deviations: BTreeMap<usize, String>,
 }
 
 impl Verdicts {
-    fn on(set: &'static str) -> Self {
-        Self { set, seen: 0, wrong: BTreeMap::new() }
+    fn new(set: &'static str) -> Self {
+        Self { set, count: 0, deviations: BTreeMap::new() }
     }
 
     /// `outcome` is whether the module accepted the vector, or the error that it returned.
-    fn note(&mut self, test: usize, says: TestResult, outcome: Result<bool, cryptoki::error::Error>) {
-        self.seen += 1;
-        let taken = matches!(outcome, Ok(true));
-        let agrees = match says {
-            TestResult::Valid => taken,
-            TestResult::Invalid => !taken,
+    fn record(&mut self, test: usize, expected: TestResult, outcome: Result<bool, cryptoki::error::Error>) {
+        self.count += 1;
+        let accepted = matches!(outcome, Ok(true));
+        let agrees = match expected {
+            TestResult::Valid => accepted,
+            TestResult::Invalid => !accepted,
             TestResult::Acceptable => true,
         };
         if !agrees {
-            self.wrong.insert(test, format!("{says:?}, but the module says {outcome:?}"));
+            self.deviations.insert(test, format!("{expected:?}, but the module says {outcome:?}"));
         }
     }
 
     /// Compares the results with the module's known deviations.
     fn finish<K: Kind>(self) {
-        assert!(self.seen > 0, "{}: there are no vectors", self.set);
+        assert!(self.count > 0, "{}: there are no vectors", self.set);
         let listed = K::DEVIATIONS.iter().filter(|d| d.set == self.set).flat_map(|d| d.tests.iter().cloned().flatten());
         let listed: Vec<usize> = listed.collect();
-        let news: Vec<_> = self.wrong.iter().filter(|(test, _)| !listed.contains(test)).collect();
-        let gone: Vec<_> = listed.iter().filter(|test| !self.wrong.contains_key(test)).collect();
-        assert!(news.is_empty(), "{}: not listed as deviations: {news:#?}", self.set);
-        assert!(gone.is_empty(), "{}: no deviations any more: {gone:?}", self.set);
+        let unlisted: Vec<_> = self.deviations.iter().filter(|(test, _)| !listed.contains(test)).collect();
+        let obsolete: Vec<_> = listed.iter().filter(|test| !self.deviations.contains_key(test)).collect();
+        assert!(unlisted.is_empty(), "{}: not listed as deviations: {unlisted:#?}", self.set);
+        assert!(obsolete.is_empty(), "{}: no deviations any more: {obsolete:?}", self.set);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::{Approval, Digest, PersonName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, Digest, ApproverName, Reason, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::approval_service_client::ApprovalServiceClient;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
@@ -20,7 +20,7 @@ fn signed(approval: &Approval, with: &str) -> Envelope {
     approval.sign(&key_of(with))
 }
 
-async fn refused(client: &Client, envelope: &Envelope) -> (Reason, Code, String) {
+async fn error_details(client: &Client, envelope: &Envelope) -> (Reason, Code, String) {
     let error = client.submit_approval(envelope).await.expect_err("this must be refused");
     let refused = error.refused().unwrap_or_else(|| panic!("not typed: {error:?}"));
     (refused.reason, refused.code, refused.metadata.get("field").cloned().unwrap_or_default())
@@ -31,16 +31,16 @@ async fn s_2_2_13_only_an_eligible_approvers_signature_over_the_exact_request_co
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_board(&client).await;
-    let id = asked(&client, minute("one")).await.request_id();
-    let other = asked(&client, minute("two")).await.request_id();
-    holds(&cluster, 2, other, 0).await;
-    let shown = holds(&cluster, 2, id, 0).await;
+    let id = submit_pending(&client, board_message("one")).await.request_id();
+    let other = submit_pending(&client, board_message("two")).await.request_id();
+    wait_for_verdicts(&cluster, 2, other, 0).await;
+    let displayed = wait_for_verdicts(&cluster, 2, id, 0).await;
     let at = cluster.at(2);
-    let good = |person: &str| statement(&shown, person, Verdict::Approve);
+    let good = |approver: &str| build_verdict(&displayed, approver, Verdict::Approve);
     let elsewhere = Digest([9; 32]);
-    let soon = UnixMillis(shown.expires_at.0 - 8 * HOUR);
+    let soon = UnixMillis(displayed.expires_at.0 - 8 * HOUR);
     use {Code::*, Reason::*};
-    for (what, approval, with, expected) in [
+    for (description, approval, with, expected) in [
         ("of the initiator", good("carol"), "carol", (ApprovalInitiator, PermissionDenied, "")),
         ("of a person who is not asked", good("dora"), "dora", (NotAnApprover, PermissionDenied, "")),
         ("of nobody", good("erwin"), "stranger", (ApprovalSignature, Unauthenticated, "")),
@@ -77,7 +77,7 @@ async fn s_2_2_13_only_an_eligible_approvers_signature_over_the_exact_request_co
         ),
         (
             "that would count for two days",
-            Approval { expires_at: shown.expires_at.plus(48 * HOUR), ..good("alice") },
+            Approval { expires_at: displayed.expires_at.plus(48 * HOUR), ..good("alice") },
             "alice",
             (ApprovalExpired, FailedPrecondition, ""),
         ),
@@ -94,32 +94,32 @@ async fn s_2_2_13_only_an_eligible_approvers_signature_over_the_exact_request_co
             (RequestNotFound, NotFound, ""),
         ),
     ] {
-        let (reason, code, field) = refused(&at, &signed(&approval, with)).await;
-        assert_eq!((reason, code, field.as_str()), expected, "an approval {what}");
+        let (reason, code, field) = error_details(&at, &signed(&approval, with)).await;
+        assert_eq!((reason, code, field.as_str()), expected, "an approval {description}");
         assert!(reason.sentence().ends_with('.'));
     }
     let malformed = key_of("alice").seal(tally_domain::approval::APPROVAL_TYPE, b"\xff".to_vec());
-    assert_eq!(refused(&at, &malformed).await.0, Malformed);
+    assert_eq!(error_details(&at, &malformed).await.0, Malformed);
     let other_type = key_of("alice").seal(tally_domain::intent::PAYLOAD_TYPE, good("alice").to_bytes());
-    assert_eq!(refused(&at, &other_type).await.0, ApprovalSignature);
+    assert_eq!(error_details(&at, &other_type).await.0, ApprovalSignature);
     assert_eq!(at.summary(id).await.unwrap().said, [], "nothing of it counts");
 
     // An approver with two keys counts once, at the same node and at another.
     at.submit_approval(&signed(&good("alice"), "alice")).await.unwrap();
-    holds(&cluster, 0, id, 1).await;
+    wait_for_verdicts(&cluster, 0, id, 1).await;
     for i in [2, 0] {
-        assert_eq!(refused(&cluster.at(i), &signed(&good("alice"), "alice-2")).await.0, AlreadyApproved);
+        assert_eq!(error_details(&cluster.at(i), &signed(&good("alice"), "alice-2")).await.0, AlreadyApproved);
         let state = cluster.at(i).request(id).await.unwrap().state;
         assert!(matches!(state, RequestState::AwaitingApproval(Some(p)) if p.said.len() == 1));
     }
     assert_eq!(at.summary(id).await.unwrap().needs[0][0].missing, [("treasury".to_owned(), 1)]);
     // Rejections from ineligible approvers are refused.
-    let no = |person: &str| statement(&shown, person, Verdict::Reject);
-    assert_eq!(refused(&at, &signed(&no("dora"), "dora")).await.0, NotAnApprover);
-    assert_eq!(refused(&at, &signed(&no("carol"), "carol")).await.0, ApprovalInitiator);
+    let no = |approver: &str| build_verdict(&displayed, approver, Verdict::Reject);
+    assert_eq!(error_details(&at, &signed(&no("dora"), "dora")).await.0, NotAnApprover);
+    assert_eq!(error_details(&at, &signed(&no("carol"), "carol")).await.0, ApprovalInitiator);
 }
 
-fn wire(e: &Envelope) -> v1::Envelope {
+fn to_proto(e: &Envelope) -> v1::Envelope {
     let signature = |s: &tally_domain::dsse::Signature| v1::EnvelopeSignature {
         key_id: s.key_id.clone(),
         signature: s.signature.clone(),
@@ -136,19 +136,19 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_board(&client).await;
-    let intent = asked(&client, minute("one")).await;
+    let intent = submit_pending(&client, board_message("one")).await;
     let id = intent.request_id();
-    let shown = holds(&cluster, 1, id, 0).await;
-    let good = |person: &str| statement(&shown, person, Verdict::Approve);
+    let displayed = wait_for_verdicts(&cluster, 1, id, 0).await;
+    let good = |approver: &str| build_verdict(&displayed, approver, Verdict::Approve);
     let (alice, alice_2, bob) =
         (signed(&good("alice"), "alice"), signed(&good("alice"), "alice-2"), signed(&good("bob"), "bob"));
     let forged = signed(&good("bob"), "stranger");
     let initiator = signed(&good("carol"), "carol");
     let stale = signed(&Approval { bundle: Digest([9; 32]), ..good("bob") }, "bob");
-    let rejection = signed(&statement(&shown, "bob", Verdict::Reject), "bob");
-    let bundle = shown.bundle;
+    let rejection = signed(&build_verdict(&displayed, "bob", Verdict::Reject), "bob");
+    let bundle = displayed.bundle;
     let mut service = PeerServiceClient::new(raw::as_node(&cluster, 0, 1).await);
-    for (what, said, expected) in [
+    for (description, reported, expected) in [
         ("none", vec![], Reason::ApprovalsRequired),
         ("one", vec![&alice], Reason::ApprovalsRequired),
         ("one person twice", vec![&alice, &alice_2], Reason::AlreadyApproved),
@@ -162,42 +162,42 @@ async fn s_2_2_13_leader_cannot_misrepresent_approvals() {
     ] {
         let request = v1::ProposeSignRequest {
             session: vec![7; 16],
-            intent: Some(wire(intent.envelope())),
+            intent: Some(to_proto(intent.envelope())),
             attempt: 1,
             signers: vec![1, 2],
             bundle_digest: bundle.0.to_vec(),
-            approvals: said.into_iter().map(wire).collect(),
+            approvals: reported.into_iter().map(to_proto).collect(),
             ..Default::default()
         };
-        assert_eq!(raw::typed(service.propose_sign(request).await).1, expected, "{what}");
+        assert_eq!(raw::reason_and_code(service.propose_sign(request).await).1, expected, "{description}");
         let state = cluster.at(1).request(id).await.unwrap().state;
-        assert!(matches!(state, RequestState::AwaitingApproval(_)), "{what}: {state:?}");
+        assert!(matches!(state, RequestState::AwaitingApproval(_)), "{description}: {state:?}");
     }
     // A leader cannot exhaust the attempt numbers either.
     for attempt in [0, 1_000_001, u32::MAX] {
         let request = v1::ProposeSignRequest {
             session: vec![7; 16],
-            intent: Some(wire(intent.envelope())),
+            intent: Some(to_proto(intent.envelope())),
             attempt,
             signers: vec![1, 2],
             bundle_digest: bundle.0.to_vec(),
             ..Default::default()
         };
-        assert_eq!(raw::typed(service.propose_sign(request).await).1, Reason::ParameterRange, "{attempt}");
+        assert_eq!(raw::reason_and_code(service.propose_sign(request).await).1, Reason::ParameterRange, "{attempt}");
     }
     // Approvals from a peer are verified like those from a client.
-    let told = |said: Vec<&Envelope>| v1::AnnounceApprovalRequest {
-        intent: Some(wire(intent.envelope())),
+    let is_known = |reported: Vec<&Envelope>| v1::AnnounceApprovalRequest {
+        intent: Some(to_proto(intent.envelope())),
         owner: "node-1".into(),
-        said: said.into_iter().map(wire).collect(),
+        said: reported.into_iter().map(to_proto).collect(),
         cancelled: None,
     };
-    service.announce_approval(told(vec![&forged, &initiator, &stale])).await.unwrap();
+    service.announce_approval(is_known(vec![&forged, &initiator, &stale])).await.unwrap();
     assert_eq!(cluster.at(1).summary(id).await.unwrap().said, []);
-    let too_many = told(vec![&alice; 65]);
-    assert_eq!(raw::typed(service.announce_approval(too_many).await).1, Reason::ProtocolViolation);
-    service.announce_approval(told(vec![&alice, &forged])).await.unwrap();
-    assert_eq!(holds(&cluster, 2, id, 1).await.said[0].person, PersonName::parse("alice").unwrap());
+    let too_many = is_known(vec![&alice; 65]);
+    assert_eq!(raw::reason_and_code(service.announce_approval(too_many).await).1, Reason::ProtocolViolation);
+    service.announce_approval(is_known(vec![&alice, &forged])).await.unwrap();
+    assert_eq!(wait_for_verdicts(&cluster, 2, id, 1).await.said[0].person, ApproverName::parse("alice").unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -208,7 +208,7 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     create_fast(&client).await;
     // The policy requires no approval here, so a long validity period is refused.
     let id = RequestId([77; 16]);
-    let long = || say("long").request_id(id);
+    let long = || message_params("long").request_id(id);
     assert_eq!(reason(sign(&client, long().valid_for(HOUR)).await), Reason::ValidityTooLong);
     assert_eq!(client.request(id).await.unwrap().state, RequestState::Refused("VALIDITY_TOO_LONG".into()));
     // The request ID can be reused with a shorter validity, and is then bound to that intent.
@@ -216,33 +216,33 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
     client.sign(&short).await.unwrap();
     assert_eq!(client.request(id).await.unwrap().intent_digest, content_digest(short.envelope()));
     assert_eq!(reason(sign(&client, long().valid_for(HOUR)).await), Reason::RequestIdConflict);
-    assert_eq!(reason(sign(&client, minute("a day").valid_for(24 * HOUR)).await), Reason::ApprovalsRequired);
+    assert_eq!(reason(sign(&client, board_message("a day").valid_for(24 * HOUR)).await), Reason::ApprovalsRequired);
     for more in [25 * HOUR, u64::MAX] {
-        assert_eq!(reason(sign(&client, minute("too long").valid_for(more)).await), Reason::ValidityTooLong);
+        assert_eq!(reason(sign(&client, board_message("too long").valid_for(more)).await), Reason::ValidityTooLong);
     }
     // An unauthorized client is denied, regardless of approvals.
     let reader = cluster.client("reader");
-    let denied = reader.seal(minute("not yours")).unwrap();
+    let denied = reader.seal(board_message("not yours")).unwrap();
     assert_eq!(reason(reader.sign(&denied).await), Reason::PolicyDenied);
     assert_eq!(reason(client.summary(denied.request_id()).await), Reason::NotWaiting);
     // A request that is permitted outright is never pending.
-    let intent = client.seal(say("short")).unwrap();
+    let intent = client.seal(message_params("short")).unwrap();
     client.sign(&intent).await.unwrap();
     assert_eq!(reason(client.summary(intent.request_id()).await), Reason::NotWaiting);
     let unknown = ApprovalServiceClient::new(raw::as_client(&cluster, 0).await)
         .get_summary(v1::GetSummaryRequest { tenant: TENANT.into(), request_id: vec![1; 16] })
         .await;
-    assert_eq!(raw::typed(unknown), (Code::NotFound, Reason::RequestNotFound));
+    assert_eq!(raw::reason_and_code(unknown), (Code::NotFound, Reason::RequestNotFound));
     let elsewhere = ApprovalServiceClient::new(raw::as_client(&cluster, 0).await)
         .list_pending(v1::ListPendingRequest { tenant: "other".into(), ended: true })
         .await;
-    assert_eq!(raw::typed(elsewhere), (Code::PermissionDenied, Reason::Acl));
+    assert_eq!(raw::reason_and_code(elsewhere), (Code::PermissionDenied, Reason::Acl));
     // Pending requests expire.
-    let brief = asked(&client, minute("brief").valid_for(LONG_S * 1_000)).await;
-    let taken_back = asked(&client, minute("taken back").valid_for(LONG_S * 1_000)).await;
+    let brief = submit_pending(&client, board_message("brief").valid_for(LONG_S * 1_000)).await;
+    let taken_back = submit_pending(&client, board_message("taken back").valid_for(LONG_S * 1_000)).await;
     client.cancel_request(taken_back.request_id()).await.unwrap();
     for i in 0..3 {
-        holds(&cluster, i, brief.request_id(), 0).await;
+        wait_for_verdicts(&cluster, i, brief.request_id(), 0).await;
     }
     restart_ahead(&mut cluster, AHEAD_MS).await;
     let expired = async |c: Client| match c.request(brief.request_id()).await.ok()?.state {
@@ -250,7 +250,7 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
         _ => None,
     };
     for i in 0..3 {
-        until(&cluster, i, "it must expire", expired).await;
+        poll_request(&cluster, i, "it must expire", expired).await;
         assert_eq!(reason(cluster.at(i).summary(brief.request_id()).await), Reason::Expired);
         let is_brief = |p: &tally_client::PendingInfo| p.request_id == brief.request_id();
         assert!(!cluster.at(i).pending().await.unwrap().iter().any(is_brief));
@@ -258,9 +258,9 @@ async fn only_requests_that_need_approval_are_pending_and_for_at_most_a_day() {
         assert_eq!(all.iter().find(|p| is_brief(p)).map(|p| p.state.as_str()), Some("expired"));
         let cancelled = async |c: Client| {
             let all = c.pending_and_ended().await.ok()?;
-            let told = all.into_iter().find(|p| p.request_id == taken_back.request_id())?;
-            (told.state == "cancelled").then_some(())
+            let reported = all.into_iter().find(|p| p.request_id == taken_back.request_id())?;
+            (reported.state == "cancelled").then_some(())
         };
-        until(&cluster, i, "what was taken back did not expire", cancelled).await;
+        poll_request(&cluster, i, "what was taken back did not expire", cancelled).await;
     }
 }

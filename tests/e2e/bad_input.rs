@@ -3,7 +3,7 @@
 use crate::harness::certs::Authority;
 use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
 use crate::harness::orders::*;
-use crate::harness::raw::{self, typed};
+use crate::harness::raw::{self, reason_and_code};
 use prost::Message as _;
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;
 use tally_domain::{
@@ -109,18 +109,18 @@ async fn invalid_intents_are_refused_with_the_right_reason() {
     ];
     for (intent, reason, code) in cases {
         let outcome = raw::sign(channel.clone(), raw::signed(&cluster, &intent)).await;
-        assert_eq!(typed(outcome), (code, reason), "{intent:?}");
+        assert_eq!(reason_and_code(outcome), (code, reason), "{intent:?}");
     }
 
     // A client in no group, using its own certificate, is denied by the policy.
     let reader = raw::connect(&cluster, 0, &cluster.clients["reader"].tls).await.unwrap();
     let intent = Intent { client: ClientId::parse("reader").unwrap(), ..transaction(20, good.clone()) };
-    let denied = typed(raw::sign(reader.clone(), raw::signed(&cluster, &intent)).await);
+    let denied = reason_and_code(raw::sign(reader.clone(), raw::signed(&cluster, &intent)).await);
     assert_eq!(denied, (Code::PermissionDenied, Reason::PolicyDenied));
 
     // The ID of a refused request cannot be reused for another intent.
     let reused = raw::sign(channel.clone(), raw::signed(&cluster, &transaction(18, good))).await;
-    assert_eq!(typed(reused), (Code::AlreadyExists, Reason::RequestIdConflict));
+    assert_eq!(reason_and_code(reused), (Code::AlreadyExists, Reason::RequestIdConflict));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -134,19 +134,19 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     let mut stolen = raw::signed(&cluster, &message(1));
     let payload = stolen.payload.clone();
     stolen.signatures = raw::envelope(&cluster, "reader", payload).signatures;
-    assert_eq!(typed(raw::sign(channel.clone(), stolen).await), unauthenticated(Reason::IntentSignature));
+    assert_eq!(reason_and_code(raw::sign(channel.clone(), stolen).await), unauthenticated(Reason::IntentSignature));
 
     // A captured intent, under another client's certificate.
     let reader = raw::connect(&cluster, 0, &cluster.clients["reader"].tls).await.unwrap();
     let captured = raw::signed(&cluster, &message(2));
-    assert_eq!(typed(raw::sign(reader, captured).await), unauthenticated(Reason::UnknownClient));
+    assert_eq!(reason_and_code(raw::sign(reader, captured).await), unauthenticated(Reason::UnknownClient));
 
     // Certificates from our CA: one with a name that is not in the roster, and one with the right name but another key.
     for name in ["nobody", "payouts-1"] {
         let unknown = cluster.authority.issue(&format!("spiffe://{CLUSTER}/client/{name}"));
         let channel = raw::connect(&cluster, 0, &unknown).await.unwrap();
         let outcome = raw::sign(channel, raw::signed(&cluster, &message(3))).await;
-        assert_eq!(typed(outcome), unauthenticated(Reason::UnknownClient), "{name}");
+        assert_eq!(reason_and_code(outcome), unauthenticated(Reason::UnknownClient), "{name}");
     }
 
     // A certificate from another CA is rejected before any call is handled.
@@ -168,19 +168,19 @@ async fn a_stolen_certificate_or_a_tampered_intent_signs_nothing() {
     for i in 0..good.payload.len() {
         let mut bad = good.clone();
         bad.payload[i] ^= 1;
-        typed(raw::sign(channel.clone(), bad).await);
+        reason_and_code(raw::sign(channel.clone(), bad).await);
     }
     for i in 0..good.signatures[0].signature.len() {
         let mut bad = good.clone();
         bad.signatures[0].signature[i] ^= 1;
-        assert_eq!(typed(raw::sign(channel.clone(), bad).await).1, Reason::IntentSignature);
+        assert_eq!(reason_and_code(raw::sign(channel.clone(), bad).await).1, Reason::IntentSignature);
     }
     let mut other_type = good.clone();
     other_type.payload_type.push('x');
-    assert_eq!(typed(raw::sign(channel.clone(), other_type).await).1, Reason::IntentSignature);
+    assert_eq!(reason_and_code(raw::sign(channel.clone(), other_type).await).1, Reason::IntentSignature);
     let mut no_signature = good.clone();
     no_signature.signatures.clear();
-    assert_eq!(typed(raw::sign(channel.clone(), no_signature).await).1, Reason::IntentSignature);
+    assert_eq!(reason_and_code(raw::sign(channel.clone(), no_signature).await).1, Reason::IntentSignature);
 
     // A replay returns a byte-identical response, and no second signature is made.
     let first = raw::sign(channel.clone(), good.clone()).await.unwrap();
@@ -205,24 +205,24 @@ async fn malformed_or_oversized_bodies_get_a_typed_error() {
     let path = http::uri::PathAndQuery::from_static("/tally.v1.SigningService/Sign");
     let codec = tonic_prost::ProstCodec::<Garbled, v1::SignResponse>::default();
     let garbled = grpc.unary(tonic::Request::new(Garbled { intent: 7 }), path, codec).await;
-    assert_eq!(typed(garbled), (Code::InvalidArgument, Reason::Malformed));
+    assert_eq!(reason_and_code(garbled), (Code::InvalidArgument, Reason::Malformed));
 
     // A signed intent with an unknown field, a payload that is not protobuf, and a missing intent.
     let mut unknown = message(1).to_bytes();
     unknown.extend_from_slice(&[0x98, 0x06, 0x01]);
     for payload in [unknown, b"not protobuf".to_vec()] {
         let outcome = raw::sign(channel.clone(), raw::envelope(&cluster, "payouts-1", payload)).await;
-        assert_eq!(typed(outcome), (Code::InvalidArgument, Reason::Malformed));
+        assert_eq!(reason_and_code(outcome), (Code::InvalidArgument, Reason::Malformed));
     }
     let mut service = v1::signing_service_client::SigningServiceClient::new(channel.clone());
     let empty = service.sign(v1::SignRequest { intent: None }).await;
-    assert_eq!(typed(empty), (Code::InvalidArgument, Reason::Malformed));
+    assert_eq!(reason_and_code(empty), (Code::InvalidArgument, Reason::Malformed));
 
     // Over the limit of an intent, and over the limit of any message.
     for size in [70_000, 600_000] {
         let mut big = message(2);
         big.content = vec![b'x'; size];
         let outcome = raw::sign(channel.clone(), raw::signed(&cluster, &big)).await;
-        assert_eq!(typed(outcome), (Code::InvalidArgument, Reason::Oversized), "{size}");
+        assert_eq!(reason_and_code(outcome), (Code::InvalidArgument, Reason::Oversized), "{size}");
     }
 }

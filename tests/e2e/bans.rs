@@ -27,7 +27,7 @@ impl Pair {
         let (silent, cheat, full, dies) = (file(1, "silent"), file(1, "cheat"), file(0, "full"), file(0, "dies"));
         let mut pair = Self { cluster, silent, cheat, full, dies };
         (0..3).for_each(|i| pair.launch(i));
-        pair.cluster.all_serving().await;
+        pair.cluster.wait_all_serving().await;
         create_hot(&pair.cluster.client("payouts-1")).await;
         pair.cluster.stop(2);
         pair
@@ -45,7 +45,7 @@ impl Pair {
     /// Starts a node that is down, and waits until it serves.
     pub async fn start_node(&mut self, i: usize) {
         self.launch(i);
-        self.cluster.serving(i).await;
+        self.cluster.wait_serving(i).await;
     }
 
     pub async fn status(&self, i: usize) -> NodeInfo {
@@ -54,7 +54,7 @@ impl Pair {
 }
 
 /// Sends node `i` one concurrent signing request for each nonce. Each task returns whether its request was signed.
-pub fn ask(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
+pub fn spawn_requests(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
     let call = |nonce| {
         let client = cluster.at(i);
         async move { sign(&client, pay(nonce, 1)).await.is_ok() }
@@ -63,8 +63,8 @@ pub fn ask(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSet<bool> {
 }
 
 /// Returns the number of session messages that a node has received.
-fn taken(cluster: &Cluster, i: usize) -> f64 {
-    let numbers = watch::shown(cluster, i);
+fn messages_received(cluster: &Cluster, i: usize) -> f64 {
+    let numbers = watch::node_metrics(cluster, i);
     let of = |line: &str| line.starts_with("tally_calls_total{method=\"Deliver\"");
     let counts = numbers.lines().filter(|line| of(line)).filter_map(|line| line.rsplit(' ').next());
     counts.map(|count| count.parse::<f64>().unwrap()).sum()
@@ -75,40 +75,40 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     let mut pair = Pair::start(Cluster::prepare(3)).await;
     // These sessions stay open, because the second node sends nothing in them.
     std::fs::write(&pair.silent, "hello").unwrap();
-    let open = [ask(&pair.cluster, 0, 0..8), ask(&pair.cluster, 1, 8..16)];
-    let are_open = async || (0..2).all(|i| watch::number(&pair.cluster, i, "tally_sessions") >= 16.0);
+    let open = [spawn_requests(&pair.cluster, 0, 0..8), spawn_requests(&pair.cluster, 1, 8..16)];
+    let are_open = async || (0..2).all(|i| watch::metric_value(&pair.cluster, i, "tally_sessions") >= 16.0);
     wait_until("both nodes have 16 sessions open", are_open).await;
 
     // The ban cannot be written to disk, but is still enforced.
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
     std::fs::write(&pair.silent, "").unwrap();
-    let last = ask(&pair.cluster, 1, 1_000..1_001);
+    let last = spawn_requests(&pair.cluster, 1, 1_000..1_001);
     wait_until("the second node is banned", async || !pair.status(0).await.bans.is_empty()).await;
-    let before = taken(&pair.cluster, 1);
+    let before = messages_received(&pair.cluster, 1);
     for calls in open.into_iter().chain([last]) {
         assert!(!calls.join_all().await.contains(&true), "a signature with a banned peer");
     }
-    assert_eq!(taken(&pair.cluster, 1), before, "the banned peer was sent more messages");
+    assert_eq!(messages_received(&pair.cluster, 1), before, "the banned peer was sent more messages");
     let bans = pair.status(0).await.bans;
     assert!(bans.len() == 1 && bans[0].node.as_str() == "node-2" && bans[0].key == key("hot"), "{bans:?}");
 
     // The ban is written as soon as possible, and survives a restart. Other nodes are notified, but impose no ban of
     // their own.
-    let written = pair.cluster.hold(0, "ban.after");
+    let written = pair.cluster.pause_at(0, "ban.after");
     std::fs::remove_file(&pair.full).unwrap();
     std::fs::remove_file(&pair.cheat).unwrap();
-    written.reached().await;
+    written.wait_reached().await;
     pair.cluster.kill(0);
     drop(written);
     pair.launch(0);
     pair.launch(2);
-    pair.cluster.all_serving().await;
+    pair.cluster.wait_all_serving().await;
     assert_eq!(pair.status(0).await.bans, bans);
-    let has_heard = async || Some(pair.status(2).await).filter(|status| !status.suspicions.heard_bans.is_empty());
-    let third = wait_for("the third node hears of the ban", has_heard).await;
-    let heard = &third.suspicions.heard_bans[0];
-    assert!(heard.by.as_str() == "node-1" && heard.node.as_str() == "node-2" && third.bans.is_empty(), "{heard:?}");
+    let has_received = async || Some(pair.status(2).await).filter(|status| !status.suspicions.heard_bans.is_empty());
+    let third = wait_for("the third node hears of the ban", has_received).await;
+    let received = &third.suspicions.heard_bans[0];
+    assert!(received.by.as_str() == "node-1" && received.node.as_str() == "node-2" && third.bans.is_empty(), "{received:?}");
     sign(&pair.cluster.at(0), pay(2_000, 1)).await.unwrap();
 
     // An operator can lift it, at their own node.
@@ -123,5 +123,5 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     pair.start_node(0).await;
     assert!(pair.status(0).await.bans.is_empty());
     sign(&pair.cluster.at(0), pay(3_000, 1)).await.unwrap();
-    sinks::assert_told(&pair.cluster, 0, &["node.banned", "node.unbanned", "request.failed"]).await;
+    sinks::assert_emitted(&pair.cluster, 0, &["node.banned", "node.unbanned", "request.failed"]).await;
 }

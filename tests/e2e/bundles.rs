@@ -14,21 +14,21 @@ async fn bundle_mismatch_error_names_both_digests_and_other_nodes_continue() {
     for file in ["bundle.toml", "assets.toml", "roster.toml", "policy.cedar", "groups.toml", "lists/vendors.txt"] {
         std::fs::copy(common.join(file), own.join(file)).unwrap();
     }
-    let looser = std::fs::read_to_string(own.join("policy.cedar")).unwrap().replace("\"1000\"", "\"9000\"");
-    std::fs::write(own.join("policy.cedar"), looser).unwrap();
+    let permissive = std::fs::read_to_string(own.join("policy.cedar")).unwrap().replace("\"1000\"", "\"9000\"");
+    std::fs::write(own.join("policy.cedar"), permissive).unwrap();
     let config = cluster.nodes[2].dir.join("node.toml");
     let text = std::fs::read_to_string(&config).unwrap().replace("\"../policy\"", "\"policy\"");
     std::fs::write(&config, text).unwrap();
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
+    cluster.wait_serving(2).await;
 
     let digest = |dir: &std::path::Path| tally_node::load_bundle(dir).unwrap().digest().to_string();
-    let refused = sign(&cluster.at(2), say("no")).await.unwrap_err();
+    let refused = sign(&cluster.at(2), message_params("no")).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!(refused.reason, Reason::BundleMismatch);
     assert_eq!((&refused.metadata["ours"], &refused.metadata["theirs"]), (&digest(&common), &digest(&own)));
 
     for i in 0..6 {
-        sign(&cluster.at(i % 2), say(&format!("yes {i}"))).await.unwrap();
+        sign(&cluster.at(i % 2), message_params(&format!("yes {i}"))).await.unwrap();
     }
 }

@@ -1,12 +1,12 @@
 //! Checks that secrets do not leak (S-3.1, S-4.5). Shares, the combined key, nonces, PINs, private keys and data keys
 //! must not appear in any log, metric, trace, error or database of a node, as bytes, hex or Base64.
 
-use crate::harness::cards::{CANARY, hybrid, make_domain, spec, tokenize};
+use crate::harness::cards::{CANARY, hybrid, create_domain, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::json_rpc;
 use crate::harness::orders::*;
 use crate::harness::programs;
-use crate::harness::secrets::{Secrets, written};
+use crate::harness::secrets::{Secrets, encodings};
 use crate::harness::vault::*;
 use crate::harness::watch::*;
 use base64::Engine as _;
@@ -30,15 +30,15 @@ async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -
     let store = tally_store::SqliteStore::open(&node.dir.join("data/tally.db")).unwrap();
     let row = store.key(&key(name)).unwrap().unwrap();
     let record = KeyRecord::from_bytes(&row.record).unwrap();
-    secrets.publish(&row.record);
-    secrets.publish(&row.certificate.unwrap());
+    secrets.mark_public(&row.record);
+    secrets.mark_public(&row.certificate.unwrap());
     let hsm = RemoteHsm::connect(RemoteConfig {
         program: programs::path("hsmd"),
-        env: BTreeMap::from([(node.token.env.0.to_owned(), node.token.env.1.clone())]),
-        module: node.token.module.clone(),
-        token_label: node.token.label.clone(),
-        token_serial: Some(node.token.serial.clone()),
-        pin: PinSource::File(node.token.pin_file.clone()),
+        env: BTreeMap::from([(node.hsm.env.0.to_owned(), node.hsm.env.1.clone())]),
+        module: node.hsm.module.clone(),
+        token_label: node.hsm.label.clone(),
+        token_serial: Some(node.hsm.serial.clone()),
+        pin: PinSource::File(node.hsm.pin_file.clone()),
         workers: 1,
         deadline: Duration::from_secs(10),
         role: Role::Only,
@@ -51,7 +51,7 @@ async fn share(cluster: &Cluster, i: usize, name: &str, secrets: &mut Secrets) -
     .unwrap();
     let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
     let me = NodeName::parse(&node.name).unwrap();
-    let plain = hsm.open(id, record.share_aad(&me).0.to_vec(), row.sealed_share).await.unwrap();
+    let plain = hsm.unseal(id, record.share_aad(&me).0.to_vec(), row.sealed_share).await.unwrap();
     (record, plain.expose().to_vec())
 }
 
@@ -71,21 +71,21 @@ fn secret_of(share: &[u8], public: &[u8]) -> Scalar {
 }
 
 /// Adds secrets to search for: all shares, the combined key (which no node ever has), and the nonce of a signature.
-async fn plant_keys(cluster: &Cluster, signed: &Signed, secrets: &mut Secrets) {
+async fn register_key_secrets(cluster: &Cluster, signed: &Signed, secrets: &mut Secrets) {
     let mut shares = Vec::new();
     for i in 0..3 {
         for name in ["fast", "hot"] {
             let (record, plain) = share(cluster, i, name, secrets).await;
             assert!(plain.len() > 64);
-            secrets.plant(&plain);
+            secrets.register(&plain);
             if name == "hot" {
                 let party = record.party(&NodeName::parse(&cluster.nodes[i].name).unwrap()).unwrap().get();
                 let public = &record.public_shares[usize::from(party) - 1];
                 let secret = secret_of(&plain, public);
-                secrets.plant_number(&secret.to_repr());
+                secrets.register_number(&secret.to_repr());
                 shares.push((Scalar::from(u64::from(party)), secret));
                 for public in record.public_shares.iter().chain([&record.public_key]) {
-                    secrets.publish(public);
+                    secrets.mark_public(public);
                 }
             }
         }
@@ -98,7 +98,7 @@ async fn plant_keys(cluster: &Cluster, signed: &Signed, secrets: &mut Secrets) {
     let point = (ProjectivePoint::GENERATOR * nonce).to_affine();
     use k256::elliptic_curve::point::AffineCoordinates as _;
     assert_eq!(point.x().as_slice(), &signed.signature[..32], "this is the nonce");
-    [whole, nonce, -nonce].iter().for_each(|secret| secrets.plant_number(&secret.to_repr()));
+    [whole, nonce, -nonce].iter().for_each(|secret| secrets.register_number(&secret.to_repr()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,9 +106,9 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
     cluster.production_timings();
-    (0..3).for_each(|i| watch(&cluster, i, &endpoint));
+    (0..3).for_each(|i| enable_traces(&cluster, i, &endpoint));
     // Give one node a client's intent key.
-    json_rpc::provide(&cluster, 0, 1, "{ key = \"hot\" }");
+    json_rpc::configure_endpoint(&cluster, 0, 1, "{ key = \"hot\" }");
     for node in &cluster.nodes {
         // Enable the most verbose logging for the nodes' own code.
         let file = node.dir.join("node.toml");
@@ -118,26 +118,26 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
         std::fs::write(&file, text.replace("level = \"info\"", &format!("level = \"debug{level}\""))).unwrap();
     }
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let ports: Vec<u16> = (0..3).map(|i| port(&cluster, i)).collect();
     let client = cluster.at(0);
     create_fast(&client).await;
     create_hot(&client).await;
     create_kek(&client, "vault", 0).await.unwrap();
     let mut secrets = Secrets::default();
-    secrets.plant(draw(&client, "vault", 32, true).await.unwrap().plaintext.unwrap().expose());
-    secrets.plant_text("the PIN", PIN);
-    secrets.plant_text("a card number", CANARY);
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    secrets.register(generate_data_key(&client, "vault", 32, true).await.unwrap().plaintext.unwrap().expose());
+    secrets.register_text("the PIN", PIN);
+    secrets.register_text("a card number", CANARY);
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     tokenize(&client, "cards", CANARY).await.unwrap();
     let signed = sign(&client, pay(0, 250)).await.unwrap();
-    sign(&client, say("quietly")).await.unwrap();
+    sign(&client, message_params("quietly")).await.unwrap();
     let mut errors = format!("{:?}", sign(&client, pay(1, 5_000)).await.unwrap_err());
-    cluster.freeze(1, true);
-    cluster.freeze(2, true);
+    cluster.set_paused(1, true);
+    cluster.set_paused(2, true);
     errors += &format!("{:?}", sign(&client, pay(2, 250)).await.unwrap_err());
-    cluster.freeze(1, false);
-    cluster.freeze(2, false);
+    cluster.set_paused(1, false);
+    cluster.set_paused(2, false);
 
     let mut places: Vec<(String, Vec<u8>)> = vec![("an error".into(), errors.into_bytes())];
     places.extend(ports.iter().map(|port| ("metrics".into(), metrics(*port).into_bytes())));
@@ -157,42 +157,42 @@ async fn s_3_1_no_secret_is_in_a_log_metric_trace_error_or_database() {
             places.push((file.display().to_string(), std::fs::read(file).unwrap()));
         }
         let pem = node.tls.key.lines().filter(|line| !line.starts_with('-')).collect::<String>();
-        secrets.plant(&base64::engine::general_purpose::STANDARD.decode(pem).unwrap());
+        secrets.register(&base64::engine::general_purpose::STANDARD.decode(pem).unwrap());
     }
     // All its bytes are equal, so it is searched for as text instead of by byte windows.
     let intent_key = String::from_utf8(cluster.clients["payouts-1"].seed.to_vec()).unwrap();
-    secrets.plant_text("an intent key", &intent_key);
-    let sought = |what: &str| places.iter().filter(|(name, place)| name.contains(what) && place.len() > 500).count();
+    secrets.register_text("an intent key", &intent_key);
+    let sought = |description: &str| places.iter().filter(|(name, place)| name.contains(description) && place.len() > 500).count();
     assert_eq!(["metrics", "a trace", "log", "tally.db"].map(sought), [3, 1, 3, 3], "there is too little to look at");
 
-    plant_keys(&cluster, &signed, &mut secrets).await;
-    leaks_would_be_found(&cluster, &collector, &secrets).await;
-    for (what, place) in &places {
-        secrets.would_be_found_in(what, place);
-        assert_eq!(secrets.found_in(place), None, "in {what}");
+    register_key_secrets(&cluster, &signed, &mut secrets).await;
+    assert_leaks_are_detected(&cluster, &collector, &secrets).await;
+    for (description, place) in &places {
+        secrets.assert_detectable_in(description, place);
+        assert_eq!(secrets.find_in(place), None, "in {description}");
     }
 }
 
 /// A positive control: the search must find a secret written to a row through the database engine, or to a span through
 /// the exporter's protocol.
-async fn leaks_would_be_found(cluster: &Cluster, collector: &Collector, secrets: &Secrets) {
+async fn assert_leaks_are_detected(cluster: &Cluster, collector: &Collector, secrets: &Secrets) {
     let (at, secret) = (cluster.dir.path().join("leaking.db"), secrets.sample());
     std::fs::copy(cluster.nodes[0].dir.join("data/tally.db"), &at).unwrap();
-    for form in written(secret) {
+    for form in encodings(secret) {
         let leaking = rusqlite::Connection::open(&at).unwrap();
         leaking.execute("CREATE TABLE leak (kept)", []).unwrap();
         leaking.execute("INSERT INTO leak VALUES (?1)", [&form]).unwrap();
         drop(leaking);
-        let kept = std::fs::read(&at).unwrap();
-        assert!(secrets.found_in(&kept).is_some(), "a secret in a row would not be found");
+        let original = std::fs::read(&at).unwrap();
+        assert!(secrets.find_in(&original).is_some(), "a secret in a row would not be found");
         let leaking = rusqlite::Connection::open(&at).unwrap();
         leaking.execute("DROP TABLE leak", []).unwrap();
         leaking.execute("VACUUM", []).unwrap();
     }
     let before = collector.bytes().len();
-    collector.take(Span { name: format!("{secret:?}"), ..Span::default() }).await;
+    collector.inject(Span { name: format!("{secret:?}"), ..Span::default() }).await;
     let span = &collector.bytes()[before..];
-    assert!(secrets.found_in(span).is_some(), "a secret in a span would not be found");
+    assert!(secrets.find_in(span).is_some(), "a secret in a span would not be found");
 }
 
 /// Returns the private writable memory of a process, or `None` if the caller may not read it.
@@ -203,9 +203,9 @@ fn memory(process: u32) -> Option<Vec<u8>> {
     for line in maps.lines().filter(|line| line.contains(" rw-p ")) {
         let (from, to) = line.split_whitespace().next()?.split_once('-')?;
         let (from, to) = (u64::from_str_radix(from, 16).ok()?, u64::from_str_radix(to, 16).ok()?);
-        let mut piece = vec![0; usize::try_from(to - from).ok()?];
-        let read = memory.read_at(&mut piece, from).unwrap_or(0);
-        all.extend_from_slice(&piece[..read]);
+        let mut chunk = vec![0; usize::try_from(to - from).ok()?];
+        let read = memory.read_at(&mut chunk, from).unwrap_or(0);
+        all.extend_from_slice(&chunk[..read]);
     }
     Some(all)
 }
@@ -223,7 +223,7 @@ async fn s_3_1_node_and_hsm_process_leave_no_core_dump_on_a_crash() {
     println!("another process that crashes leaves a core here: {}", other.core_dumped());
     let client = cluster.at(0);
     create_fast(&client).await;
-    sign(&client, say("with a share in memory")).await.unwrap();
+    sign(&client, message_params("with a share in memory")).await.unwrap();
 
     let process = client.node().await.unwrap().hsm.process.unwrap();
     let limits = std::fs::read_to_string(format!("/proc/{process}/limits")).unwrap();
@@ -235,9 +235,9 @@ async fn s_3_1_node_and_hsm_process_leave_no_core_dump_on_a_crash() {
     // Confirm that the share was in memory, so a core dump would have exposed it.
     let mut secrets = Secrets::default();
     let (_, plain) = share(&cluster, 0, "fast", &mut secrets).await;
-    secrets.plant(&plain);
+    secrets.register(&plain);
     match seen {
-        Some(memory) => assert!(secrets.holds(&memory), "the share is not in {} bytes of memory", memory.len()),
+        Some(memory) => assert!(secrets.contains_secret(&memory), "the share is not in {} bytes of memory", memory.len()),
         // Only root can read the memory of a process that is not dumpable.
         None => assert!(!rustix::process::geteuid().is_root()),
     }

@@ -4,29 +4,29 @@ use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::people::*;
 use crate::harness::programs;
-use crate::harness::states::sessions_end;
-use crate::main_job::logs_of;
+use crate::harness::states::wait_sessions_idle;
+use crate::main_job::export_logs;
 use futures_util::future::select_all;
 use serde_json::Value;
 use std::process::Command;
-use tally_audit::verify::{Basis, verify_together};
+use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestState};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
 
-async fn logs_verify(cluster: &Cluster) {
+async fn verify_logs(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let persons = OfBundle(&bundle);
-    let logs = logs_of(cluster).await;
-    verify_together(Basis::from(bundle.roster()).with_approvers(&[&persons]), &logs).unwrap();
+    let approvers = BundleApprovers(&bundle);
+    let logs = export_logs(cluster).await;
+    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&approvers]), &logs).unwrap();
 }
 
-async fn cancelled(cluster: &Cluster, i: usize, id: RequestId) {
+async fn wait_cancelled(cluster: &Cluster, i: usize, id: RequestId) {
     let is_cancelled = async |c: Client| match c.request(id).await.ok()?.state {
         RequestState::Refused(word) if word == "CANCELLED" => Some(()),
         _ => None,
     };
-    until(cluster, i, "it must be cancelled", is_cancelled).await;
+    poll_request(cluster, i, "it must be cancelled", is_cancelled).await;
 }
 
 /// Runs the `tally` binary next to `tallyd` with this client's profile. Returns its exit code and output.
@@ -44,7 +44,7 @@ pub fn tally_json(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
 }
 
 /// Checks a dry run of the cancellation, and the cancellation of an unknown request.
-async fn looked_at_first(cluster: &Cluster, id: RequestId) {
+async fn check_dry_run(cluster: &Cluster, id: RequestId) {
     let id = id.to_string();
     let (code, plan) = tally_json(cluster, &["request", "cancel", &id, "--dry-run"]);
     assert_eq!((code, &plan["would_cancel"], &plan["request_id"]), (Some(0), &true.into(), &id.into()), "{plan}");
@@ -54,7 +54,7 @@ async fn looked_at_first(cluster: &Cluster, id: RequestId) {
 }
 
 /// Cancels twice with the CLI. Then checks `policy explain`, and `request watch` from the node's first request.
-fn cancelled_by_hand(cluster: &Cluster, id: RequestId) {
+fn cancel_with_cli(cluster: &Cluster, id: RequestId) {
     let id = id.to_string();
     let (code, printed) = tally(cluster, &["request", "cancel", &id]);
     assert!(code == Some(0) && printed.starts_with("CANCELLED") && printed.contains(&id), "{printed}");
@@ -68,12 +68,12 @@ fn cancelled_by_hand(cluster: &Cluster, id: RequestId) {
     assert_eq!(plan["would_cancel"], false, "{plan}");
     let (_, explained) = tally_json(cluster, &["policy", "explain", &id]);
     assert_eq!(explained["outcome"]["state"], "cancelled", "{explained}");
-    let (code, told) = tally(cluster, &["request", "watch", "--from", "node-1/0", "--count", "2", "--json"]);
-    let told: Vec<Value> = serde_json::Deserializer::from_str(&told).into_iter().map(Result::unwrap).collect();
-    let of: Vec<_> = told.iter().map(|one| (&one["request"]["action"], &one["request"]["reason"])).collect();
-    let made = (&"create_key".into(), &Value::Null);
-    assert_eq!((code, of), (Some(0), vec![made, (&"sign".into(), &"CANCELLED".into())]), "{told:?}");
-    assert!(told[1]["cursor"].as_str().is_some_and(|cursor| cursor.starts_with("node-1/")), "{told:?}");
+    let (code, reported) = tally(cluster, &["request", "watch", "--from", "node-1/0", "--count", "2", "--json"]);
+    let reported: Vec<Value> = serde_json::Deserializer::from_str(&reported).into_iter().map(Result::unwrap).collect();
+    let of: Vec<_> = reported.iter().map(|one| (&one["request"]["action"], &one["request"]["reason"])).collect();
+    let created = (&"create_key".into(), &Value::Null);
+    assert_eq!((code, of), (Some(0), vec![created, (&"sign".into(), &"CANCELLED".into())]), "{reported:?}");
+    assert!(reported[1]["cursor"].as_str().is_some_and(|cursor| cursor.starts_with("node-1/")), "{reported:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,62 +81,62 @@ async fn a_cancelled_request_is_signed_nowhere_and_a_signed_one_is_not_cancelled
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_board(&client).await;
-    let intent = asked(&client, minute("never mind")).await;
+    let intent = submit_pending(&client, board_message("never mind")).await;
     let id = intent.request_id();
-    let shown = holds(&cluster, 1, id, 0).await;
-    approves(&cluster.at(0), id, "alice").await.unwrap();
+    let displayed = wait_for_verdicts(&cluster, 1, id, 0).await;
+    submit_approval(&cluster.at(0), id, "alice").await.unwrap();
 
     // A client cannot cancel another client's request.
     assert_eq!(reason(cluster.client("payouts-2").cancel_request(id).await), Reason::Acl);
-    looked_at_first(&cluster, id).await;
+    check_dry_run(&cluster, id).await;
     // Two of three nodes are enough to cancel. They exchange the cancellation while the third is down.
     cluster.kill(2);
-    cancelled_by_hand(&cluster, id);
+    cancel_with_cli(&cluster, id);
     for i in [1, 0] {
         let state = cluster.at(i).cancel_request(id).await.unwrap().state;
         assert_eq!(state, RequestState::Refused("CANCELLED".into()), "node {i}");
     }
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    cancelled(&cluster, 2, id).await;
+    cluster.wait_serving(2).await;
+    wait_cancelled(&cluster, 2, id).await;
     for round in 0..2 {
         for i in 0..3 {
-            cancelled(&cluster, i, id).await;
+            wait_cancelled(&cluster, i, id).await;
             assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Cancelled, "{round} {i}");
-            let late = signed_by(&shown, "bob", Verdict::Approve);
+            let late = signed_by(&displayed, "bob", Verdict::Approve);
             assert_eq!(reason(cluster.at(i).submit_approval(&late).await), Reason::Cancelled, "{round} {i}");
             assert_eq!(cluster.at(i).pending().await.unwrap(), []);
         }
         cluster.kill(0);
         cluster.launch(0, &[]);
-        cluster.serving(0).await;
+        cluster.wait_serving(0).await;
     }
 
     // A signed request cannot be cancelled.
-    let intent = asked(&client, minute("the minutes")).await;
+    let intent = submit_pending(&client, board_message("the minutes")).await;
     let id = intent.request_id();
-    approves(&cluster.at(0), id, "alice").await.unwrap();
-    approves(&cluster.at(1), id, "bob").await.unwrap();
-    let signed = done(&cluster, 0, id).await;
+    submit_approval(&cluster.at(0), id, "alice").await.unwrap();
+    submit_approval(&cluster.at(1), id, "bob").await.unwrap();
+    let signed = wait_for_signature(&cluster, 0, id).await;
     for i in 0..3 {
-        done(&cluster, i, id).await;
+        wait_for_signature(&cluster, i, id).await;
         assert_eq!(reason(cluster.at(i).cancel_request(id).await), Reason::AlreadySigned);
         assert_eq!(cluster.at(i).sign(&intent).await.unwrap(), signed);
     }
     let (code, late) = tally_json(&cluster, &["request", "cancel", &id.to_string()]);
     assert_eq!((code, &late["reason"]), (Some(1), &"ALREADY_SIGNED".into()), "{late}");
     // A single node cannot guarantee that the others will not sign.
-    let intent = asked(&client, minute("alone")).await;
-    holds(&cluster, 1, intent.request_id(), 0).await;
+    let intent = submit_pending(&client, board_message("alone")).await;
+    wait_for_verdicts(&cluster, 1, intent.request_id(), 0).await;
     cluster.kill(1);
     cluster.kill(2);
     assert_eq!(reason(cluster.at(0).cancel_request(intent.request_id()).await), Reason::InDoubt);
     for i in [1, 2] {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
     cluster.at(0).cancel_request(intent.request_id()).await.unwrap();
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }
 
 /// The last approval starts the signing, which is paused at each of its writes in turn. A cancellation wins until the
@@ -150,32 +150,32 @@ async fn cancellation_racing_the_last_approval_has_one_outcome() {
     // Send the cancellation to the leader in one case, and to another node in the next.
     for ((place, cancellation_wins), canceller) in places.into_iter().flat_map(|place| [(place, 0), (place, 2)]) {
         let case = format!("{place}, cancelled at node {canceller}");
-        let intent = asked(&client, minute(&case)).await;
+        let intent = submit_pending(&client, board_message(&case)).await;
         let id = intent.request_id();
-        approves(&client, id, "alice").await.unwrap();
+        submit_approval(&client, id, "alice").await.unwrap();
         // Pause all nodes, because the leader picks its co-signer at random and another node may take over the request.
-        let paused = [0, 1, 2].map(|i| cluster.hold(i, place));
-        approves(&client, id, "bob").await.unwrap();
-        select_all(paused.iter().map(|hold| Box::pin(hold.reached()))).await;
+        let paused = [0, 1, 2].map(|i| cluster.pause_at(i, place));
+        submit_approval(&client, id, "bob").await.unwrap();
+        select_all(paused.iter().map(|hold| Box::pin(hold.wait_reached()))).await;
         let outcome = cluster.at(canceller).cancel_request(id).await;
         drop(paused);
-        sessions_end(&cluster, 0..3).await;
+        wait_sessions_idle(&cluster, 0..3).await;
         if cancellation_wins {
             assert_eq!(outcome.unwrap().state, RequestState::Refused("CANCELLED".into()), "{case}");
             for i in 0..3 {
-                cancelled(&cluster, i, id).await;
+                wait_cancelled(&cluster, i, id).await;
                 assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Cancelled, "{case}");
             }
         } else {
             assert_eq!(reason(outcome), Reason::AlreadySigned, "{case}");
-            let signed = done(&cluster, 0, id).await;
-            verified_ed25519(&board, case.as_bytes(), &signed.signature);
+            let signed = wait_for_signature(&cluster, 0, id).await;
+            verify_ed25519(&board, case.as_bytes(), &signed.signature);
             for i in 1..3 {
-                assert_eq!(done(&cluster, i, id).await, signed, "{case}");
+                assert_eq!(wait_for_signature(&cluster, i, id).await, signed, "{case}");
             }
         }
     }
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -186,15 +186,15 @@ async fn request_can_be_cancelled_before_it_arrives() {
     // The node records the request but has no co-signer. The client then cancels it.
     cluster.kill(1);
     cluster.kill(2);
-    let intent = client.seal(say("not begun")).unwrap();
+    let intent = client.seal(message_params("not begun")).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&intent).await), Reason::Signers);
     for i in [1, 2] {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
     cluster.at(0).cancel_request(intent.request_id()).await.unwrap();
     for i in 0..3 {
         assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Cancelled, "node {i}");
     }
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }

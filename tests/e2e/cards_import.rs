@@ -3,13 +3,13 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::control::Hold;
+use crate::harness::control::FailpointGuard;
 use crate::harness::programs;
-use crate::harness::vault::verified;
+use crate::harness::vault::verify_audit_logs;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use tally_domain::token::{Reuse, Token};
+use tally_domain::token::{Reuse, CardToken};
 use tally_tokenization::DomainSpec;
 
 /// Lines of the file. `cargo xtask long` imports a million.
@@ -18,7 +18,7 @@ fn lines() -> u64 {
 }
 
 /// The invalid lines: line number, content and expected error.
-const BAD: [(u64, &str, &str); 5] = [
+const INVALID_LINES: [(u64, &str, &str); 5] = [
     (17, "4111111111111112", "CARD_INVALID,\"the card number's check digit"),
     (700, "nothing", "CARD_INVALID,\"a card number has digits only"),
     (1_500, "4111111111111111,sub ject", "MALFORMED,\"the second column is not a valid subject"),
@@ -27,19 +27,19 @@ const BAD: [(u64, &str, &str); 5] = [
 ];
 
 /// CSV and NDJSON lines, with a heading, an empty line, and bad ones among them.
-fn written(file: &Path) -> BTreeMap<u64, String> {
+fn write_input_file(file: &Path) -> BTreeMap<u64, String> {
     let mut text = String::from("pan,subject\n");
     let mut cards = BTreeMap::new();
     for line in 2..=lines() {
         let card = nth_card(line);
-        match (BAD.iter().find(|(bad, ..)| *bad == line), line % 3) {
+        match (INVALID_LINES.iter().find(|(bad, ..)| *bad == line), line % 3) {
             (Some((_, bad, _)), _) => text += &format!("{bad}\n"),
             (None, _) if line == 9 => text += "\n",
             (None, 0) => text += &format!("{{\"pan\": \"{card}\", \"subject\": \"s-{}\"}}\n", line % 7),
             (None, 1) => text += &format!("{card},s-{}\n", line % 7),
             (None, _) => text += &format!(" {card} \n"),
         }
-        if line != 9 && BAD.iter().all(|(bad, ..)| *bad != line) {
+        if line != 9 && INVALID_LINES.iter().all(|(bad, ..)| *bad != line) {
             cards.insert(line, card);
         }
     }
@@ -72,12 +72,12 @@ fn import_with(cluster: &Cluster, [out, rejects]: [&str; 2], more: &[&str]) -> C
         .unwrap()
 }
 
-async fn ended(child: Child) -> Output {
+async fn wait_for_exit(child: Child) -> Output {
     tokio::task::spawn_blocking(move || child.wait_with_output().unwrap()).await.unwrap()
 }
 
 /// (line, rest) of each line of an output.
-fn told(cluster: &Cluster, file: &str) -> Vec<(u64, String)> {
+fn output_lines(cluster: &Cluster, file: &str) -> Vec<(u64, String)> {
     let text = std::fs::read_to_string(cluster.dir.path().join(file)).unwrap_or_default();
     let line = |line: &str| line.split_once(',').map(|(line, rest)| (line.parse().unwrap(), rest.to_owned()));
     text.lines().skip(1).filter_map(line).collect()
@@ -86,22 +86,22 @@ fn told(cluster: &Cluster, file: &str) -> Vec<(u64, String)> {
 /// Starts the import and lets the node store one batch after the other, until the output has more than `wanted` lines.
 /// The node stays paused before its next batch, so the import cannot finish before the test interrupts it.
 #[expect(clippy::zombie_processes, reason = "the caller waits for the process")]
-async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, Hold) {
-    let mut before = cluster.hold(0, "keep.before");
+async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, FailpointGuard) {
+    let mut before = cluster.pause_at(0, "keep.before");
     let running = import(cluster);
-    before.reached().await;
+    before.wait_reached().await;
     let (mut out, mut written) = (std::fs::File::open(cluster.file("out.csv")).unwrap(), 0);
     loop {
         written += std::io::read_to_string(&mut out).unwrap().matches('\n').count() as u64;
         if written > wanted {
             return (running, before);
         }
-        let after = cluster.hold(0, "keep.after");
+        let after = cluster.pause_at(0, "keep.after");
         drop(before);
-        after.reached().await;
-        before = cluster.hold(0, "keep.before");
+        after.wait_reached().await;
+        before = cluster.pause_at(0, "keep.before");
         drop(after);
-        before.reached().await;
+        before.wait_reached().await;
     }
 }
 
@@ -109,72 +109,72 @@ async fn import_until(cluster: &Cluster, wanted: u64) -> (Child, Hold) {
 async fn import_resumes_after_node_and_cli_are_killed_and_reports_each_line_once() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
-    let cards = written(&cluster.dir.path().join("cards.csv"));
+    create_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
+    let cards = write_input_file(&cluster.dir.path().join("cards.csv"));
 
     let (running, paused) = import_until(&cluster, lines() / 2).await;
     cluster.kill(0);
     drop(paused);
-    let stopped = ended(running).await;
-    let said = String::from_utf8_lossy(&stopped.stderr).into_owned() + &String::from_utf8_lossy(&stopped.stdout);
-    assert!(!stopped.status.success() && said.contains("run the same command again to resume"), "{said}");
+    let stopped = wait_for_exit(running).await;
+    let output_text = String::from_utf8_lossy(&stopped.stderr).into_owned() + &String::from_utf8_lossy(&stopped.stdout);
+    assert!(!stopped.status.success() && output_text.contains("run the same command again to resume"), "{output_text}");
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     // Rows acknowledged before the kill are durable. Rows missing from the output are resent.
-    let before = told(&cluster, "out.csv");
+    let before = output_lines(&cluster, "out.csv");
     for (line, token) in before.iter().step_by(239) {
-        assert_eq!(reveal(&client, "cards", &Token::parse(token).unwrap()).await.unwrap(), cards[line]);
+        assert_eq!(reveal(&client, "cards", &CardToken::parse(token).unwrap()).await.unwrap(), cards[line]);
     }
     let (mut running, paused) = import_until(&cluster, before.len() as u64 + lines() / 6).await;
     running.kill().unwrap();
-    assert_eq!(ended(running).await.status.code(), None, "the program must end by the signal");
+    assert_eq!(wait_for_exit(running).await.status.code(), None, "the program must end by the signal");
     drop(paused);
-    let done = ended(import(&cluster)).await;
+    let done = wait_for_exit(import(&cluster)).await;
     assert_eq!(done.status.code(), Some(1), "{}", String::from_utf8_lossy(&done.stderr));
 
-    let (out, rejects) = (told(&cluster, "out.csv"), told(&cluster, "rejects.csv"));
+    let (out, rejects) = (output_lines(&cluster, "out.csv"), output_lines(&cluster, "rejects.csv"));
     assert_eq!(out.iter().map(|(line, _)| line).collect::<Vec<_>>(), cards.keys().collect::<Vec<_>>());
     for (line, token) in out.iter().step_by(997) {
-        assert_eq!(search(&client, "cards", &cards[line]).await.unwrap().tokens, [Token::parse(token).unwrap()]);
+        assert_eq!(search(&client, "cards", &cards[line]).await.unwrap().tokens, [CardToken::parse(token).unwrap()]);
     }
-    assert_eq!(rejects.len(), BAD.len());
-    for ((line, why), (bad, card, wanted)) in rejects.iter().zip(BAD) {
+    assert_eq!(rejects.len(), INVALID_LINES.len());
+    for ((line, why), (bad, card, wanted)) in rejects.iter().zip(INVALID_LINES) {
         assert!(*line == bad && why.starts_with(wanted) && !why.contains(card), "{line} {why}");
     }
     let (deleted, of_one) =
-        (delete_subject(&client, "cards", "s-3").await.unwrap().deleted, subjects(&cards, 3) as u64);
+        (delete_subject(&client, "cards", "s-3").await.unwrap().deleted, subject_card_count(&cards, 3) as u64);
     // With very many cards, the call may time out, and its retry counts only the remainder. No card is left in either
     // case.
     assert!(deleted == of_one || (lines() > 100_000 && deleted < of_one), "{deleted} of {of_one}");
     assert_eq!(delete_subject(&client, "cards", "s-3").await.unwrap().deleted, 0);
 
     // Rerunning a finished import does nothing and leaves the output unchanged.
-    let again = ended(import(&cluster)).await;
+    let again = wait_for_exit(import(&cluster)).await;
     let document: serde_json::Value = serde_json::from_slice(&again.stdout).unwrap();
     assert_eq!((&document["tokens"], &document["created"]), (&0.into(), &0.into()));
-    assert_eq!((document["rejected"].as_u64(), again.status.code()), (Some(BAD.len() as u64), Some(1)));
-    assert_eq!(told(&cluster, "out.csv"), out);
+    assert_eq!((document["rejected"].as_u64(), again.status.code()), (Some(INVALID_LINES.len() as u64), Some(1)));
+    assert_eq!(output_lines(&cluster, "out.csv"), out);
     // A different input file is a different import. It must neither reuse nor overwrite existing files.
     let (cards, other) = (cluster.dir.path().join("cards.csv"), format!("{}\n", nth_card(1)));
     for text in [other.as_str(), other.trim_end()] {
         std::fs::write(&cards, text).unwrap();
         for files in [["out.csv", "rejects.csv"], ["cards.csv", "new.csv"], ["new.csv", "new.csv"]] {
-            let refused = ended(import_into(&cluster, files)).await;
-            let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
-            assert!(!refused.status.success() && !said.contains(&nth_card(1)), "{said}");
-            assert!(said.contains("choose a new file") || said.contains("must be three different files"), "{said}");
+            let refused = wait_for_exit(import_into(&cluster, files)).await;
+            let output_text = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
+            assert!(!refused.status.success() && !output_text.contains(&nth_card(1)), "{output_text}");
+            assert!(output_text.contains("choose a new file") || output_text.contains("must be three different files"), "{output_text}");
         }
         assert_eq!(std::fs::read_to_string(&cards).unwrap(), text);
     }
-    assert_eq!(told(&cluster, "out.csv"), out);
-    verified(&cluster).await;
+    assert_eq!(output_lines(&cluster, "out.csv"), out);
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
+    create_domain(&client, &DomainSpec { reuse: Reuse::PerSubject, ..spec("cards", hybrid()) }).await.unwrap();
     let (cards, card) = (cluster.dir.path().join("cards.csv"), nth_card(1));
     let mut tokens = Vec::new();
     for (at, text) in [
@@ -188,42 +188,42 @@ async fn spreadsheet_imports_like_a_plain_file_unless_it_has_verification_codes(
         let marked: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(&cards, if at == 2 { marked } else { text.clone().into_bytes() }).unwrap();
         let (out, rejects) = (format!("out-{at}.csv"), format!("rejects-{at}.csv"));
-        let done = ended(import_into(&cluster, [&out, &rejects])).await;
+        let done = wait_for_exit(import_into(&cluster, [&out, &rejects])).await;
         assert_eq!(done.status.code(), Some(0), "{}", String::from_utf8_lossy(&done.stderr));
-        tokens.extend(told(&cluster, &out).into_iter().map(|(_, token)| token));
+        tokens.extend(output_lines(&cluster, &out).into_iter().map(|(_, token)| token));
     }
     assert!(tokens.len() == 3 && tokens.iter().all(|token| *token == tokens[0]), "{tokens:?}");
 
     std::fs::write(&cards, format!("pan,cvv\n{card},408\n")).unwrap();
-    let refused = ended(import_into(&cluster, ["out.csv", "rejects.csv"])).await;
-    let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
-    assert!(refused.status.code() == Some(2) && said.contains("must not be stored"), "{said}");
-    assert!(!said.contains("408") && !cluster.dir.path().join("out.csv").exists());
-    verified(&cluster).await;
+    let refused = wait_for_exit(import_into(&cluster, ["out.csv", "rejects.csv"])).await;
+    let output_text = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
+    assert!(refused.status.code() == Some(2) && output_text.contains("must not be stored"), "{output_text}");
+    assert!(!output_text.contains("408") && !cluster.dir.path().join("out.csv").exists());
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dry_run_and_import_both_refuse_subjects_that_the_domain_does_not_store() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let file = cluster.dir.path().join("cards.csv");
     std::fs::write(&file, format!("pan,Customer no\n{},s-1\n", nth_card(1))).unwrap();
     let dry = ["--dry-run"].as_slice();
     for more in [dry, &[]] {
-        let refused = ended(import_with(&cluster, ["out.csv", "rejects.csv"], more)).await;
-        let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
-        assert_eq!(refused.status.code(), Some(2), "{more:?}: {said}");
-        assert!(said.contains("does not store subjects") && said.contains("'Customer no'"), "{more:?}: {said}");
+        let refused = wait_for_exit(import_with(&cluster, ["out.csv", "rejects.csv"], more)).await;
+        let output_text = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
+        assert_eq!(refused.status.code(), Some(2), "{more:?}: {output_text}");
+        assert!(output_text.contains("does not store subjects") && output_text.contains("'Customer no'"), "{more:?}: {output_text}");
     }
     let without = [dry, &["--ignore-column", "Customer no"]].concat();
-    let done = ended(import_with(&cluster, ["out.csv", "rejects.csv"], &without)).await;
+    let done = wait_for_exit(import_with(&cluster, ["out.csv", "rejects.csv"], &without)).await;
     assert_eq!(done.status.code(), Some(0), "{}", String::from_utf8_lossy(&done.stderr));
     let document: serde_json::Value = serde_json::from_slice(&done.stdout).unwrap();
     assert_eq!(document["domain_checked"], true);
 }
 
 /// How many cards of the file are of this subject.
-fn subjects(cards: &BTreeMap<u64, String>, subject: u64) -> usize {
+fn subject_card_count(cards: &BTreeMap<u64, String>, subject: u64) -> usize {
     cards.keys().filter(|line| *line % 3 != 2 && *line % 7 == subject).count()
 }

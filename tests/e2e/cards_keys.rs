@@ -5,14 +5,14 @@ use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::programs;
-use crate::harness::vault::verified;
+use crate::harness::vault::verify_audit_logs;
 use crate::harness::wait::wait_for;
 use crate::harness::watch;
 use std::time::Duration;
 use tally_client::{Client, DomainInfo};
-use tally_domain::ports::hsm::{Hsm as _, HsmError, Seal, SealedRow, StrictKey, VaultHsm as _};
+use tally_domain::ports::hsm::{Hsm as _, HsmError, SealParams, SealedRow, StrictKey, VaultHsm as _};
 use tally_domain::ports::store::tokens::{KekKind, Vault as _};
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_domain::{Reason, SecretBytes};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role};
@@ -22,12 +22,12 @@ use tally_tokenization::bind::{data_key_aad, row_aad};
 use tally_tokenization::{DomainChange, RotatedKey};
 
 /// Waits until all rotations of the domain have finished and, if `shred` is set, the old keys are destroyed.
-async fn settled(client: &Client, domain: &str, shred: bool) -> DomainInfo {
+async fn wait_for_rotations(client: &Client, domain: &str, shred: bool) -> DomainInfo {
     wait_for(&format!("the rotations of {domain} finish"), async || {
-        let told = client.domain(&key(domain)).await.unwrap();
-        let moving = told.rotations.iter().any(|rotation| rotation.state != "finished");
-        let left = shred && (told.doomed_keys > 0 || told.keys.iter().any(|key| key.state == "previous"));
-        (!moving && !left).then_some(told)
+        let reported = client.domain(&key(domain)).await.unwrap();
+        let moving = reported.rotations.iter().any(|rotation| rotation.state != "finished");
+        let left = shred && (reported.doomed_keys > 0 || reported.keys.iter().any(|key| key.state == "previous"));
+        (!moving && !left).then_some(reported)
     })
     .await
 }
@@ -36,7 +36,7 @@ fn keys(domain: &DomainInfo) -> Vec<(&str, u32, &str)> {
     domain.keys.iter().map(|key| (key.key.as_str(), key.version, key.state.as_str())).collect()
 }
 
-async fn all_there(client: &Client, domain: &str, tokens: &[Token], cards: &[String]) {
+async fn assert_all_readable(client: &Client, domain: &str, tokens: &[CardToken], cards: &[String]) {
     for at in [0, 1, tokens.len() / 2, tokens.len() - 1] {
         assert_eq!(reveal(client, domain, &tokens[at]).await.unwrap(), cards[at]);
         assert_eq!(search(client, domain, &cards[at]).await.unwrap().tokens, [tokens[at].clone()]);
@@ -48,10 +48,10 @@ async fn all_there(client: &Client, domain: &str, tokens: &[Token], cards: &[Str
 async fn rotating_every_key_leaves_card_tokens_unchanged() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    for (name, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
-        make_domain(&client, &spec(name, keeping)).await.unwrap();
+    for (name, storage_mode) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
+        create_domain(&client, &spec(name, storage_mode)).await.unwrap();
         let cards: Vec<String> = (0..700).map(nth_card).collect();
-        let tokens = many(&client, name, &cards).await;
+        let tokens = tokenize_many(&client, name, &cards).await;
         for rotated in RotatedKey::ALL {
             let early = change(&client, name, DomainChange::Retire(rotated, 1)).await;
             assert_eq!(
@@ -59,13 +59,13 @@ async fn rotating_every_key_leaves_card_tokens_unchanged() {
                 if rotated == RotatedKey::Kek { Reason::VersionNeeded } else { Reason::VersionState }
             );
             change(&client, name, DomainChange::Rotate(rotated)).await.unwrap();
-            settled(&client, name, false).await;
-            all_there(&client, name, &tokens, &cards).await;
+            wait_for_rotations(&client, name, false).await;
+            assert_all_readable(&client, name, &tokens, &cards).await;
         }
-        let told = settled(&client, name, false).await;
+        let reported = wait_for_rotations(&client, name, false).await;
         let (previous, current) = ("previous", "current");
         assert_eq!(
-            keys(&told),
+            keys(&reported),
             [
                 ("kek", 1, previous),
                 ("kek", 2, current),
@@ -75,114 +75,114 @@ async fn rotating_every_key_leaves_card_tokens_unchanged() {
                 ("index", 2, current),
             ]
         );
-        assert_eq!(told.rotations.iter().map(|r| r.done).collect::<Vec<_>>(), [700, 700]);
+        assert_eq!(reported.rotations.iter().map(|r| r.done).collect::<Vec<_>>(), [700, 700]);
         for rotated in [RotatedKey::Data, RotatedKey::Kek, RotatedKey::Index] {
             let current = reason(change(&client, name, DomainChange::Retire(rotated, 2)).await);
             assert!(matches!(current, Reason::VersionState | Reason::VersionNeeded), "{current:?}");
             change(&client, name, DomainChange::Retire(rotated, 1)).await.unwrap();
             assert_eq!(reason(change(&client, name, DomainChange::Retire(rotated, 1)).await), Reason::VersionState);
         }
-        let told = settled(&client, name, true).await;
-        assert_eq!(told.keys.iter().filter(|key| key.state == "destroyed").count(), 3);
-        all_there(&client, name, &tokens, &cards).await;
+        let reported = wait_for_rotations(&client, name, true).await;
+        assert_eq!(reported.keys.iter().filter(|key| key.state == "destroyed").count(), 3);
+        assert_all_readable(&client, name, &tokens, &cards).await;
     }
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shredded_data_key_is_not_repeatedly_requested_from_the_hsm() {
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
     change(&client, "cards", DomainChange::Shred).await.unwrap();
-    settled(&client, "cards", true).await;
-    let asked = || watch::number(&cluster, 0, "tally_hsm_calls_total{operation=\"unwrap\",outcome=\"ok\"}");
+    wait_for_rotations(&client, "cards", true).await;
+    let requested = || watch::metric_value(&cluster, 0, "tally_hsm_calls_total{operation=\"unwrap\",outcome=\"ok\"}");
     assert_eq!(reveal(&client, "cards", &token).await.unwrap(), CANARY);
-    let before = asked();
+    let before = requested();
     assert!(before > 0.0, "the metric must count the unwrapping of the data key");
-    cluster.rounds(0, Task::Vault, 2).await;
+    cluster.wait_rounds(0, Task::Vault, 2).await;
     assert_eq!(reveal(&client, "cards", &token).await.unwrap(), CANARY);
-    assert_eq!(asked(), before);
+    assert_eq!(requested(), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_rotation_resumes_after_a_kill_at_any_durable_write() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let cards: Vec<String> = (0..600).map(nth_card).collect();
-    let tokens = many(&client, "cards", &cards).await;
+    let tokens = tokenize_many(&client, "cards", &cards).await;
     for place in
         ["turn.before", "turn.after", "page.before", "page.after", "turned.after", "retire.after", "gone.before"]
     {
         cluster.kill(0);
         cluster.launch(0, &[("TALLY_FAILPOINT", place)]);
-        cluster.serving(0).await;
+        cluster.wait_serving(0).await;
         // The node dies during or after this call.
-        let asked = change(&cluster.at(0), "cards", DomainChange::Shred).await;
-        cluster.died(0).await;
+        let requested = change(&cluster.at(0), "cards", DomainChange::Shred).await;
+        cluster.wait_for_crash(0).await;
         cluster.launch(0, &[]);
-        cluster.serving(0).await;
+        cluster.wait_serving(0).await;
         if place == "turn.before" {
-            assert!(asked.is_err());
+            assert!(requested.is_err());
             change(&client, "cards", DomainChange::Shred).await.unwrap();
         }
-        let told = settled(&client, "cards", true).await;
-        assert_eq!(told.keys.iter().filter(|key| key.state == "current").count(), 3, "{place}");
-        all_there(&client, "cards", &tokens, &cards).await;
+        let reported = wait_for_rotations(&client, "cards", true).await;
+        assert_eq!(reported.keys.iter().filter(|key| key.state == "current").count(), 3, "{place}");
+        assert_all_readable(&client, "cards", &tokens, &cards).await;
     }
     // A card is not stored if the node dies before the write.
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "keep.before")]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     assert!(tokenize(&cluster.at(0), "cards", CANARY).await.is_err());
-    cluster.died(0).await;
+    cluster.wait_for_crash(0).await;
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     assert!(tokenize(&client, "cards", CANARY).await.unwrap().created, "nothing was kept that was not answered");
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn paused_rotation_resumes_even_after_a_restart() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let cards: Vec<String> = (0..600).map(nth_card).collect();
-    let tokens = many(&client, "cards", &cards).await;
+    let tokens = tokenize_many(&client, "cards", &cards).await;
     assert_eq!(reason(change(&client, "cards", DomainChange::Pause(RotatedKey::Data)).await), Reason::RotationState);
     // The pause arrives while the first page is about to be written, and the store must then refuse that page.
-    let first_page = cluster.hold(0, "page.before");
+    let first_page = cluster.pause_at(0, "page.before");
     change(&client, "cards", DomainChange::Rotate(RotatedKey::Data)).await.unwrap();
-    first_page.reached().await;
+    first_page.wait_reached().await;
     change(&client, "cards", DomainChange::Pause(RotatedKey::Data)).await.unwrap();
     drop(first_page);
-    let rotation = |told: DomainInfo| {
-        let rotation = told.rotations.into_iter().find(|r| r.key == "data").unwrap();
+    let rotation = |reported: DomainInfo| {
+        let rotation = reported.rotations.into_iter().find(|r| r.key == "data").unwrap();
         (rotation.state, rotation.done)
     };
     let stays_paused = async |cluster: &Cluster| {
-        cluster.rounds(0, Task::Vault, 1).await;
+        cluster.wait_rounds(0, Task::Vault, 1).await;
         assert_eq!(rotation(client.domain(&key("cards")).await.unwrap()), ("paused".into(), 0));
     };
     stays_paused(&cluster).await;
     cluster.kill(0);
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     stays_paused(&cluster).await;
     assert_eq!(reason(change(&client, "cards", DomainChange::Rotate(RotatedKey::Data)).await), Reason::RotationState);
-    all_there(&client, "cards", &tokens, &cards).await;
+    assert_all_readable(&client, "cards", &tokens, &cards).await;
     change(&client, "cards", DomainChange::Continue(RotatedKey::Data)).await.unwrap();
-    assert_eq!(rotation(settled(&client, "cards", false).await), ("finished".into(), 600));
+    assert_eq!(rotation(wait_for_rotations(&client, "cards", false).await), ("finished".into(), 600));
     assert_eq!(reason(change(&client, "cards", DomainChange::Continue(RotatedKey::Data)).await), Reason::RotationState);
-    all_there(&client, "cards", &tokens, &cards).await;
-    verified(&cluster).await;
+    assert_all_readable(&client, "cards", &tokens, &cards).await;
+    verify_audit_logs(&cluster).await;
 }
 
 /// Acts as an attacker with an old copy of the database and the node's live HSM. Decrypts a card token's row if the
 /// keys still exist.
-fn stolen(hsm: &RemoteHsm, copy: &std::path::Path, name: &str, token: &Token) -> Result<Option<String>, HsmError> {
+fn decrypt_from_old_copy(hsm: &RemoteHsm, copy: &std::path::Path, name: &str, token: &CardToken) -> Result<Option<String>, HsmError> {
     let store = SqliteStore::open(copy).unwrap();
     let domain = spec(name, hybrid()).domain;
     let row = store.token(&domain, token).unwrap().unwrap();
@@ -193,21 +193,21 @@ fn stolen(hsm: &RemoteHsm, copy: &std::path::Path, name: &str, token: &Token) ->
     let aad = row_aad(&domain, token, sealed.key).0;
     let digits = match kek.kind {
         KekKind::Sealing => {
-            let under = Seal { kek: kek.object, aad: data_key_aad(&domain, sealed.key).0.to_vec() };
+            let under = SealParams { kek: kek.object, aad: data_key_aad(&domain, sealed.key).0.to_vec() };
             let key = wait(hsm.unwrap(under, wrapped.wrapped))?;
-            opened(&key, sealed.iv, &aad, sealed.ciphertext)
+            decrypt_row(&key, sealed.iv, &aad, sealed.ciphertext)
         }
         KekKind::Wrapping => {
             let strict = StrictKey { kek: kek.object, wrapped: wrapped.wrapped };
-            let seal = tally_domain::ports::hsm::RowSeal { iv: sealed.iv, ciphertext: sealed.ciphertext };
-            let mut rows = wait(hsm.open_rows(strict, vec![SealedRow { aad: aad.to_vec(), seal }]))?;
+            let seal = tally_domain::ports::hsm::RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext };
+            let mut rows = wait(hsm.unseal_rows(strict, vec![SealedRow { aad: aad.to_vec(), seal }]))?;
             rows.remove(0).map(|row| row.expose().to_vec())
         }
     };
     Ok(digits.map(|digits| String::from_utf8(digits).unwrap()))
 }
 
-fn opened(key: &SecretBytes, iv: [u8; 12], aad: &[u8], mut sealed: Vec<u8>) -> Option<Vec<u8>> {
+fn decrypt_row(key: &SecretBytes, iv: [u8; 12], aad: &[u8], mut sealed: Vec<u8>) -> Option<Vec<u8>> {
     use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.expose()).unwrap());
     key.open_in_place(Nonce::assume_unique_for_key(iv), Aad::from(aad), &mut sealed).ok().map(|p| p.to_vec())
@@ -219,15 +219,15 @@ fn wait<T>(future: tally_domain::ports::Pending<T>) -> T {
 
 /// Connects to the HSM from a separate process, as an attacker would. Each call opens a new connection, because a
 /// session retains the keys that it has already unwrapped.
-pub fn at_token(token: &SoftHsmToken) -> RemoteHsm {
+pub fn connect_to_hsm(hsm: &SoftHsmToken) -> RemoteHsm {
     let program = programs::path("hsmd");
     RemoteHsm::connect(RemoteConfig {
         program,
-        env: [(token.env.0.to_owned(), token.env.1.clone())].into(),
-        module: token.module.clone(),
-        token_label: token.label.clone(),
-        token_serial: Some(token.serial.clone()),
-        pin: PinSource::File(token.pin_file.clone()),
+        env: [(hsm.env.0.to_owned(), hsm.env.1.clone())].into(),
+        module: hsm.module.clone(),
+        token_label: hsm.label.clone(),
+        token_serial: Some(hsm.serial.clone()),
+        pin: PinSource::File(hsm.pin_file.clone()),
         workers: 1,
         deadline: Duration::from_secs(5),
         role: Role::Only,
@@ -247,8 +247,8 @@ async fn old_database_copy_cannot_decrypt_shredded_data_even_with_the_live_hsm()
     let copies = tempfile::tempdir().unwrap();
     let domains = [("fast-cards", hybrid()), ("safe-cards", strict()), ("gone-cards", hybrid())];
     let mut given = Vec::new();
-    for (name, keeping) in domains {
-        make_domain(&client, &spec(name, keeping)).await.unwrap();
+    for (name, storage_mode) in domains {
+        create_domain(&client, &spec(name, storage_mode)).await.unwrap();
         let deleted = tokenize(&client, name, CANARY).await.unwrap().token;
         given.push((name, deleted, tokenize(&client, name, &nth_card(1)).await.unwrap().token));
     }
@@ -258,38 +258,38 @@ async fn old_database_copy_cannot_decrypt_shredded_data_even_with_the_live_hsm()
     let copy = copies.path().join("old.db");
     std::fs::copy(data.join("tally.db"), &copy).unwrap();
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     for (name, deleted, _) in &given {
         delete(&client, name, deleted).await.unwrap();
     }
-    let thief = || at_token(&cluster.nodes[0].token);
+    let thief = || connect_to_hsm(&cluster.nodes[0].hsm);
     let hsm = tokio::task::block_in_place(thief);
     // After deletion alone, the old copy can still be decrypted. This is why shredding exists.
     for (name, deleted, _) in &given {
-        assert_eq!(stolen(&hsm, &copy, name, deleted).unwrap().as_deref(), Some(CANARY), "{name}");
+        assert_eq!(decrypt_from_old_copy(&hsm, &copy, name, deleted).unwrap().as_deref(), Some(CANARY), "{name}");
     }
     for (name, ..) in &given {
         if *name == "gone-cards" {
             change(&client, name, DomainChange::Delete).await.unwrap();
         } else {
             change(&client, name, DomainChange::Shred).await.unwrap();
-            settled(&client, name, true).await;
+            wait_for_rotations(&client, name, true).await;
         }
     }
     drop(hsm);
     let hsm = tokio::task::block_in_place(thief);
-    for (name, deleted, kept) in &given {
-        for token in [deleted, kept] {
-            let outcome = stolen(&hsm, &copy, name, token);
+    for (name, deleted, retained) in &given {
+        for token in [deleted, retained] {
+            let outcome = decrypt_from_old_copy(&hsm, &copy, name, token);
             assert!(matches!(outcome, Err(HsmError::KeyNotFound { .. })), "{name}: {outcome:?}");
         }
-        let now = reveal(&client, name, kept).await;
+        let now = reveal(&client, name, retained).await;
         match *name {
             "gone-cards" => assert_eq!(reason(now), Reason::DomainDeleted),
             _ => assert_eq!(now.unwrap(), nth_card(1)),
         }
     }
-    let again = make_domain(&client, &spec("gone-cards", hybrid())).await;
+    let again = create_domain(&client, &spec("gone-cards", hybrid())).await;
     assert_eq!(reason(again), Reason::KeyExists, "its name stays taken");
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }

@@ -4,10 +4,10 @@
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::vault::verified;
-use crate::main_job::logs_of;
+use crate::harness::vault::verify_audit_logs;
+use crate::main_job::export_logs;
 use tally_domain::Reason;
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_tokenization::DomainChange;
 use tally_tokenization::pan::Form;
 
@@ -15,24 +15,24 @@ use tally_tokenization::pan::Form;
 async fn expired_or_suspended_token_is_not_revealed_and_search_hits_and_misses_log_alike() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
-    let mut tokens: Vec<Token> = Vec::new();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    let mut tokens: Vec<CardToken> = Vec::new();
     for n in 0..3 {
         tokens.push(tokenize(&client, "cards", &nth_card(n)).await.unwrap().token);
     }
-    let mut leaves = vec![logs_of(&cluster).await[0].entries.len()];
+    let mut entries = vec![export_logs(&cluster).await[0].entries.len()];
     for n in [1, 1_001, 2, 1_002] {
         assert_eq!(search(&client, "cards", &nth_card(n)).await.unwrap().tokens.len(), usize::from(n < 1_000));
-        leaves.push(logs_of(&cluster).await[0].entries.len());
+        entries.push(export_logs(&cluster).await[0].entries.len());
     }
-    let added: Vec<usize> = leaves.windows(2).map(|pair| pair[1] - pair[0]).collect();
+    let added: Vec<usize> = entries.windows(2).map(|pair| pair[1] - pair[0]).collect();
     assert!(added[0] > 0 && added.iter().all(|n| *n == added[0]), "{added:?}");
 
     assert_eq!(set_suspended(&client, "cards", &tokens[1], true).await.unwrap(), "suspended");
     assert_eq!(set_suspended(&client, "cards", &tokens[1], true).await.unwrap(), "suspended");
     assert_eq!(set_suspended(&client, "cards", &tokens[2], true).await.unwrap(), "suspended");
     assert_eq!(set_suspended(&client, "cards", &tokens[2], false).await.unwrap(), "active");
-    let nobody = Token::parse("tok_nobody").unwrap();
+    let nobody = CardToken::parse("tok_nobody").unwrap();
     assert_eq!(reason(set_suspended(&client, "cards", &nobody, true).await), Reason::TokenNotFound);
     // In a suspended domain, a card token can be suspended but not resumed.
     change(&client, "cards", DomainChange::Suspend).await.unwrap();
@@ -45,7 +45,7 @@ async fn expired_or_suspended_token_is_not_revealed_and_search_hits_and_misses_l
         c.execute("UPDATE token SET expires_at = 1 WHERE token = ?1", [tokens[0].as_str()]).unwrap();
     }
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     for (token, state, why) in
         [(&tokens[0], "expired", Reason::TokenExpired), (&tokens[1], "suspended", Reason::TokenSuspended)]
     {
@@ -58,5 +58,5 @@ async fn expired_or_suspended_token_is_not_revealed_and_search_hits_and_misses_l
     assert_eq!(delete(&client, "cards", &tokens[1]).await.unwrap().deleted, 0);
     assert_eq!(reason(delete(&client, "cards", &nobody).await), Reason::TokenNotFound);
     assert_eq!(reason(set_suspended(&client, "cards", &tokens[1], false).await), Reason::TokenShredded);
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }

@@ -6,21 +6,21 @@ use std::process::Command;
 use tally_node::timings::TEST_TIMINGS;
 
 /// Maximum total size of the console's files, compressed.
-const PAGE_MAX_BYTES: usize = 100_000;
+const CONSOLE_MAX_BYTES: usize = 100_000;
 
-fn passes(command: &mut Command) -> Vec<u8> {
+fn run_ok(command: &mut Command) -> Vec<u8> {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", stock::said(&output));
+    assert!(output.status.success(), "{command:?}: {}", stock::output_text(&output));
     output.stdout
 }
 
 #[test]
 fn console_build_matches_its_source_and_is_small() {
     let (tools, page) = (stock::console(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/console/page"));
-    passes(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
+    run_ok(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(&tools));
     let mut bytes = 0;
     for file in std::fs::read_dir(page).unwrap().map(|entry| entry.unwrap().path()) {
-        bytes += passes(Command::new("gzip").arg("--stdout").arg(&file)).len();
+        bytes += run_ok(Command::new("gzip").arg("--stdout").arg(&file)).len();
         if file.extension().is_some_and(|ending| ending == "js") {
             let compiled = std::fs::read(tools.join("page").join(file.file_name().unwrap())).unwrap();
             assert!(
@@ -30,13 +30,13 @@ fn console_build_matches_its_source_and_is_small() {
             );
         }
     }
-    assert!(bytes <= PAGE_MAX_BYTES, "{bytes}");
+    assert!(bytes <= CONSOLE_MAX_BYTES, "{bytes}");
 }
 
 #[test]
 fn console_users_enrol_approve_search_and_change_rules_in_chromium() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Command::new("node");
-    node.arg(stock::console().join("test/tour.mjs")).arg(released::todays("tally")).arg(folder.path());
-    passes(node.env(TEST_TIMINGS, "1"));
+    node.arg(stock::console().join("test/tour.mjs")).arg(released::current_program("tally")).arg(folder.path());
+    run_ok(node.env(TEST_TIMINGS, "1"));
 }

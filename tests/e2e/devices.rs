@@ -2,9 +2,9 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, tallyd};
-use crate::harness::custody::{medium, parts};
+use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::orders::*;
-use crate::harness::vault::{create_kek, opened, verified, wrap};
+use crate::harness::vault::{create_kek, unwrap_blob, verify_audit_logs, wrap};
 use crate::tokens::Faults;
 use tally_hsm_adapter::testing::SoftHsmToken;
 
@@ -21,12 +21,12 @@ fn move_to(cluster: &Cluster, i: usize, device: &str) {
         std::fs::write(file, std::fs::read_to_string(file).unwrap().replace(old, new)).unwrap();
     };
     let old = identity();
-    let token = SoftHsmToken::create(&node.dir.join("token"), &node.token.label).unwrap();
-    let faults = Faults::between(cluster, i);
-    faults.order(&format!("device {device}"));
-    let env = format!("env = {{ P11FAULT_MODULE = {:?}, P11FAULT_FILE = {:?},", token.module, faults.env());
+    let hsm = SoftHsmToken::create(&node.dir.join("token"), &node.hsm.label).unwrap();
+    let faults = Faults::install(cluster, i);
+    faults.set_rules(&format!("device {device}"));
+    let env = format!("env = {{ P11FAULT_MODULE = {:?}, P11FAULT_FILE = {:?},", hsm.module, faults.env());
     replace(&config, "env = {", &env);
-    replace(&config, &node.token.serial, &token.serial);
+    replace(&config, &node.hsm.serial, &hsm.serial);
     let new = identity();
     assert!(old.starts_with("ed25519:") && new.starts_with("p256:"), "{old} {new}");
     replace(&roster, &old, &new);
@@ -37,42 +37,42 @@ async fn nodes_on_a_luna_and_a_cloudhsm_make_keys_sign_after_a_restart_and_pass_
     let mut cluster = Cluster::prepare(3);
     move_to(&cluster, 0, "luna-7-fips");
     move_to(&cluster, 1, "cloudhsm-5");
-    cluster.back_up(0);
+    cluster.enable_backups(0);
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     let (hot, fast) = (create_hot(&client).await, create_fast(&client).await);
     create_kek(&client, "vault", 1).await.unwrap();
     let wrapped = wrap(&client, "vault", b"a data key").await.unwrap();
     let mut cards = Vec::new();
-    for (domain, keeping) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
-        make_domain(&client, &spec(domain, keeping)).await.unwrap();
+    for (domain, storage_mode) in [("fast-cards", hybrid()), ("safe-cards", strict())] {
+        create_domain(&client, &spec(domain, storage_mode)).await.unwrap();
         cards.push((domain, tokenize(&client, domain, CANARY).await.unwrap().token));
     }
     // Creating a KEK returns only after a full backup round, which also covers the cards.
     create_kek(&client, "luna-vault", 0).await.unwrap();
-    cluster.backups_are(0, |backups| (backups.item_count, backups.missing_count) == (5, 0)).await;
+    cluster.wait_for_backups(0, |backups| (backups.item_count, backups.missing_count) == (5, 0)).await;
 
     (0..3).for_each(|i| cluster.kill(i));
-    let drilled = cluster.printed(0, &format!("tally recovery drill {} {}", medium(0), parts(0)));
+    let drilled = cluster.run_text(0, &format!("tally recovery drill {} {}", backup_dir(0), recovery_share_args(0)));
     assert!(
         drilled.matches("matches its public share").count() == 2 && drilled.matches("rows: 1,").count() == 2,
         "{drilled}"
     );
     assert!(drilled.contains("ok      key luna-vault") && !drilled.contains("NOT backed up"), "{drilled}");
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     // A leader is always among the signers, so each HSM decrypts its node's shares.
     for (i, profile) in [(0, "luna-7"), (1, "cloudhsm-5")] {
         let leader = cluster.at(i);
         assert!(leader.node().await.unwrap().hsm.capabilities.contains(profile));
-        assert_eq!(recovered(&sign(&leader, pay(i as u64, 1)).await.unwrap()), hot);
-        verified_ed25519(&fast, profile.as_bytes(), &sign(&leader, say(profile)).await.unwrap().signature);
+        assert_eq!(recover_public_key(&sign(&leader, pay(i as u64, 1)).await.unwrap()), hot);
+        verify_ed25519(&fast, profile.as_bytes(), &sign(&leader, message_params(profile)).await.unwrap().signature);
     }
-    assert_eq!(opened(&client, "vault", &wrapped.blob).await, b"a data key");
+    assert_eq!(unwrap_blob(&client, "vault", &wrapped.blob).await, b"a data key");
     for (domain, token) in &cards {
         assert_eq!(reveal(&client, domain, token).await.unwrap(), CANARY);
     }
-    let reports = verified(&cluster).await;
+    let reports = verify_audit_logs(&cluster).await;
     assert!(reports[..2].iter().all(|report| !report.permits.is_empty()), "{reports:?}");
 }

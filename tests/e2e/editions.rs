@@ -4,26 +4,26 @@
 mod older_peers;
 
 use crate::harness::admins::{self, *};
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
-use crate::harness::people::until;
-use crate::main_job::logs_of;
+use crate::harness::people::poll_request;
+use crate::main_job::export_logs;
 use tally_audit::verify::verify_together;
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
-use tally_client::{Client, Order};
+use tally_client::{Client, RequestParams};
 use tally_domain::Reason;
 
 /// The edit that moves a bundle to edition 2.
-const NEWER: (&str, &str, &str) = ("bundle.toml", "version = 2", "version = 2\nedition = 2");
+const TO_EDITION_2: (&str, &str, &str) = ("bundle.toml", "version = 2", "version = 2\nedition = 2");
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn newer_edition_activates_only_when_every_node_reports_support() {
     let (mut cluster, first) = admins::prepare();
     cluster.launch(0, &[]);
     cluster.launch(1, &[]);
-    cluster.serving(0).await;
-    cluster.serving(1).await;
-    let newer = first.next(2, NEWER, &[ALICE, BOB]);
+    cluster.wait_serving(0).await;
+    cluster.wait_serving(1).await;
+    let newer = first.next(2, TO_EDITION_2, &[ALICE, BOB]);
     let refused = admins::propose(&cluster.at(0), &newer).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!(refused.reason, Reason::BundleEdition);
@@ -31,20 +31,20 @@ async fn newer_edition_activates_only_when_every_node_reports_support() {
     assert_eq!(cluster.at(0).policy_history().await.unwrap().len(), 1, "it is not written down");
 
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
+    cluster.wait_serving(2).await;
     let all_read_it = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.edition == Some(2)));
-    until(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
+    poll_request(&cluster, 0, "it knows the editions of its peers", all_read_it).await;
     let proposed = admins::propose(&cluster.at(0), &newer).await.unwrap();
     assert_eq!(proposed.proposal.state, "waiting", "a change of edition loosens");
     for i in 0..3 {
-        decides_by(&cluster, i, &newer).await;
+        wait_active(&cluster, i, &newer).await;
     }
 }
 
-const DAY: &str = "[[limit]]\nid = \"day\"\nkey = \"hot\"\nasset = \"USDC\"\nmax = \"100\"\nper = \"24h\"\n";
+const DAILY_LIMIT: &str = "[[limit]]\nid = \"day\"\nkey = \"hot\"\nasset = \"USDC\"\nmax = \"100\"\nper = \"24h\"\n";
 
-/// A transfer of `whole` USDC with the given gas price.
-fn paid(nonce: u64, whole: u128, gwei: u128) -> Order {
+/// A transfer of `whole_usdc` USDC with the given gas price.
+fn usdc_transfer(nonce: u64, whole_usdc: u128, gwei: u128) -> RequestParams {
     use crate::harness::cluster::{USDC, VENDOR};
     let payload = eip1559_unsigned(&Eip1559 {
         chain_id: 1,
@@ -54,13 +54,13 @@ fn paid(nonce: u64, whole: u128, gwei: u128) -> Order {
         gas_limit: 60_000,
         to: Some(parse_evm_address(USDC).unwrap()),
         value: amount(0),
-        input: erc20_transfer_input(parse_evm_address(VENDOR).unwrap(), amount(whole * 1_000_000)),
+        input: erc20_transfer_input(parse_evm_address(VENDOR).unwrap(), amount(whole_usdc * 1_000_000)),
     });
-    Order::sign_evm(key("hot"), "eip155:1", payload)
+    RequestParams::sign_evm(key("hot"), "eip155:1", payload)
 }
 
-/// An authorization for `whole` USDC that anyone can submit (EIP-3009).
-fn authorized(nonce: u8, whole: u64) -> Order {
+/// An authorization for `whole_usdc` USDC that anyone can submit (EIP-3009).
+fn usdc_authorization(nonce: u8, whole_usdc: u64) -> RequestParams {
     use crate::harness::cluster::{USDC, VENDOR};
     let member = |(kind, name): (&str, &str)| serde_json::json!({ "type": kind, "name": name });
     let members = [
@@ -75,37 +75,37 @@ fn authorized(nonce: u8, whole: u64) -> Order {
         "types": { "TransferWithAuthorization": members.map(member) },
         "domain": { "name": "USD Coin", "version": "2", "chainId": 1, "verifyingContract": USDC },
         "message": {
-            "from": VENDOR, "to": VENDOR, "value": whole * 1_000_000, "validAfter": 0, "validBefore": 2_000_000_000,
+            "from": VENDOR, "to": VENDOR, "value": whole_usdc * 1_000_000, "validAfter": 0, "validBefore": 2_000_000_000,
             "nonce": format!("0x{nonce:064x}"),
         },
     });
-    Order::sign_typed_data(key("hot"), "eip155:1", document.to_string().into_bytes())
+    RequestParams::sign_typed_data(key("hot"), "eip155:1", document.to_string().into_bytes())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replaced_payment_is_charged_to_a_limit_once_at_its_largest_amount() {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(DAY) });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(DAILY_LIMIT) });
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     create_hot(&cluster.client("payouts-1")).await;
     // Replace a stuck transaction through different nodes: first with higher fees, then with a larger and a smaller
     // amount.
-    for (leader, whole, gwei) in [(0, 60, 20), (1, 60, 25), (2, 60, 30), (0, 60, 40), (1, 90, 50), (2, 10, 60)] {
-        sign(&cluster.at(leader), paid(7, whole, gwei)).await.unwrap_or_else(|e| panic!("{whole} at {gwei}: {e}"));
+    for (leader, whole_usdc, gwei) in [(0, 60, 20), (1, 60, 25), (2, 60, 30), (0, 60, 40), (1, 90, 50), (2, 10, 60)] {
+        sign(&cluster.at(leader), usdc_transfer(7, whole_usdc, gwei)).await.unwrap_or_else(|e| panic!("{whole_usdc} at {gwei}: {e}"));
     }
     for i in 0..3 {
         assert_eq!(cluster.at(i).limits().await.unwrap().limits[0].lines[0].used(), 90_000_000);
     }
-    let next = cluster.client("payouts-1").seal(paid(8, 11, 20)).unwrap();
+    let next = cluster.client("payouts-1").seal(usdc_transfer(8, 11, 20)).unwrap();
     let simulated = cluster.at(0).simulate(&next, None).await.unwrap();
     assert_eq!(simulated.charges[0].stands.map(|s| (s.taken, s.full)), Some((90_000_000, true)));
     assert_eq!(reason(cluster.at(0).sign(&next).await), Reason::VelocityLimit);
     // Two requests for the same authorization are charged once. A new nonce is a separate payment.
     for leader in [1, 2] {
-        sign(&cluster.at(leader), authorized(1, 10)).await.unwrap_or_else(|e| panic!("at {leader}: {e}"));
+        sign(&cluster.at(leader), usdc_authorization(1, 10)).await.unwrap_or_else(|e| panic!("at {leader}: {e}"));
     }
-    assert_eq!(reason(sign(&cluster.at(0), authorized(2, 1)).await), Reason::VelocityLimit);
-    verify_together(tally_node::load_bundle(&policy).unwrap().roster(), &logs_of(&cluster).await).unwrap();
+    assert_eq!(reason(sign(&cluster.at(0), usdc_authorization(2, 1)).await), Reason::VelocityLimit);
+    verify_together(tally_node::load_bundle(&policy).unwrap().roster(), &export_logs(&cluster).await).unwrap();
 }

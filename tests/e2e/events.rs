@@ -3,19 +3,19 @@
 mod faults;
 
 use crate::freezes::{freeze, unfreeze};
-use crate::harness::admins::{self, ALICE, BOB, TIGHTER};
+use crate::harness::admins::{self, ALICE, BOB, RESTRICTIVE};
 use crate::harness::cards::{self, CANARY};
 use crate::harness::certs::write_secret;
-use crate::harness::cluster::{Cluster, Makeup, VENDOR};
+use crate::harness::cluster::{Cluster, ClusterSpec, VENDOR};
 use crate::harness::orders::*;
-use crate::harness::people::{approves, asked, done, holds, says};
+use crate::harness::people::{submit_approval, submit_pending, wait_for_signature, wait_for_verdicts, submit_verdict};
 use crate::harness::sinks::{self, Nats, Receiver, SECRET, from_the_beginning};
 use crate::harness::wait::{wait_for, wait_until};
 use crate::harness::{ports, released, stock, vault};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
-use tally_client::{Client, EventQuery, Order};
+use tally_client::{Client, EventQuery, RequestParams};
 use tally_domain::approval::Verdict;
 use tally_domain::{Purpose, Reason, RequestId, Scheme, Scope};
 
@@ -30,8 +30,8 @@ const PAYEE: &str = "<https://example.com|Paper & Ink>";
 
 const USDC_UNIT: u128 = 1_000_000;
 
-fn pay(name: &str, nonce: u64, whole: u128) -> Order {
-    Order::sign_evm(key(name), "eip155:1", usdc(1, nonce, whole * USDC_UNIT)).note(NOTE)
+fn pay(name: &str, nonce: u64, whole: u128) -> RequestParams {
+    RequestParams::sign_evm(key(name), "eip155:1", usdc(1, nonce, whole * USDC_UNIT)).note(NOTE)
 }
 
 fn chat(cluster: &Cluster, receiver: &Receiver, i: usize, kind: &str, more: &str) -> String {
@@ -44,10 +44,10 @@ fn chat(cluster: &Cluster, receiver: &Receiver, i: usize, kind: &str, more: &str
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_reach_every_sink_in_order_and_without_secrets() {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     std::fs::write(cluster.dir.path().join("policy/lists/vendors.txt"), format!("{VENDOR} = {PAYEE}\n")).unwrap();
     std::fs::write(cluster.dir.path().join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
-    cluster.of_tenant("stranger", "other", "[]");
+    cluster.set_client_tenant("stranger", "other", "[]");
     let first = admins::sign_first(&cluster, 24 * 3_600_000);
     let receiver = Receiver::start(Some(&cluster.authority.issue("spiffe://test/receiver"))).await;
     let nats = Nats::start(&cluster).await;
@@ -64,17 +64,17 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
         [chat(&cluster, &receiver, 1, "teams", ""), chat(&cluster, &receiver, 1, "slack", "only_asked_here = true")];
     sinks::configure(&cluster, 1, &at_second.concat());
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
 
-    let (approved, hash) = requests_take_each_way(&cluster, &receiver).await;
-    let token = the_rest_happens(&cluster, &first).await;
-    let told = sinks::read(&cluster, 0, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
-    let last = told.last().unwrap();
+    let (approved, hash) = trigger_request_events(&cluster, &receiver).await;
+    let token = trigger_other_events(&cluster, &first).await;
+    let emitted = sinks::read(&cluster, 0, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
+    let last = emitted.last().unwrap();
     // A replay has the same bytes, although most events were first sent under a different bundle.
-    assert_eq!(receiver.up_to("all", last).await[..told.len()], told);
-    assert!(receiver.got("all").iter().all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"]));
-    let (subjects, bodies): (Vec<_>, Vec<_>) = nats.up_to(last).await.into_iter().unzip();
-    assert_eq!(bodies, told);
+    assert_eq!(receiver.receive_until("all", last).await[..emitted.len()], emitted);
+    assert!(receiver.deliveries("all").iter().all(|one| one.verifies(SECRET) && one.header("webhook-id") == one.json()["id"]));
+    let (subjects, bodies): (Vec<_>, Vec<_>) = nats.receive_until(last).await.into_iter().unzip();
+    assert_eq!(bodies, emitted);
     assert!(
         ["acme.request.signed.v1", "_.bundle.activated.v1"]
             .iter()
@@ -83,69 +83,69 @@ async fn events_reach_every_sink_in_order_and_without_secrets() {
     let kinds = "request.asked request.permitted request.waiting request.approved request.rejected request.cancelled \
                  request.expired request.refused request.signed limit.nearly_used limit.reached freeze.set freeze.lifted \
                  bundle.proposed bundle.activated key.created kek.changed kek.used domain.changed domain.used node.started";
-    sinks::assert_told(&cluster, 0, &kinds.split(' ').collect::<Vec<_>>()).await;
+    sinks::assert_emitted(&cluster, 0, &kinds.split(' ').collect::<Vec<_>>()).await;
     for secret in [CANARY, &token, NOTE, MESSAGE, &hex::encode(MESSAGE), "app=ledger"] {
-        assert!(told.iter().all(|event| !event.contains(secret)), "{secret}");
+        assert!(emitted.iter().all(|event| !event.contains(secret)), "{secret}");
     }
-    let others = receiver.up_to("other", last).await;
+    let others = receiver.receive_until("other", last).await;
     assert!(others.iter().all(|event| !event.contains("acme") && !event.contains("\"hot\"")), "{others:?}");
 
-    a_payment_tells_its_story_at_every_node(&cluster, approved, &hash).await;
-    a_replay_calls_nobody_to_what_is_over(&cluster, &receiver).await;
-    the_command_line_reads_from_any_place(&cluster, &told).await;
-    the_example_receiver_takes_a_replay(&cluster, &told).await;
+    every_node_emits_the_payment_timeline(&cluster, approved, &hash).await;
+    replay_skips_prompts_for_finished_requests(&cluster, &receiver).await;
+    cli_reads_from_any_cursor(&cluster, &emitted).await;
+    example_receiver_accepts_a_replay(&cluster, &emitted).await;
 }
 
 /// Returns the ID of the approved request and its transaction hash.
-async fn requests_take_each_way(cluster: &Cluster, receiver: &Receiver) -> (RequestId, String) {
+async fn trigger_request_events(cluster: &Cluster, receiver: &Receiver) -> (RequestId, String) {
     let client = cluster.at(0);
     create_hot(&client).await;
     create_fast(&client).await;
     create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
-    let sign = async |order| client.sign(&client.seal(order).unwrap()).await;
-    let expires = asked(&client, pay("cold", 9, 2_000).valid_for(8_000)).await.request_id();
+    let sign = async |params| client.sign(&client.seal(params).unwrap()).await;
+    let expires = submit_pending(&client, pay("cold", 9, 2_000).valid_for(8_000)).await.request_id();
     sign(pay("hot", 0, 850)).await.unwrap();
     assert_eq!(reason(sign(pay("hot", 1, 200)).await), Reason::VelocityLimit);
     assert_eq!(reason(sign(pay("hot", 1, 5_000)).await), Reason::PolicyDenied);
-    sign(Order::sign_message(key("fast"), MESSAGE.into())).await.unwrap();
+    sign(RequestParams::sign_message(key("fast"), MESSAGE.into())).await.unwrap();
 
-    let large = asked(&client, pay("cold", 0, 2_500)).await;
+    let large = submit_pending(&client, pay("cold", 0, 2_500)).await;
     let id = large.request_id();
-    chats_call_persons_and_link_nowhere(cluster, receiver, id).await;
-    approves(&client, id, "alice").await.unwrap();
+    chats_notify_approvers_without_links(cluster, receiver, id).await;
+    submit_approval(&client, id, "alice").await.unwrap();
     assert_eq!(reason(client.sign(&large).await), Reason::ApprovalsRequired);
-    approves(&client, id, "dora").await.unwrap();
-    let hash = tally_chains::evm_transaction_hash(&done(cluster, 0, id).await.signed_payload);
+    submit_approval(&client, id, "dora").await.unwrap();
+    let hash = tally_chains::evm_transaction_hash(&wait_for_signature(cluster, 0, id).await.signed_payload);
     assert_eq!(reason(sign(pay("cold", 0, 2_501).request_id(id)).await), Reason::RequestIdConflict);
 
-    let rejected = asked(&client, pay("cold", 1, 2_600)).await.request_id();
-    holds(cluster, 0, rejected, 0).await;
-    says(&client, rejected, "bob", Verdict::Reject).await.unwrap();
-    client.cancel_request(asked(&client, pay("cold", 2, 2_700)).await.request_id()).await.unwrap();
+    let rejected = submit_pending(&client, pay("cold", 1, 2_600)).await.request_id();
+    wait_for_verdicts(cluster, 0, rejected, 0).await;
+    submit_verdict(&client, rejected, "bob", Verdict::Reject).await.unwrap();
+    client.cancel_request(submit_pending(&client, pay("cold", 2, 2_700)).await.request_id()).await.unwrap();
     let has_expired =
-        async || story(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1");
+        async || timeline(cluster, 0, expires).await.into_iter().find(|event| event["type"] == "tally.request.expired.v1");
     assert_eq!(wait_for("a request expires", has_expired).await["data"]["movements"][0]["amount"], "2000");
     (id, hash)
 }
 
 /// Triggers the remaining event types, and returns a card token.
-async fn the_rest_happens(cluster: &Cluster, first: &admins::Signed) -> String {
+async fn trigger_other_events(cluster: &Cluster, first: &admins::TestBundle) -> String {
     let client: &Client = &cluster.at(0);
     vault::create_kek(client, "vault", 0).await.unwrap();
     vault::wrap(client, "vault", MESSAGE.as_bytes()).await.unwrap();
-    cards::make_domain(client, &cards::spec("cards", cards::hybrid())).await.unwrap();
+    cards::create_domain(client, &cards::spec("cards", cards::hybrid())).await.unwrap();
     let token = cards::tokenize(client, "cards", CANARY).await.unwrap().token;
     assert_eq!(cards::reveal(client, "cards", &token).await.unwrap(), CANARY);
     cards::change(client, "cards", tally_tokenization::DomainChange::Suspend).await.unwrap();
     let scope = Scope::Key(key("hot"));
     unfreeze(client, &scope, &[&freeze(client, &scope).await.unwrap()]).await.unwrap();
-    let tighter = first.next(2, TIGHTER, &[ALICE, BOB]);
-    admins::propose(client, &tighter).await.unwrap();
-    admins::decides_by(cluster, 0, &tighter).await;
+    let restrictive = first.next(2, RESTRICTIVE, &[ALICE, BOB]);
+    admins::propose(client, &restrictive).await.unwrap();
+    admins::wait_active(cluster, 0, &restrictive).await;
     token.as_str().to_owned()
 }
 
-async fn story(cluster: &Cluster, i: usize, id: RequestId) -> Vec<Value> {
+async fn timeline(cluster: &Cluster, i: usize, id: RequestId) -> Vec<Value> {
     let all = sinks::read(cluster, i, from_the_beginning(&["request"])).await;
     all.iter()
         .map(|event| event.parse::<Value>().unwrap())
@@ -153,14 +153,14 @@ async fn story(cluster: &Cluster, i: usize, id: RequestId) -> Vec<Value> {
         .collect()
 }
 
-async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestId, hash: &str) {
-    let own = story(cluster, 0, id).await;
+async fn every_node_emits_the_payment_timeline(cluster: &Cluster, id: RequestId, hash: &str) {
+    let own = timeline(cluster, 0, id).await;
     let types: Vec<_> = own.iter().map(|event| event["type"].as_str().unwrap().split('.').nth(2).unwrap()).collect();
     assert_eq!(types, ["asked", "waiting", "approved", "approved", "permitted", "signed"]);
     assert_eq!(own[1]["data"]["needs"], json!([[{ "rule": "payouts-large", "groups": { "treasury": 1, "risk": 1 } }]]));
     for i in 0..3 {
-        done(cluster, i, id).await;
-        let signed = story(cluster, i, id).await.pop().unwrap();
+        wait_for_signature(cluster, i, id).await;
+        let signed = timeline(cluster, i, id).await.pop().unwrap();
         let data = &signed["data"];
         assert_eq!((&signed["occurrence"], &data["transaction_id"]), (&own[5]["occurrence"], &json!(hash)));
         assert_eq!(data["origin"], if i == 0 { "client" } else { "peer" });
@@ -184,11 +184,11 @@ async fn a_payment_tells_its_story_at_every_node(cluster: &Cluster, id: RequestI
     );
 }
 
-async fn chats_call_persons_and_link_nowhere(cluster: &Cluster, receiver: &Receiver, id: RequestId) {
+async fn chats_notify_approvers_without_links(cluster: &Cluster, receiver: &Receiver, id: RequestId) {
     let command = format!("tally approve {id} --key");
     let of = async |chat| {
         wait_for(&format!("{chat} has the message"), async || {
-            receiver.got(chat).into_iter().find(|one| one.body.contains(&command))
+            receiver.deliveries(chat).into_iter().find(|one| one.body.contains(&command))
         })
         .await
     };
@@ -199,7 +199,7 @@ async fn chats_call_persons_and_link_nowhere(cluster: &Cluster, receiver: &Recei
     })
     .await;
     assert_eq!(
-        receiver.got("slack").iter().filter(|one| one.body.contains(&command)).count(),
+        receiver.deliveries("slack").iter().filter(|one| one.body.contains(&command)).count(),
         1,
         "of two nodes one tells"
     );
@@ -215,42 +215,42 @@ async fn chats_call_persons_and_link_nowhere(cluster: &Cluster, receiver: &Recei
     );
     let all = teams.to_string();
     assert!(!all.contains("2500 USDC") && !all.contains("http") && !all.contains("Action"), "{all}");
-    let times: Vec<_> = receiver.got("slack").iter().map(|one| one.at).collect();
+    let times: Vec<_> = receiver.deliveries("slack").iter().map(|one| one.at).collect();
     // The rate limit is a lower bound on the gaps, which a slow machine cannot break.
     assert!(times.len() >= 2);
     assert!(times.windows(2).all(|pair| (pair[1] - pair[0]).as_millis() >= 1_000), "Slack takes one a second");
 }
 
-async fn a_replay_calls_nobody_to_what_is_over(cluster: &Cluster, receiver: &Receiver) {
-    let before = receiver.got("teams").len();
+async fn replay_skips_prompts_for_finished_requests(cluster: &Cluster, receiver: &Receiver) {
+    let before = receiver.deliveries("teams").len();
     let config = std::fs::read_to_string(cluster.nodes[1].dir.join("node.toml")).unwrap();
     let again = "kind = \"teams\"\nsince = 2026-01-01\nevents = [\"request.waiting\", \"freeze\"]";
     std::fs::write(cluster.nodes[1].dir.join("node.toml"), config.replace("kind = \"teams\"", again)).unwrap();
-    cluster.hang_up(1);
-    let told = receiver.at_least("teams", before + 2).await.split_off(before);
-    assert!(told[0].body.contains("freeze.set hot") && told[1].body.contains("freeze.lifted hot"), "{}", told[0].body);
+    cluster.sighup(1);
+    let emitted = receiver.wait_for_count("teams", before + 2).await.split_off(before);
+    assert!(emitted[0].body.contains("freeze.set hot") && emitted[1].body.contains("freeze.lifted hot"), "{}", emitted[0].body);
 }
 
-fn tally(cluster: &Cluster, client: &str, words: &str) -> Command {
-    let mut command = Command::new(released::todays("tally"));
+fn tally(cluster: &Cluster, client: &str, args: &str) -> Command {
+    let mut command = Command::new(released::current_program("tally"));
     command
         .arg("events")
-        .args(words.split(' '))
+        .args(args.split(' '))
         .env("TALLY_PROFILE", cluster.dir.path().join(client).join("profile.toml"));
     command
 }
 
-async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String]) {
-    let lines = |words: &str| {
-        let output = tally(cluster, "payouts-1", words).output().unwrap();
-        assert!(output.status.success(), "{}", stock::said(&output));
+async fn cli_reads_from_any_cursor(cluster: &Cluster, emitted: &[String]) {
+    let lines = |args: &str| {
+        let output = tally(cluster, "payouts-1", args).output().unwrap();
+        assert!(output.status.success(), "{}", stock::output_text(&output));
         String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect::<Vec<_>>()
     };
     let every = "--type * --type kek.used --type domain.used";
     // Resume after `asked`, which shares its audit log entry with the verdict.
-    let at = told.iter().position(|event| event.contains("tally.request.asked.v1")).unwrap();
-    let cursor = told[at].parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned();
-    assert_eq!(lines(&format!("--json --since {cursor} --count 9 {every}")), told[at + 1..at + 10]);
+    let at = emitted.iter().position(|event| event.contains("tally.request.asked.v1")).unwrap();
+    let cursor = emitted[at].parse::<Value>().unwrap()["cursor"].as_str().unwrap().to_owned();
+    assert_eq!(lines(&format!("--json --since {cursor} --count 9 {every}")), emitted[at + 1..at + 10]);
     assert!(lines("--node node-2 --type freeze")[0].contains(" freeze.set hot; "));
     let mut follower = tally(cluster, "payouts-1", "--json --follow --since 1h --type freeze.set --count 2");
     let mut follower = follower.stdout(Stdio::piped()).spawn().unwrap();
@@ -258,13 +258,13 @@ async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String
     assert!(printed.next().unwrap().unwrap().contains("\"scope\":\"key\""));
     freeze(&cluster.at(2), &Scope::All).await.unwrap();
     assert!(printed.next().unwrap().unwrap().contains("\"scope\":\"all\"") && follower.wait().unwrap().success());
-    for (client, words, code) in [
+    for (client, args, code) in [
         ("reader", "--json", 3),
         ("payouts-1", "--type signed", 2),
         ("payouts-1", "--tenant acmee", 1),
         ("payouts-1", "--since yesterday", 2),
     ] {
-        assert_eq!(tally(cluster, client, words).output().unwrap().status.code(), Some(code), "{words}");
+        assert_eq!(tally(cluster, client, args).output().unwrap().status.code(), Some(code), "{args}");
     }
     for since in ["node-2/0", "node-1/999999"] {
         let query = EventQuery { since: since.into(), ..EventQuery::default() };
@@ -276,7 +276,7 @@ async fn the_command_line_reads_from_any_place(cluster: &Cluster, told: &[String
 }
 
 /// The example verifies webhook signatures with the specification's Python library.
-async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String]) {
+async fn example_receiver_accepts_a_replay(cluster: &Cluster, emitted: &[String]) {
     let (port, printed) = (ports::free(), cluster.dir.path().join("received"));
     let mut example = tokio::process::Command::new(stock::events());
     example.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/events/receiver.py"));
@@ -288,8 +288,8 @@ async fn the_example_receiver_takes_a_replay(cluster: &Cluster, told: &[String])
          secret_file = \"secret\"\ntenants = [\"acme\"]\nevents = [\"bundle\"]\nsince = \"2026-01-01\"\n"
     );
     sinks::configure(cluster, 0, &sink);
-    cluster.hang_up(0);
-    let bundles = told.iter().filter(|event| event.contains("\"tally.bundle.")).map(|event| event.parse().unwrap());
+    cluster.sighup(0);
+    let bundles = emitted.iter().filter(|event| event.contains("\"tally.bundle.")).map(|event| event.parse().unwrap());
     let bundles: Vec<Value> = bundles.collect();
     let received = || {
         std::fs::read_to_string(&printed).unwrap().lines().filter_map(|line| line.parse().ok()).collect::<Vec<Value>>()

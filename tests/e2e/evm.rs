@@ -8,7 +8,7 @@ use crate::harness::programs;
 use serde_json::Value;
 use std::process::Command;
 use tally_chains::{AccessListItem, EvmFees, EvmFields, evm_unsigned, parse_evm_address};
-use tally_client::{Client, Order};
+use tally_client::{Client, RequestParams};
 use tally_domain::{Purpose, Reason, Scheme};
 
 /// The example of EIP-712, and its digest.
@@ -36,20 +36,20 @@ fn permit(spender: &str, value: &str) -> String {
     )
 }
 
-fn typed(name: &str, chain: &str, json: &str) -> Order {
-    Order::sign_typed_data(key(name), chain, json.as_bytes().to_vec())
+fn typed_data(name: &str, chain: &str, json: &str) -> RequestParams {
+    RequestParams::sign_typed_data(key(name), chain, json.as_bytes().to_vec())
 }
 
-fn personal(name: &str, text: &str) -> Order {
-    Order::sign_personal_message(key(name), text.as_bytes().to_vec())
+fn personal_message(name: &str, text: &str) -> RequestParams {
+    RequestParams::sign_personal_message(key(name), text.as_bytes().to_vec())
 }
 
-fn tx(payload: Vec<u8>) -> Order {
-    Order::sign_evm(key("hot"), "eip155:1", payload)
+fn tx(payload: Vec<u8>) -> RequestParams {
+    RequestParams::sign_evm(key("hot"), "eip155:1", payload)
 }
 
 /// A call to the USDC contract. A plain ETH transfer would need an ETH rule, even for a zero amount.
-fn with(fees: EvmFees, input: Vec<u8>) -> Order {
+fn usdc_call(fees: EvmFees, input: Vec<u8>) -> RequestParams {
     let to = Some(parse_evm_address(USDC).unwrap());
     tx(evm_unsigned(&EvmFields { chain_id: 1, nonce: 1, fees, gas_limit: 60_000, to, value: amount(0), input }))
 }
@@ -80,12 +80,12 @@ async fn cluster_with_a_vault() -> Cluster {
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     cluster
 }
 
 /// A call of the vault with a number and an address.
-fn of_vault(selector: &str, micro: u64, address: &str) -> Order {
+fn vault_call(selector: &str, micro: u64, address: &str) -> RequestParams {
     let input = hex::decode(format!("{selector}{micro:064x}{:0>64}", address.trim_start_matches("0x"))).unwrap();
     let (fees, to) = (EvmFees::Legacy { gas_price: 1 }, Some(parse_evm_address(VAULT).unwrap()));
     tx(evm_unsigned(&EvmFields { chain_id: 1, nonce: 1, fees, gas_limit: 60_000, to, value: amount(0), input }))
@@ -103,44 +103,44 @@ async fn every_kind_of_evm_content_is_signed_by_its_rule_and_recovered_by_anothe
     let cluster = cluster_with_a_vault().await;
     let client = cluster.client("payouts-1");
     let hot = create_hot(&client).await;
-    let said = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
+    let reported = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
 
-    let legacy = sign(&client, with(EvmFees::Legacy { gas_price: 30_000_000_000 }, transfer())).await.unwrap();
+    let legacy = sign(&client, usdc_call(EvmFees::Legacy { gas_price: 30_000_000_000 }, transfer())).await.unwrap();
     assert_eq!(
-        (legacy.rule.as_str(), recovered(&legacy), legacy.signed_payload[0]),
+        (legacy.rule.as_str(), recover_public_key(&legacy), legacy.signed_payload[0]),
         ("payouts-small", hot.clone(), 0xf8)
     );
     let access_list = vec![AccessListItem { address: [7; 20], storage_keys: vec![[9; 32]] }];
-    let listed = with(EvmFees::AccessList { gas_price: 30_000_000_000, access_list }, transfer());
+    let listed = usdc_call(EvmFees::AccessList { gas_price: 30_000_000_000, access_list }, transfer());
     let listed = sign(&client, listed).await.unwrap();
-    assert_eq!((recovered(&listed), listed.signed_payload[0]), (hot.clone(), 1));
+    assert_eq!((recover_public_key(&listed), listed.signed_payload[0]), (hot.clone(), 1));
 
-    let allowed = sign(&client, with(EvmFees::Legacy { gas_price: 1 }, approve("4c4b40"))).await.unwrap();
-    assert_eq!((allowed.rule.as_str(), recovered(&allowed)), ("vendors-collect", hot.clone()));
-    let called = sign(&client, of_vault(DEPOSIT, 1_000_000_000, VENDOR)).await.unwrap();
-    assert_eq!((called.rule.as_str(), recovered(&called)), ("vault-deposits", hot.clone()));
-    let more = client.seal(of_vault(DEPOSIT, 1_500_000_000, VENDOR)).unwrap();
-    let judged = client.simulate(&more, None).await.unwrap();
-    assert_eq!((judged.verdict.as_str(), judged.near_misses[0].0.as_str()), ("deny", "vault-deposits"));
+    let allowed = sign(&client, usdc_call(EvmFees::Legacy { gas_price: 1 }, approve("4c4b40"))).await.unwrap();
+    assert_eq!((allowed.rule.as_str(), recover_public_key(&allowed)), ("vendors-collect", hot.clone()));
+    let called = sign(&client, vault_call(DEPOSIT, 1_000_000_000, VENDOR)).await.unwrap();
+    assert_eq!((called.rule.as_str(), recover_public_key(&called)), ("vault-deposits", hot.clone()));
+    let more = client.seal(vault_call(DEPOSIT, 1_500_000_000, VENDOR)).unwrap();
+    let evaluation = client.simulate(&more, None).await.unwrap();
+    assert_eq!((evaluation.verdict.as_str(), evaluation.near_misses[0].0.as_str()), ("deny", "vault-deposits"));
     let told = format!("vault.deposit of {VAULT} on eip155:1\n  assets = 1500 USDC\n  receiver = {VENDOR}\n");
-    assert!(judged.facts.contains(&told), "{}", judged.facts);
-    let permitted = sign(&client, typed("hot", "eip155:1", &permit(VENDOR, "5000000"))).await.unwrap();
-    assert_eq!((permitted.rule.as_str(), recovered(&permitted)), ("vendors-collect", hot.clone()));
-    let mail = sign(&client, typed("hot", "eip155:1", MAIL)).await.unwrap();
-    assert_eq!((mail.rule.as_str(), recovered(&mail)), ("mail", hot));
+    assert!(evaluation.facts.contains(&told), "{}", evaluation.facts);
+    let permitted = sign(&client, typed_data("hot", "eip155:1", &permit(VENDOR, "5000000"))).await.unwrap();
+    assert_eq!((permitted.rule.as_str(), recover_public_key(&permitted)), ("vendors-collect", hot.clone()));
+    let mail = sign(&client, typed_data("hot", "eip155:1", MAIL)).await.unwrap();
+    assert_eq!((mail.rule.as_str(), recover_public_key(&mail)), ("mail", hot));
     assert_eq!((hex::encode(&mail.signed_bytes), mail.signed_payload.len()), (MAIL_DIGEST.into(), 0));
-    let hello = sign(&client, personal("said", "hello")).await.unwrap();
-    assert_eq!((hello.rule.as_str(), recovered(&hello)), ("messages", said));
+    let hello = sign(&client, personal_message("said", "hello")).await.unwrap();
+    assert_eq!((hello.rule.as_str(), recover_public_key(&hello)), ("messages", reported));
     // The published EIP-191 hash of "hello".
     let expected = "50b2c43fd39106bafbba0da34fc430e1f91e3c96ea2acee2bc34119f92b37750";
     assert_eq!(hex::encode(&hello.signed_bytes), expected);
 
-    refusals(&client).await;
-    batched(&cluster);
+    check_refusals(&client).await;
+    check_batch(&cluster);
 }
 
 /// In `tally batch`, a denied item does not stop the others, but it determines the exit code.
-fn batched(cluster: &Cluster) {
+fn check_batch(cluster: &Cluster) {
     let item = |micro: u64| format!("\"0x{}\"", hex::encode(usdc(1, micro, micro.into())));
     let file = cluster.dir.path().join("batch.json");
     std::fs::write(&file, format!("[{}]\n", [1_000_000, 1_001_000_000, 2_000_000].map(item).join(",\n "))).unwrap();
@@ -160,68 +160,68 @@ fn batched(cluster: &Cluster) {
     }
 }
 
-async fn refusals(client: &Client) {
+async fn check_refusals(client: &Client) {
     create_fast(client).await;
-    let with_input = |input| with(EvmFees::Legacy { gas_price: 1 }, input);
+    let with_input = |input| usdc_call(EvmFees::Legacy { gas_price: 1 }, input);
     let unknown = MAIL.replace("\"Mail\"", "\"Order\"");
     let narrow = MAIL.replace("\"uint256\"", "\"uint\"");
     let delegation = vec![4, 0xc0];
     // Six empty fields: a legacy transaction before EIP-155.
     let unbound = vec![0xc6, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80];
-    for (order, reason) in [
+    for (params, reason) in [
         (with_input(approve(&"f".repeat(64))), Reason::PolicyDenied),
         (with_input(approve("3b9aca01")), Reason::PolicyDenied),
-        (of_vault(DEPOSIT, 1_000_000_001, VENDOR), Reason::PolicyDenied),
-        (of_vault(DEPOSIT, 1, USDC), Reason::PolicyDenied),
-        (of_vault(MINT, 1, VENDOR), Reason::PolicyDenied),
-        (of_vault("deadbeef", 1, VENDOR), Reason::TxOpaque),
-        (typed("hot", "eip155:1", &permit(USDC, "5000000")), Reason::PolicyDenied),
-        (typed("hot", "eip155:1", &permit(VENDOR, &format!("0x{}", "f".repeat(64)))), Reason::PolicyDenied),
-        (typed("hot", "eip155:1", &unknown), Reason::PolicyDenied),
-        (typed("hot", "eip155:1", &narrow), Reason::TypedDataInvalid),
-        (typed("hot", "eip155:1", "{"), Reason::TypedDataInvalid),
-        (typed("hot", "eip155:137", MAIL), Reason::ChainMismatch),
-        (typed("hot", "", MAIL), Reason::ChainMismatch),
-        (typed("said", "eip155:1", MAIL), Reason::KeyPurpose),
-        (personal("hot", "hello"), Reason::KeyPurpose),
-        (personal("fast", "hello"), Reason::KeyScheme),
+        (vault_call(DEPOSIT, 1_000_000_001, VENDOR), Reason::PolicyDenied),
+        (vault_call(DEPOSIT, 1, USDC), Reason::PolicyDenied),
+        (vault_call(MINT, 1, VENDOR), Reason::PolicyDenied),
+        (vault_call("deadbeef", 1, VENDOR), Reason::TxOpaque),
+        (typed_data("hot", "eip155:1", &permit(USDC, "5000000")), Reason::PolicyDenied),
+        (typed_data("hot", "eip155:1", &permit(VENDOR, &format!("0x{}", "f".repeat(64)))), Reason::PolicyDenied),
+        (typed_data("hot", "eip155:1", &unknown), Reason::PolicyDenied),
+        (typed_data("hot", "eip155:1", &narrow), Reason::TypedDataInvalid),
+        (typed_data("hot", "eip155:1", "{"), Reason::TypedDataInvalid),
+        (typed_data("hot", "eip155:137", MAIL), Reason::ChainMismatch),
+        (typed_data("hot", "", MAIL), Reason::ChainMismatch),
+        (typed_data("said", "eip155:1", MAIL), Reason::KeyPurpose),
+        (personal_message("hot", "hello"), Reason::KeyPurpose),
+        (personal_message("fast", "hello"), Reason::KeyScheme),
         (tx(delegation), Reason::TxType),
         (tx(vec![3, 0xc0]), Reason::TxType),
         (tx(unbound), Reason::TxType),
     ] {
-        assert_eq!(self::reason(sign(client, order.clone()).await), reason, "{order:?}");
+        assert_eq!(self::reason(sign(client, params.clone()).await), reason, "{params:?}");
     }
     // The error tells the user what to send instead.
     let refused = sign(client, tx(vec![4, 0xc0])).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["detail"].contains("EIP-1559"), "{refused:?}");
-    let refused = sign(client, typed("hot", "eip155:1", &narrow)).await.unwrap_err();
+    let refused = sign(client, typed_data("hot", "eip155:1", &narrow)).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["detail"].contains("`uint`"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn allowance_needs_approval_is_shown_to_approvers_and_is_charged_to_limits() {
-    let cluster = Cluster::limited(LIMITS).await;
+    let cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     let cold = create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
-    let approval = Order::sign_evm(key("cold"), "eip155:1", call(1, 1, approve("77359400")));
-    let collect = |micro: &str| typed("cold", "eip155:1", &permit(VENDOR, micro));
-    for order in [approval, collect("2000000000")] {
-        let order = order.valid_for(3_600_000);
-        let judged = client.simulate(&client.seal(order.clone()).unwrap(), None).await.unwrap();
+    let approval = RequestParams::sign_evm(key("cold"), "eip155:1", call(1, 1, approve("77359400")));
+    let collect = |micro: &str| typed_data("cold", "eip155:1", &permit(VENDOR, micro));
+    for params in [approval, collect("2000000000")] {
+        let params = params.valid_for(3_600_000);
+        let evaluation = client.simulate(&client.seal(params.clone()).unwrap(), None).await.unwrap();
         assert_eq!(
-            (judged.verdict.as_str(), &judged.missing[..]),
+            (evaluation.verdict.as_str(), &evaluation.missing[..]),
             ("needs-approval", &["vendors-collect-large: 1 of treasury".to_owned()][..])
         );
-        let charged: Vec<_> = judged.charges.iter().map(|c| (c.limit.to_string(), c.amount.to_string())).collect();
+        let charged: Vec<_> = evaluation.charges.iter().map(|c| (c.limit.to_string(), c.amount.to_string())).collect();
         assert_eq!(charged, [("cold-usdc-day".to_owned(), "2000000000".to_owned())]);
 
-        let id = asked(&client, order).await.request_id();
-        let shown = holds(&cluster, 1, id, 0).await;
-        assert!(shown.summary.contains(&format!("{VENDOR} may move up to 2000 USDC ({USDC})")), "{}", shown.summary);
-        assert_eq!(judged.facts, shown.summary);
-        assert_eq!(approves(&cluster.at(1), id, "alice").await.unwrap().state, "approved");
-        let signed = done(&cluster, 0, id).await;
-        assert_eq!((signed.rule.as_str(), recovered(&signed)), ("vendors-collect-large", cold.clone()));
+        let id = submit_pending(&client, params).await.request_id();
+        let displayed = wait_for_verdicts(&cluster, 1, id, 0).await;
+        assert!(displayed.summary.contains(&format!("{VENDOR} may move up to 2000 USDC ({USDC})")), "{}", displayed.summary);
+        assert_eq!(evaluation.facts, displayed.summary);
+        assert_eq!(submit_approval(&cluster.at(1), id, "alice").await.unwrap().state, "approved");
+        let signed = wait_for_signature(&cluster, 0, id).await;
+        assert_eq!((signed.rule.as_str(), recover_public_key(&signed)), ("vendors-collect-large", cold.clone()));
     }
     // The limit is exact to the last unit, whichever rule permits the remainder.
     assert_eq!(sign(&client, collect("1000000000")).await.unwrap().rule, "vendors-collect");

@@ -1,60 +1,60 @@
 //! Freezes on real nodes. One node stops all of them, a node that was down catches up, and a majority lifts the freeze.
 //! No signature is released in between.
 
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
-use crate::harness::people::until;
+use crate::harness::people::poll_request;
 use crate::harness::raw;
 use crate::harness::watch;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;
-use tally_client::{Client, ClientError, Frozen, Order, SealedIntent, Unfrozen};
+use tally_client::{Client, ClientError, Frozen, RequestParams, SignedIntent, Unfrozen};
 use tally_domain::{
     FreezeId, FreezeName, HsmScheme, KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Scope, Threshold,
 };
 use tally_proto::v1;
 use tally_proto::v1::peer_service_client::PeerServiceClient;
 
-pub fn of_key(name: &str) -> Scope {
+pub fn key_scope(name: &str) -> Scope {
     Scope::Key(key(name))
 }
 
 pub async fn freeze(client: &Client, scope: &Scope) -> Result<Frozen, ClientError> {
-    client.freeze(&client.seal(Order::freeze(scope).unwrap()).unwrap()).await
+    client.freeze(&client.seal(RequestParams::freeze(scope).unwrap()).unwrap()).await
 }
 
-pub fn lift_of(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> SealedIntent {
+pub fn unfreeze_intent(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> SignedIntent {
     let names: BTreeSet<_> = freezes.iter().map(|f| f.freeze.name.clone()).collect();
-    client.seal(Order::unfreeze(scope, names).unwrap()).unwrap()
+    client.seal(RequestParams::unfreeze(scope, names).unwrap()).unwrap()
 }
 
 pub async fn unfreeze(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> Result<Unfrozen, ClientError> {
-    client.unfreeze(&lift_of(client, scope, freezes)).await
+    client.unfreeze(&unfreeze_intent(client, scope, freezes)).await
 }
 
 /// Waits until node `i` knows of `count` active freezes.
-pub async fn knows(cluster: &Cluster, i: usize, count: usize) {
+pub async fn wait_for_freezes(cluster: &Cluster, i: usize, count: usize) {
     let has_all = async |c: Client| (c.freezes().await.unwrap().len() == count).then_some(());
-    until(cluster, i, &format!("knows {count} freezes"), has_all).await;
-    assert_eq!(watch::number(cluster, i, "tally_freezes"), f64::from(u32::try_from(count).unwrap()));
+    poll_request(cluster, i, &format!("knows {count} freezes"), has_all).await;
+    assert_eq!(watch::metric_value(cluster, i, "tally_freezes"), f64::from(u32::try_from(count).unwrap()));
 }
 
-async fn logs_verify(cluster: &Cluster) {
+async fn verify_logs(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    verify_together(bundle.roster(), &logs_of(cluster).await).unwrap();
+    verify_together(bundle.roster(), &export_logs(cluster).await).unwrap();
 }
 
 async fn create_jwt(client: &Client) {
     create_hsm(client, "jwt", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
 }
 
-fn token(text: &str) -> Order {
-    Order::sign_message(key("jwt"), text.as_bytes().to_vec())
+fn jwt_params(text: &str) -> RequestParams {
+    RequestParams::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
 /// Fetches a node's active freezes through the peer API.
-pub async fn statements(cluster: &Cluster, from: usize, of: usize) -> Vec<v1::Statement> {
+pub async fn signed_freezes(cluster: &Cluster, from: usize, of: usize) -> Vec<v1::Statement> {
     let mut service = PeerServiceClient::new(raw::as_node(cluster, from, of).await);
     service.fetch_freezes(v1::FetchFreezesRequest { skip: 0 }).await.unwrap().into_inner().freezes
 }
@@ -76,16 +76,16 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
     let client = cluster.at(0);
     let fast = create_fast(&client).await;
     create_jwt(&client).await;
-    let before = client.seal(say("before")).unwrap();
+    let before = client.seal(message_params("before")).unwrap();
     let signed = client.sign(&before).await.unwrap();
 
-    let scope = of_key("fast");
-    let intent = client.seal(Order::freeze(&scope).unwrap()).unwrap();
+    let scope = key_scope("fast");
+    let intent = client.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
     let frozen = cluster.at(1).freeze(&intent).await.unwrap();
     assert_eq!((frozen.freeze.name.by.as_str(), frozen.rule.as_deref()), ("node-2", Some("stop")));
     assert_eq!(frozen.told.waiting, []);
     for i in 0..3 {
-        let refusal = sign(&cluster.at(i), say("frozen")).await.unwrap_err();
+        let refusal = sign(&cluster.at(i), message_params("frozen")).await.unwrap_err();
         let refused = refusal.refused().unwrap();
         assert_eq!(refused.reason, Reason::Frozen, "node {i}");
         let facts = ["scope", "key", "frozen_by", "freeze"].map(|name| refused.metadata[name].clone());
@@ -100,44 +100,44 @@ async fn key_frozen_at_one_node_is_blocked_on_all_until_a_majority_lifts_that_fr
     let again = cluster.at(1).freeze(&intent).await.unwrap();
     let others = ["node-1", "node-3"].map(|n| NodeName::parse(n).unwrap());
     assert_eq!((&again.freeze, again.rule, &again.told.acknowledged[..]), (&frozen.freeze, None, &others[..]));
-    sign(&client, token("not frozen")).await.unwrap();
-    let old = statements(&cluster, 0, 2).await;
+    sign(&client, jwt_params("not frozen")).await.unwrap();
+    let old = signed_freezes(&cluster, 0, 2).await;
     assert_eq!(old.len(), 1);
 
-    let lift = lift_of(&client, &scope, &[&frozen]);
+    let lift = unfreeze_intent(&client, &scope, &[&frozen]);
     let lifted = cluster.at(2).unfreeze(&lift).await.unwrap();
     assert_eq!(lifted.lifted, std::slice::from_ref(&frozen.freeze.name));
     assert_eq!(lifted.signers, 3);
     assert_eq!(lifted.told.waiting, []);
     for i in 0..3 {
         let text = format!("thawed {i}");
-        verified_ed25519(&fast, text.as_bytes(), &sign(&cluster.at(i), say(&text)).await.unwrap().signature);
+        verify_ed25519(&fast, text.as_bytes(), &sign(&cluster.at(i), message_params(&text)).await.unwrap().signature);
     }
     // Replaying the old signed freeze from any peer has no effect, and neither does replaying the old request.
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         announce(&cluster, from, to, Some(old[0].clone()), vec![]).await.unwrap();
     }
     assert_eq!(reason(cluster.at(1).freeze(&intent).await), Reason::FreezeNotFound);
-    sign(&client, say("replayed")).await.unwrap();
+    sign(&client, message_params("replayed")).await.unwrap();
     // A later freeze has its own ID, so the old unfreeze does not lift it.
     let later = freeze(&cluster.at(0), &scope).await.unwrap();
     assert_ne!(later.freeze.name, frozen.freeze.name);
     assert_eq!(cluster.at(2).unfreeze(&lift).await.unwrap().rule, None);
-    assert_eq!(reason(sign(&cluster.at(2), say("frozen again")).await), Reason::Frozen);
+    assert_eq!(reason(sign(&cluster.at(2), message_params("frozen again")).await), Reason::Frozen);
     unfreeze(&client, &scope, &[&later]).await.unwrap();
-    sign(&client, say("and again not")).await.unwrap();
+    sign(&client, message_params("and again not")).await.unwrap();
     a_request_that_two_nodes_carry_out_is_lifted_as_one(&cluster).await;
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }
 
 /// A client fails over while the first node is writing its freeze, so neither node knows of the other's.
 async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) {
-    let ([slow, next, third], scope) = ([0, 1, 2].map(|i| cluster.at(i)), of_key("fast"));
-    let intent = slow.seal(Order::freeze(&scope).unwrap()).unwrap();
-    let writes = [0, 1].map(|i| cluster.hold(i, "freeze.before"));
+    let ([slow, next, third], scope) = ([0, 1, 2].map(|i| cluster.at(i)), key_scope("fast"));
+    let intent = slow.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
+    let writes = [0, 1].map(|i| cluster.pause_at(i, "freeze.before"));
     let release = async move {
         for write in &writes {
-            write.reached().await;
+            write.wait_reached().await;
         }
     };
     let (abandoned, returned, ()) = tokio::join!(slow.freeze(&intent), next.freeze(&intent), release);
@@ -148,7 +148,7 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
     // The freeze of another request stays.
     let other = freeze(&third, &scope).await.unwrap();
     let names = next.with_duplicates(&returned.freeze).await.unwrap();
-    let lifted = next.unfreeze(&next.seal(Order::unfreeze(&scope, names).unwrap()).unwrap()).await.unwrap();
+    let lifted = next.unfreeze(&next.seal(RequestParams::unfreeze(&scope, names).unwrap()).unwrap()).await.unwrap();
     assert_eq!(lifted.lifted, [abandoned.name, returned.freeze.name]);
     for node in [&slow, &next] {
         assert_eq!(reason(node.freeze(&intent).await), Reason::FreezeNotFound, "a late copy of the request");
@@ -157,43 +157,43 @@ async fn a_request_that_two_nodes_carry_out_is_lifted_as_one(cluster: &Cluster) 
         assert_eq!(node.freezes().await.unwrap(), std::slice::from_ref(&other.freeze));
     }
     unfreeze(&next, &scope, &[&other]).await.unwrap();
-    sign(&slow, say("after a failover")).await.unwrap();
+    sign(&slow, message_params("after a failover")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_freeze_blocks_signing_and_keygen_and_freeze_and_unfreeze_need_permission() {
     let cluster = Cluster::start().await;
-    let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
+    let (client, reader) = (cluster.at(0), cluster.client_at("reader", 0));
     create_fast(&client).await;
     create_jwt(&client).await;
     assert_eq!(reason(freeze(&reader, &Scope::All).await), Reason::PolicyDenied);
-    assert_eq!(reason(freeze(&reader, &of_key("fast")).await), Reason::PolicyDenied);
+    assert_eq!(reason(freeze(&reader, &key_scope("fast")).await), Reason::PolicyDenied);
     let frozen = freeze(&client, &Scope::All).await.unwrap();
     for i in 0..3 {
         let node = cluster.at(i);
-        assert_eq!(reason(sign(&node, say("frozen")).await), Reason::Frozen);
+        assert_eq!(reason(sign(&node, message_params("frozen")).await), Reason::Frozen);
         assert!(node.keys().await.unwrap().iter().all(|k| k.state == "frozen"), "reads go on");
     }
-    assert_eq!(reason(sign(&client, token("frozen")).await), Reason::Frozen);
+    assert_eq!(reason(sign(&client, jwt_params("frozen")).await), Reason::Frozen);
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let create = client.seal(Order::create_key(key("new"), spec)).unwrap();
+    let create = client.seal(RequestParams::create_key(key("new"), spec)).unwrap();
     assert_eq!(reason(client.create_key(&create).await), Reason::Frozen);
-    let resident = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
-    assert_eq!(reason(create_hsm(&client, "new", &resident).await), Reason::Frozen);
+    let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
+    assert_eq!(reason(create_hsm(&client, "new", &hsm_key).await), Reason::Frozen);
 
     assert_eq!(reason(unfreeze(&reader, &Scope::All, &[&frozen]).await), Reason::PolicyDenied);
     // A cluster freeze cannot be lifted with a key's scope.
-    assert_eq!(reason(unfreeze(&client, &of_key("fast"), &[&frozen]).await), Reason::FreezeNotFound);
+    assert_eq!(reason(unfreeze(&client, &key_scope("fast"), &[&frozen]).await), Reason::FreezeNotFound);
     let unheard = FreezeName { by: frozen.freeze.name.by.clone(), id: FreezeId([9; 16]) };
-    let order = Order::unfreeze(&Scope::All, BTreeSet::from([unheard, frozen.freeze.name.clone()])).unwrap();
-    assert_eq!(reason(client.unfreeze(&client.seal(order).unwrap()).await), Reason::FreezeNotFound);
-    assert_eq!(reason(sign(&client, say("still frozen")).await), Reason::Frozen);
+    let params = RequestParams::unfreeze(&Scope::All, BTreeSet::from([unheard, frozen.freeze.name.clone()])).unwrap();
+    assert_eq!(reason(client.unfreeze(&client.seal(params).unwrap()).await), Reason::FreezeNotFound);
+    assert_eq!(reason(sign(&client, message_params("still frozen")).await), Reason::Frozen);
 
     unfreeze(&client, &Scope::All, &[&frozen]).await.unwrap();
-    sign(&client, say("thawed")).await.unwrap();
-    sign(&client, token("thawed")).await.unwrap();
+    sign(&client, message_params("thawed")).await.unwrap();
+    sign(&client, jwt_params("thawed")).await.unwrap();
     client.create_key(&create).await.unwrap();
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,65 +201,65 @@ async fn returning_node_syncs_a_freeze_before_serving_and_the_unfreeze_soon_afte
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.at(0)).await;
     cluster.kill(2);
-    let scope = of_key("fast");
+    let scope = key_scope("fast");
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
     let named = |n: &str| vec![NodeName::parse(n).unwrap()];
     assert_eq!((frozen.told.acknowledged.clone(), frozen.told.waiting.clone()), (named("node-2"), named("node-3")));
     // The node that imposed the freeze is down, so another node forwards it.
     cluster.kill(0);
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
+    cluster.wait_serving(2).await;
     assert_eq!(cluster.at(2).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
-    assert_eq!(reason(sign(&cluster.at(2), say("was away")).await), Reason::Frozen);
+    assert_eq!(reason(sign(&cluster.at(2), message_params("was away")).await), Reason::Frozen);
     // A majority lifts the freeze without the node that imposed it. That node catches up when it returns.
     let lifted = unfreeze(&cluster.at(1), &scope, &[&frozen]).await.unwrap();
     assert_eq!((lifted.signers, lifted.told.waiting), (2, named("node-1")));
-    sign(&cluster.at(2), say("two are enough")).await.unwrap();
+    sign(&cluster.at(2), message_params("two are enough")).await.unwrap();
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
-    knows(&cluster, 0, 0).await;
-    sign(&cluster.at(0), say("back")).await.unwrap();
+    cluster.wait_serving(0).await;
+    wait_for_freezes(&cluster, 0, 0).await;
+    sign(&cluster.at(0), message_params("back")).await.unwrap();
     // A freeze survives a restart of all nodes.
     let again = freeze(&cluster.at(2), &Scope::All).await.unwrap();
     for i in 0..3 {
         cluster.kill(i);
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     for i in 0..3 {
         assert_eq!(cluster.at(i).freezes().await.unwrap(), std::slice::from_ref(&again.freeze), "node {i}");
-        assert_eq!(reason(sign(&cluster.at(i), say("after a restart")).await), Reason::Frozen);
+        assert_eq!(reason(sign(&cluster.at(i), message_params("after a restart")).await), Reason::Frozen);
     }
     unfreeze(&cluster.at(0), &Scope::All, &[&again]).await.unwrap();
-    sign(&cluster.at(1), say("at last")).await.unwrap();
-    logs_verify(&cluster).await;
+    sign(&cluster.at(1), message_params("at last")).await.unwrap();
+    verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn minority_of_nodes_cannot_unfreeze() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.at(0)).await;
-    let scope = of_key("fast");
+    let scope = key_scope("fast");
     let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
     cluster.kill(1);
     cluster.kill(2);
     let alone = cluster.at(0);
-    let intent = lift_of(&alone, &scope, &[&frozen]);
+    let intent = unfreeze_intent(&alone, &scope, &[&frozen]);
     let refusal = alone.unfreeze(&intent).await.unwrap_err();
     let refused = refusal.refused().unwrap();
     assert_eq!(refused.reason, Reason::Participants);
     assert_eq!((&*refused.metadata["needed"], &*refused.metadata["available"]), ("2", "1"));
     assert_eq!(alone.freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
-    assert_eq!(reason(sign(&alone, say("still frozen")).await), Reason::Frozen);
+    assert_eq!(reason(sign(&alone, message_params("still frozen")).await), Reason::Frozen);
     cluster.launch(1, &[]);
-    cluster.serving(1).await;
+    cluster.wait_serving(1).await;
     // The same request succeeds once a majority is reachable.
     assert_eq!(alone.unfreeze(&intent).await.unwrap().signers, 2);
-    sign(&alone, say("two of three")).await.unwrap();
+    sign(&alone, message_params("two of three")).await.unwrap();
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    knows(&cluster, 2, 0).await;
-    logs_verify(&cluster).await;
+    cluster.wait_serving(2).await;
+    wait_for_freezes(&cluster, 2, 0).await;
+    verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -268,27 +268,27 @@ async fn running_request_returns_no_result_once_its_key_is_frozen() {
     let fast = create_fast(&cluster.at(0)).await;
     // Node 1 has permitted the request and is about to vote; node 2 is the only other signer.
     cluster.kill(2);
-    let vote = cluster.hold(0, "vote.before");
+    let vote = cluster.pause_at(0, "vote.before");
     let leader = cluster.at(0);
-    let intent = leader.seal(say("too late").request_id(RequestId([7; 16]))).unwrap();
+    let intent = leader.seal(message_params("too late").request_id(RequestId([7; 16]))).unwrap();
     let running = tokio::spawn({
         let (leader, intent) = (leader.clone(), intent.clone());
         async move { leader.sign(&intent).await }
     });
-    vote.reached().await;
-    let scope = of_key("fast");
+    vote.wait_reached().await;
+    let scope = key_scope("fast");
     let frozen = freeze(&leader, &scope).await.unwrap();
     drop(vote);
     assert_eq!(reason(running.await.unwrap()), Reason::Frozen);
-    knows(&cluster, 1, 1).await;
+    wait_for_freezes(&cluster, 1, 1).await;
     assert_eq!(reason(cluster.at(1).sign(&intent).await), Reason::Frozen);
 
     unfreeze(&leader, &scope, &[&frozen]).await.unwrap();
     let signed = leader.sign(&intent).await.unwrap();
-    verified_ed25519(&fast, b"too late", &signed.signature);
+    verify_ed25519(&fast, b"too late", &signed.signature);
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    logs_verify(&cluster).await;
+    cluster.wait_serving(2).await;
+    verify_logs(&cluster).await;
 }
 
 /// A partial signature that is on disk but was never delivered is withheld while its key is frozen.
@@ -299,16 +299,16 @@ async fn undelivered_partial_signature_is_withheld_while_its_key_is_frozen() {
     cluster.kill(2);
     cluster.kill(1);
     cluster.launch(1, &[("TALLY_FAILPOINT", "release.after")]);
-    cluster.serving(1).await;
+    cluster.wait_serving(1).await;
     let leader = cluster.at(0);
-    let intent = leader.seal(say("half done")).unwrap();
+    let intent = leader.seal(message_params("half done")).unwrap();
     leader.sign(&intent).await.unwrap_err();
-    cluster.died(1).await;
+    cluster.wait_for_crash(1).await;
     cluster.launch(1, &[]);
-    cluster.serving(1).await;
+    cluster.wait_serving(1).await;
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    let scope = of_key("fast");
+    cluster.wait_serving(2).await;
+    let scope = key_scope("fast");
     let frozen = freeze(&leader, &scope).await.unwrap();
     for i in 0..3 {
         assert_eq!(reason(cluster.at(i).sign(&intent).await), Reason::Frozen, "node {i}");
@@ -317,13 +317,13 @@ async fn undelivered_partial_signature_is_withheld_while_its_key_is_frozen() {
     let recover = async || {
         let mut peer = PeerServiceClient::new(raw::as_node(&cluster, 2, 1).await);
         let request = v1::RecoverRequest { intent: Some(raw::signed(&cluster, intent.intent())), epoch: 0 };
-        peer.recover(request).await.map(|answer| answer.into_inner().attempts)
+        peer.recover(request).await.map(|response| response.into_inner().attempts)
     };
-    assert_eq!(raw::typed(recover().await).1, Reason::Frozen);
+    assert_eq!(raw::reason_and_code(recover().await).1, Reason::Frozen);
     unfreeze(&leader, &scope, &[&frozen]).await.unwrap();
     assert!(!recover().await.unwrap()[0].partial.is_empty(), "it was released");
-    verified_ed25519(&fast, b"half done", &leader.sign(&intent).await.unwrap().signature);
-    logs_verify(&cluster).await;
+    verify_ed25519(&fast, b"half done", &leader.sign(&intent).await.unwrap().signature);
+    verify_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -331,19 +331,19 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
     let mut cluster = Cluster::start().await;
     let client = cluster.at(0);
     create_fast(&client).await;
-    let scope = of_key("fast");
+    let scope = key_scope("fast");
     let armed = async |cluster: &mut Cluster, i: usize, place: &str| {
         cluster.kill(i);
         cluster.launch(i, &[("TALLY_FAILPOINT", place)]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     };
     let restarted = async |cluster: &mut Cluster, i: usize| {
-        cluster.died(i).await;
+        cluster.wait_for_crash(i).await;
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     };
     for place in ["freeze.before", "freeze.after"] {
-        let intent = client.seal(Order::freeze(&scope).unwrap()).unwrap();
+        let intent = client.seal(RequestParams::freeze(&scope).unwrap()).unwrap();
         armed(&mut cluster, 0, place).await;
         cluster.at(0).freeze(&intent).await.unwrap_err();
         restarted(&mut cluster, 0).await;
@@ -353,14 +353,14 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
         let frozen = cluster.at(0).freeze(&intent).await.unwrap();
         assert_eq!(frozen.rule.is_none(), done == 1, "{place}");
         for i in 0..3 {
-            knows(&cluster, i, 1).await;
-            assert_eq!(reason(sign(&cluster.at(i), say(place)).await), Reason::Frozen);
+            wait_for_freezes(&cluster, i, 1).await;
+            assert_eq!(reason(sign(&cluster.at(i), message_params(place)).await), Reason::Frozen);
         }
         unfreeze(&client, &scope, &[&frozen]).await.unwrap();
     }
     for place in ["lift.before", "lift.after"] {
         let frozen = freeze(&cluster.at(1), &scope).await.unwrap();
-        let intent = lift_of(&client, &scope, &[&frozen]);
+        let intent = unfreeze_intent(&client, &scope, &[&frozen]);
         armed(&mut cluster, 0, place).await;
         cluster.at(0).unfreeze(&intent).await.unwrap_err();
         restarted(&mut cluster, 0).await;
@@ -368,8 +368,8 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
         assert_eq!(left, usize::from(place == "lift.before"), "{place}");
         cluster.at(0).unfreeze(&intent).await.unwrap();
         for i in 0..3 {
-            knows(&cluster, i, 0).await;
-            sign(&cluster.at(i), say(&format!("{place} {i}"))).await.unwrap();
+            wait_for_freezes(&cluster, i, 0).await;
+            sign(&cluster.at(i), message_params(&format!("{place} {i}"))).await.unwrap();
         }
     }
     // A node that is killed while receiving the freeze does not acknowledge it. It fetches the freeze before it serves
@@ -380,24 +380,24 @@ async fn s_3_3_freeze_and_unfreeze_are_atomic_when_the_node_is_killed() {
     restarted(&mut cluster, 1).await;
     assert_eq!(cluster.at(1).freezes().await.unwrap(), std::slice::from_ref(&frozen.freeze));
     unfreeze(&client, &scope, &[&frozen]).await.unwrap();
-    logs_verify(&cluster).await;
+    verify_logs(&cluster).await;
 }
 
 /// A restarted witness no longer knows the keys and their tenants, so it queries its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_witnesses_vote_to_unfreeze_a_key() {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: None });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: None });
     (0..5).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     create_fast(&cluster.at(0)).await;
-    let frozen = freeze(&cluster.at(0), &of_key("fast")).await.unwrap();
+    let frozen = freeze(&cluster.at(0), &key_scope("fast")).await.unwrap();
     for i in [3, 4] {
         cluster.stop(i);
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
-        knows(&cluster, i, 1).await;
+        cluster.wait_serving(i).await;
+        wait_for_freezes(&cluster, i, 1).await;
     }
     cluster.kill(2);
-    unfreeze(&cluster.at(3), &of_key("fast"), &[&frozen]).await.unwrap();
-    sign(&cluster.at(0), say("thawed")).await.unwrap();
+    unfreeze(&cluster.at(3), &key_scope("fast"), &[&frozen]).await.unwrap();
+    sign(&cluster.at(0), message_params("thawed")).await.unwrap();
 }

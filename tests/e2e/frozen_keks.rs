@@ -1,23 +1,23 @@
 //! Frozen KEKs on real nodes. Nothing is wrapped, unwrapped, changed or destroyed until a majority lifts the freeze.
 //! The result of an HSM call that was already running is withheld.
 
-use crate::freezes::{freeze, of_key, unfreeze};
+use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
 use crate::tokens::Faults;
-use tally_client::{Client, ClientError, Order};
+use tally_client::{Client, ClientError, RequestParams};
 use tally_domain::{KekChange, KekNumber, Reason, Scope};
 
 /// Waits until a version is destroyed.
-async fn destroyed(client: &Client, name: &str, number: u32) {
-    let what = format!("version {number} of {name} is destroyed");
-    wait_until(&what, async || state(client, name, number).await == "destroyed").await;
+async fn wait_destroyed(client: &Client, name: &str, number: u32) {
+    let description = format!("version {number} of {name} is destroyed");
+    wait_until(&description, async || state(client, name, number).await == "destroyed").await;
 }
 
 /// The number of KEK versions that a node's HSM has destroyed since the node started.
-async fn gone(node: &Client) -> u64 {
+async fn destroyed_count(node: &Client) -> u64 {
     let hsm = node.node().await.unwrap().hsm;
     hsm.latencies.iter().find(|l| l.operation == "destroying a KEK").map_or(0, |l| l.count)
 }
@@ -30,20 +30,20 @@ async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
         create_kek(&client, name, 0).await.unwrap();
     }
     let (first, second) = (KekNumber(1), KekNumber(2));
-    let (order, plain) = plain(&client, "vault", client.draw_request_id().unwrap(), b"secret");
-    let wrapping = client.seal(order).unwrap();
+    let (params, plain) = wrap_request(&client, "vault", client.draw_request_id().unwrap(), b"secret");
+    let wrapping = client.seal(params).unwrap();
     let wrapped = client.wrap(&wrapping, &plain).await.unwrap();
-    let showing = client.seal(Order::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
-    let shown = client.generate_data_key(&showing).await.unwrap();
+    let showing = client.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
+    let displayed = client.generate_data_key(&showing).await.unwrap();
     change(&client, "vault", KekChange::Rotate).await.unwrap();
     change(&client, "vault", KekChange::Destroy(second, 86_400)).await.unwrap();
 
     let uses = async |name: &str, blob: &[u8]| -> Vec<Result<(), ClientError>> {
         vec![
-            open_with(&client, name, ledger(), blob).await.map(drop),
+            unwrap_with(&client, name, ledger(), blob).await.map(drop),
             rewrap(&client, name, blob, Some(1)).await.map(drop),
-            draw(&client, name, 32, true).await.map(drop),
-            draw(&client, name, 32, false).await.map(drop),
+            generate_data_key(&client, name, 32, true).await.map(drop),
+            generate_data_key(&client, name, 32, false).await.map(drop),
             wrap(&client, name, b"more").await.map(drop),
         ]
     };
@@ -55,7 +55,7 @@ async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
         KekChange::Replicate(first),
     ];
     // Impose the freeze at a node other than the home node.
-    for scope in [of_key("vault"), Scope::All] {
+    for scope in [key_scope("vault"), Scope::All] {
         let frozen = freeze(&cluster.at(1), &scope).await.unwrap();
         assert_eq!(client.kek(&key("vault")).await.unwrap().state, "frozen");
         for outcome in uses("vault", &wrapped.blob).await {
@@ -81,19 +81,19 @@ async fn frozen_kek_cannot_be_used_or_changed_until_a_majority_unfreezes_it() {
         assert_eq!(client.kek(&key("vault")).await.unwrap().state, "active");
     }
     assert!(uses("vault", &wrapped.blob).await.iter().all(Result::is_ok));
-    assert_eq!(opened(&client, "vault", &wrapped.blob).await, b"secret");
+    assert_eq!(unwrap_blob(&client, "vault", &wrapped.blob).await, b"secret");
     let again = client.generate_data_key(&showing).await.unwrap();
-    assert_eq!(again.plaintext.unwrap().expose(), shown.plaintext.unwrap().expose());
+    assert_eq!(again.plaintext.unwrap().expose(), displayed.plaintext.unwrap().expose());
     assert_eq!(change(&client, "vault", KekChange::Cancel(second)).await.unwrap().version.state, "disabled");
     create_kek(&client, "new", 0).await.unwrap();
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
     let mut cluster = Cluster::prepare(3);
-    let faults = Faults::between(&cluster, 0);
-    let module = cluster.nodes[0].token.module.display().to_string();
+    let faults = Faults::install(&cluster, 0);
+    let module = cluster.nodes[0].hsm.module.display().to_string();
     let (file, log) = (faults.env().to_owned(), faults.log());
     for i in 0..3 {
         let env = [
@@ -103,18 +103,18 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
         ];
         cluster.launch(i, if i == 0 { &env } else { &[] });
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let (client, home) = (cluster.client("payouts-1"), cluster.at(0));
     create_kek(&client, "vault", 0).await.unwrap();
-    let scope = of_key("vault");
-    let showing = home.seal(Order::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
-    let shown = home.generate_data_key(&showing).await.unwrap();
+    let scope = key_scope("vault");
+    let showing = home.seal(RequestParams::generate_data_key(key("vault"), ledger(), 32, true)).unwrap();
+    let displayed = home.generate_data_key(&showing).await.unwrap();
 
-    let (order, plain) = plain(&home, "vault", home.draw_request_id().unwrap(), b"secret");
-    let wrapping = home.seal(order).unwrap();
+    let (params, plain) = wrap_request(&home, "vault", home.draw_request_id().unwrap(), b"secret");
+    let wrapping = home.seal(params).unwrap();
     // Test a new request, whose result would be stored, and a retry, which would only return an earlier result.
     for function in ["C_Encrypt", "C_Decrypt"] {
-        faults.order(&format!("{function} hang"));
+        faults.set_rules(&format!("{function} hang"));
         let at_work = async {
             match function {
                 "C_Encrypt" => home.wrap(&wrapping, &plain).await.map(drop),
@@ -125,7 +125,7 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
             let is_called = || std::fs::read_to_string(&log).unwrap_or_default().lines().any(|line| line == function);
             wait_until("the token is at work", async || is_called()).await;
             let frozen = freeze(&cluster.at(0), &scope).await.unwrap();
-            faults.order("");
+            faults.set_rules("");
             frozen
         };
         let (outcome, frozen) = tokio::join!(at_work, freezing);
@@ -133,10 +133,10 @@ async fn result_of_a_running_hsm_call_is_withheld_when_its_kek_is_frozen() {
         unfreeze(&client, &scope, &[&frozen]).await.unwrap();
     }
     let blob = home.wrap(&wrapping, &plain).await.unwrap().blob;
-    assert_eq!(opened(&client, "vault", &blob).await, b"secret");
+    assert_eq!(unwrap_blob(&client, "vault", &blob).await, b"secret");
     let again = home.generate_data_key(&showing).await.unwrap();
-    assert_eq!(again.plaintext.unwrap().expose(), shown.plaintext.unwrap().expose());
-    verified(&cluster).await;
+    assert_eq!(again.plaintext.unwrap().expose(), displayed.plaintext.unwrap().expose());
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,39 +152,39 @@ async fn freeze_blocks_the_scheduled_destruction_of_a_kek_version() {
     // The home node dies after marking version 1 as destroying, and receives the freeze before it resumes.
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "destroying.after")]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     change(&client, "vault", KekChange::Destroy(KekNumber(1), 1)).await.unwrap();
-    cluster.died(0).await;
-    let frozen = freeze(&cluster.at(1), &of_key("vault")).await.unwrap();
+    cluster.wait_for_crash(0).await;
+    let frozen = freeze(&cluster.at(1), &key_scope("vault")).await.unwrap();
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     // Each newly scheduled destruction of another KEK's version proves that one more background round has run.
     for number in [1, 2] {
         change(&client, "other", KekChange::Destroy(KekNumber(number), 1)).await.unwrap();
-        destroyed(&client, "other", number).await;
+        wait_destroyed(&client, "other", number).await;
     }
-    assert_eq!((state(&client, "vault", 1).await.as_str(), gone(&cluster.at(0)).await), ("destroying", 2));
-    unfreeze(&client, &of_key("vault"), &[&frozen]).await.unwrap();
-    destroyed(&client, "vault", 1).await;
-    assert_eq!(gone(&cluster.at(0)).await, 3);
+    assert_eq!((state(&client, "vault", 1).await.as_str(), destroyed_count(&cluster.at(0)).await), ("destroying", 2));
+    unfreeze(&client, &key_scope("vault"), &[&frozen]).await.unwrap();
+    wait_destroyed(&client, "vault", 1).await;
+    assert_eq!(destroyed_count(&cluster.at(0)).await, 3);
 
     // A destruction that was not yet due is also blocked. The home node is down when the KEK is frozen.
     change(&client, "vault", KekChange::Destroy(KekNumber(2), 5)).await.unwrap();
     cluster.kill(0);
-    let frozen = freeze(&cluster.at(1), &of_key("vault")).await.unwrap();
+    let frozen = freeze(&cluster.at(1), &key_scope("vault")).await.unwrap();
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     for _ in 0..2 {
         change(&client, "other", KekChange::Rotate).await.unwrap();
     }
     // The first of these destructions is due later than the frozen KEK's.
     for (number, seconds) in [(3, 5), (4, 1)] {
         change(&client, "other", KekChange::Destroy(KekNumber(number), seconds)).await.unwrap();
-        destroyed(&client, "other", number).await;
+        wait_destroyed(&client, "other", number).await;
     }
-    assert_eq!((state(&client, "vault", 2).await.as_str(), gone(&cluster.at(0)).await), ("pending-destruction", 2));
+    assert_eq!((state(&client, "vault", 2).await.as_str(), destroyed_count(&cluster.at(0)).await), ("pending-destruction", 2));
     assert_eq!(reason(change(&client, "vault", KekChange::Cancel(KekNumber(2))).await), Reason::Frozen);
-    unfreeze(&client, &of_key("vault"), &[&frozen]).await.unwrap();
-    destroyed(&client, "vault", 2).await;
-    verified(&cluster).await;
+    unfreeze(&client, &key_scope("vault"), &[&frozen]).await.unwrap();
+    wait_destroyed(&client, "vault", 2).await;
+    verify_audit_logs(&cluster).await;
 }

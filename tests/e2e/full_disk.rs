@@ -8,7 +8,7 @@ use crate::harness::vault::found_in_files;
 use crate::harness::wait::wait_until;
 use crate::harness::watch;
 use std::path::PathBuf;
-use tally_client::{ClientError, Order, RequestState};
+use tally_client::{ClientError, RequestParams, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 
 /// A cluster whose nodes' disks a test fills.
@@ -24,33 +24,33 @@ impl Disks {
         for (i, file) in files.iter().enumerate() {
             cluster.launch(i, &[("TALLY_DISK_FULL", file.to_str().unwrap())]);
         }
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         Self { cluster, files }
     }
 
     /// Makes exactly these nodes fail the write batches named in `with`. Waits for earlier sessions to end first.
     async fn fill(&self, nodes: &[usize], with: &str) {
-        self.idle().await;
-        self.make_room();
+        self.wait_idle().await;
+        self.free_space();
         nodes.iter().for_each(|i| std::fs::write(&self.files[*i], with).unwrap());
     }
 
     /// Checks that a call was refused with `STORAGE`, and waits until the other nodes have left its session too. Returns
     /// the peer that the refusal names.
-    async fn refused<T: std::fmt::Debug>(&self, outcome: Result<T, ClientError>) -> Option<String> {
+    async fn assert_storage_error<T: std::fmt::Debug>(&self, outcome: Result<T, ClientError>) -> Option<String> {
         let error = outcome.unwrap_err();
         let refused = error.refused().unwrap();
         assert_eq!(refused.reason, Reason::Storage, "{refused:?}");
-        self.idle().await;
+        self.wait_idle().await;
         refused.metadata.get("node").cloned()
     }
 
-    async fn idle(&self) {
-        let is_idle = |i| watch::number(&self.cluster, i, "tally_requests_inflight") == 0.0;
+    async fn wait_idle(&self) {
+        let is_idle = |i| watch::metric_value(&self.cluster, i, "tally_requests_inflight") == 0.0;
         wait_until("no node works on a request", async || (0..3).all(is_idle)).await;
     }
 
-    fn make_room(&self) {
+    fn free_space(&self) {
         self.files.iter().for_each(|file| drop(std::fs::remove_file(file)));
     }
 
@@ -60,14 +60,14 @@ impl Disks {
     }
 
     /// Finds a node whose disk rejected a write batch. The others may not have attempted it.
-    fn that_refused(&self, place: &str) -> usize {
-        (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("simulated at failpoint {place}"))).unwrap()
+    fn find_failed_node(&self, failpoint: &str) -> usize {
+        (0..3).find(|i| self.cluster.log_of(*i).contains(&format!("simulated at failpoint {failpoint}"))).unwrap()
     }
 
-    fn says_why(&self, i: usize, place: &str) {
+    fn assert_cause_logged(&self, i: usize, failpoint: &str) {
         let log = self.cluster.log_of(i);
         assert!(
-            log.contains("cannot write to the store") && log.contains(&format!("full: simulated at failpoint {place}")),
+            log.contains("cannot write to the store") && log.contains(&format!("full: simulated at failpoint {failpoint}")),
             "{log}"
         );
     }
@@ -84,69 +84,69 @@ async fn s_5_1_full_disk_withholds_shares_votes_partials_promises_and_tokens_unt
 
     // Shares: the same request creates the key once all nodes can store theirs.
     let fast = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let intent = client.seal(Order::create_key(key("fast"), fast)).unwrap();
+    let intent = client.seal(RequestParams::create_key(key("fast"), fast)).unwrap();
     for full in [1, 0] {
         disks.fill(&[full], "share").await;
-        disks.refused(client.create_key(&intent).await).await;
-        disks.says_why(full, "share");
+        disks.assert_storage_error(client.create_key(&intent).await).await;
+        disks.assert_cause_logged(full, "share");
     }
     let at_all = |sql| [0, 1, 2].map(|i| disks.rows(i, sql));
     assert_eq!(at_all("SELECT count(*) FROM key WHERE certificate IS NOT NULL"), [0; 3]);
-    disks.make_room();
+    disks.free_space();
     client.create_key(&intent).await.unwrap();
 
     // Votes: no node can store one, so none is sent.
     disks.fill(&[0, 1, 2], "vote").await;
     let id = RequestId([1; 16]);
-    let intent = client.seal(say("votes").request_id(id)).unwrap();
-    disks.refused(client.sign(&intent).await).await;
+    let intent = client.seal(message_params("votes").request_id(id)).unwrap();
+    disks.assert_storage_error(client.sign(&intent).await).await;
     assert!(matches!(client.request(id).await.unwrap().state, RequestState::Received));
     assert_eq!(at_all(VOTES), [0; 3]);
-    disks.says_why(disks.that_refused("vote"), "vote");
+    disks.assert_cause_logged(disks.find_failed_node("vote"), "vote");
     // The two orders of that race: the leader's disk refuses first, or both members' disks do.
     disks.fill(&[0], "vote").await;
-    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
+    assert_eq!(disks.assert_storage_error(client.sign(&intent).await).await, None);
     assert!(at_all(VOTES).iter().sum::<i64>() <= 1, "a leader that cannot vote tries no other signers");
     disks.fill(&[1, 2], "vote").await;
-    let named = disks.refused(client.sign(&intent).await).await;
+    let named = disks.assert_storage_error(client.sign(&intent).await).await;
     assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
     // A node with a full disk is left out of the signer set.
     disks.fill(&[1], "vote").await;
-    sign(&client, say("without node 2")).await.unwrap();
-    disks.make_room();
+    sign(&client, message_params("without node 2")).await.unwrap();
+    disks.free_space();
     client.sign(&intent).await.unwrap();
 
     // Partial signatures: all signers vote, but neither partial is released. Promises to abandon the attempt must fail
     // too, or the first node to see the failure would write one.
     disks.fill(&[0, 1, 2], "release promise").await;
     let (released, promised) = (at_all(PARTIALS), at_all(PROMISES));
-    let intent = client.seal(say("partials")).unwrap();
-    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
+    let intent = client.seal(message_params("partials")).unwrap();
+    assert_eq!(disks.assert_storage_error(client.sign(&intent).await).await, None);
     assert_eq!(at_all(PARTIALS), released);
-    disks.says_why(0, "release");
+    disks.assert_cause_logged(0, "release");
 
     // Promises: no new attempt starts until a signer has stored its promise to abandon the fully voted one.
     let voted = at_all(VOTES);
-    assert_eq!(disks.refused(client.sign(&intent).await).await, None);
+    assert_eq!(disks.assert_storage_error(client.sign(&intent).await).await, None);
     assert_eq!((at_all(PROMISES), at_all(VOTES)), (promised, voted));
-    disks.make_room();
+    disks.free_space();
     client.sign(&intent).await.unwrap();
 
     // The leader has released its partial, and the member can neither release nor promise.
     disks.fill(&[1, 2], "release promise").await;
-    let intent = client.seal(say("in doubt")).unwrap();
-    let named = disks.refused(client.sign(&intent).await).await;
+    let intent = client.seal(message_params("in doubt")).unwrap();
+    let named = disks.assert_storage_error(client.sign(&intent).await).await;
     assert!(matches!(named.as_deref(), Some("node-2" | "node-3")), "{named:?}");
-    disks.make_room();
+    disks.free_space();
     client.sign(&intent).await.unwrap();
 
     // Card tokens: none is returned unless its row was stored.
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     disks.fill(&[0], "keep").await;
     assert_eq!(reason(tokenize(&client, "cards", CANARY).await), Reason::Storage);
     assert_eq!(disks.rows(0, "SELECT count(*) FROM token"), 0);
-    disks.says_why(0, "keep");
-    disks.make_room();
+    disks.assert_cause_logged(0, "keep");
+    disks.free_space();
     let given = tokenize(&client, "cards", CANARY).await.unwrap();
     assert_eq!(reveal(&client, "cards", &given.token).await.unwrap(), CANARY);
     assert!(found_in_files(&disks.cluster, CANARY.as_bytes()).is_empty());
@@ -159,10 +159,10 @@ async fn a_member_whose_disk_fills_during_a_session_is_not_reported_as_unreachab
     let public_key = create_fast(&client).await;
     // The second node is then the only possible member.
     disks.cluster.stop(2);
-    let intent = client.seal(say("no space")).unwrap();
-    let hold = disks.cluster.hold(1, "vote.before");
+    let intent = client.seal(message_params("no space")).unwrap();
+    let hold = disks.cluster.pause_at(1, "vote.before");
     let fill = async {
-        hold.reached().await;
+        hold.wait_reached().await;
         std::fs::write(&disks.files[1], "*").unwrap();
         drop(hold);
     };
@@ -170,8 +170,8 @@ async fn a_member_whose_disk_fills_during_a_session_is_not_reported_as_unreachab
     let refused = error.refused().unwrap();
     assert_eq!((refused.reason, refused.metadata.get("node").map(String::as_str)), (Reason::Storage, Some("node-2")));
 
-    disks.make_room();
-    let is_idle = |i| watch::number(&disks.cluster, i, "tally_requests_inflight") == 0.0;
+    disks.free_space();
+    let is_idle = |i| watch::metric_value(&disks.cluster, i, "tally_requests_inflight") == 0.0;
     wait_until("no node works on a request", async || (0..2).all(is_idle)).await;
-    verified_ed25519(&public_key, b"no space", &client.sign(&intent).await.unwrap().signature);
+    verify_ed25519(&public_key, b"no space", &client.sign(&intent).await.unwrap().signature);
 }

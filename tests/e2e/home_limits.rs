@@ -5,16 +5,16 @@ use crate::freezes::{freeze, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::raw;
-use crate::harness::states::active_key;
+use crate::harness::states::wait_key_active;
 use crate::harness::vault::*;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use futures_util::future::join_all;
-use tally_audit::event::{Event, What};
-use tally_client::{Client, ClientError, Order, RequestState};
+use tally_audit::event::{Event, EventBody};
+use tally_client::{Client, ClientError, RequestParams, RequestState};
 use tally_domain::facts::{Facts, MessageFacts};
 use tally_domain::vote::{HomeTask, VoteBody};
 use tally_domain::{
-    Attempt, Charge, Claims, Digest, HsmScheme, Intent, Interval, LineClaim, Purpose, Reason, RequestId, Scope,
+    Attempt, Charge, Reservations, Digest, HsmScheme, Intent, Interval, BucketReservation, Purpose, Reason, RequestId, Scope,
     UnixMillis,
 };
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
@@ -44,11 +44,11 @@ by = ["client"]
 "#;
 
 /// Three nodes whose bundle has limits.
-async fn limited() -> Cluster {
-    limited_with(|roster| roster).await
+async fn start_with_limits() -> Cluster {
+    start_with(|roster| roster).await
 }
 
-async fn limited_with(roster: impl FnOnce(String) -> String) -> Cluster {
+async fn start_with(roster: impl FnOnce(String) -> String) -> Cluster {
     let mut cluster = Cluster::prepare(3);
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("limits.toml"), LIMITS).unwrap();
@@ -57,37 +57,37 @@ async fn limited_with(roster: impl FnOnce(String) -> String) -> Cluster {
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     cluster
 }
 
 /// Creates an HSM key, and waits until it is active at every node.
-async fn key_of(cluster: &Cluster, name: &str, node: usize, scheme: HsmScheme, purpose: Purpose) {
+async fn create_active_key(cluster: &Cluster, name: &str, node: usize, scheme: HsmScheme, purpose: Purpose) {
     create_hsm(&cluster.client("payouts-1"), name, &in_hsm_of(node, scheme, purpose)).await.unwrap();
-    known(cluster, name).await;
+    wait_known(cluster, name).await;
 }
 
-async fn vault_of(cluster: &Cluster, name: &str, node: usize) {
+async fn create_active_kek(cluster: &Cluster, name: &str, node: usize) {
     create_kek(&cluster.client("payouts-1"), name, node).await.unwrap();
-    known(cluster, name).await;
+    wait_known(cluster, name).await;
 }
 
-async fn known(cluster: &Cluster, name: &str) {
+async fn wait_known(cluster: &Cluster, name: &str) {
     for i in 0..3 {
-        active_key(cluster, i, name).await;
+        wait_key_active(cluster, i, name).await;
     }
 }
 
 async fn jwt(cluster: &Cluster, node: usize) {
-    key_of(cluster, "jwt", node, HsmScheme::EcdsaP256, Purpose::Message).await;
+    create_active_key(cluster, "jwt", node, HsmScheme::EcdsaP256, Purpose::Message).await;
 }
 
-fn token(text: &str) -> Order {
-    Order::sign_message(key("jwt"), text.as_bytes().to_vec())
+fn jwt_params(text: &str) -> RequestParams {
+    RequestParams::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
 /// Returns the name of the exhausted limit. Any other outcome fails the test.
-fn no_room<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> String {
+fn exhausted_limit<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> String {
     let error = outcome.expect_err("the limit is used up");
     let refused = error.refused().unwrap_or_else(|| panic!("not a typed refusal: {error:?}"));
     assert_eq!(refused.reason, Reason::VelocityLimit);
@@ -95,11 +95,11 @@ fn no_room<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> String {
 }
 
 /// Measures the remaining budget of `jwt` by signing until the limit is reached.
-async fn headroom(client: &Client) -> usize {
+async fn remaining_budget(client: &Client) -> usize {
     for n in 0..=5 {
-        let signed = sign(client, token(&format!("headroom {n}"))).await;
+        let signed = sign(client, jwt_params(&format!("headroom {n}"))).await;
         if signed.is_err() {
-            assert_eq!(no_room(signed), "jwt-day");
+            assert_eq!(exhausted_limit(signed), "jwt-day");
             return n;
         }
     }
@@ -107,23 +107,23 @@ async fn headroom(client: &Client) -> usize {
 }
 
 /// Counts two things in a node's audit log: quorum certificates for its own operations, and votes.
-async fn certified(cluster: &Cluster, node: usize) -> (usize, usize) {
-    let leaves = &logs_of(cluster).await[node].entries;
-    let count = |is: fn(&What) -> bool| leaves.iter().filter(|l| is(&Event::from_leaf(l).unwrap().what)).count();
-    (count(|what| matches!(what, What::Certified { .. })), count(|what| matches!(what, What::Voted { .. })))
+async fn certificate_counts(cluster: &Cluster, node: usize) -> (usize, usize) {
+    let entries = &export_logs(cluster).await[node].entries;
+    let count = |is: fn(&EventBody) -> bool| entries.iter().filter(|l| is(&Event::from_entry(l).unwrap().body)).count();
+    (count(|description| matches!(description, EventBody::Certified { .. })), count(|description| matches!(description, EventBody::Voted { .. })))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
-    let cluster = limited().await;
+    let cluster = start_with_limits().await;
     let client = cluster.client("payouts-1");
     jwt(&cluster, 0).await;
-    key_of(&cluster, "hot", 1, HsmScheme::EcdsaSecp256k1, Purpose::Transaction).await;
-    key_of(&cluster, "free", 2, HsmScheme::Ed25519, Purpose::Message).await;
+    create_active_key(&cluster, "hot", 1, HsmScheme::EcdsaSecp256k1, Purpose::Transaction).await;
+    create_active_key(&cluster, "free", 2, HsmScheme::Ed25519, Purpose::Message).await;
 
     for n in 0..5 {
         let id = RequestId([n + 1; 16]);
-        let intent = client.seal(token(&format!("token {n}")).request_id(id)).unwrap();
+        let intent = client.seal(jwt_params(&format!("token {n}")).request_id(id)).unwrap();
         let first = client.rotated(n.into()).sign(&intent).await.unwrap();
         // A retry through any node returns the same bytes and uses no more budget.
         for i in 0..3 {
@@ -134,37 +134,37 @@ async fn i4_a_key_in_an_hsm_signs_within_its_limits_whichever_node_is_asked() {
             let found = client.rotated(i).find_request(id).await.unwrap();
             assert!(matches!(found.state, RequestState::Completed(Some(s)) if *s == first), "asked at {i}");
         }
-        let told = cluster.at(1).requests(10, None).await.unwrap().requests;
-        assert!(told.iter().all(|r| r.request_id != id), "a voter does not list what it cannot tell the end of");
+        let reported = cluster.at(1).requests(10, None).await.unwrap().requests;
+        assert!(reported.iter().all(|r| r.request_id != id), "a voter does not list what it cannot tell the end of");
     }
     for i in 0..3 {
-        assert_eq!(no_room(sign(&client.rotated(i), token("one too many")).await), "jwt-day");
+        assert_eq!(exhausted_limit(sign(&client.rotated(i), jwt_params("one too many")).await), "jwt-day");
     }
-    assert_eq!(certified(&cluster, 0).await, (5, 5));
-    let full = client.seal(token("explained")).unwrap();
-    assert_eq!(no_room(cluster.at(0).sign(&full).await), "jwt-day");
-    let told = cluster.at(0).explain(full.request_id()).await.unwrap();
-    let last = told.decisions.last().unwrap();
+    assert_eq!(certificate_counts(&cluster, 0).await, (5, 5));
+    let full = client.seal(jwt_params("explained")).unwrap();
+    assert_eq!(exhausted_limit(cluster.at(0).sign(&full).await), "jwt-day");
+    let reported = cluster.at(0).explain(full.request_id()).await.unwrap();
+    let last = reported.decisions.last().unwrap();
     assert_eq!((last.reason.as_deref(), last.limits[0].limit.as_str()), (Some("VELOCITY_LIMIT"), "jwt-day"));
     assert_eq!(last.limits[0].stands.map(|s| (s.taken, s.left, s.full)), Some((5, 0, true)));
-    assert_eq!(told.outcome.unwrap().state, "refused");
+    assert_eq!(reported.outcome.unwrap().state, "refused");
     let at_home = cluster.at(1).explain(RequestId([1; 16])).await.unwrap();
     assert!(at_home.outcome.is_none() && !at_home.decisions.is_empty(), "its home tells of it");
 
     sign(&client, pay(0, 600)).await.unwrap();
-    assert_eq!(no_room(sign(&client, pay(1, 401)).await), "hot-usdc-day");
+    assert_eq!(exhausted_limit(sign(&client, pay(1, 401)).await), "hot-usdc-day");
     sign(&client, pay(2, 400)).await.unwrap();
-    assert_eq!(no_room(sign(&client, pay(3, 1)).await), "hot-usdc-day");
+    assert_eq!(exhausted_limit(sign(&client, pay(3, 1)).await), "hot-usdc-day");
     for n in 0..6 {
-        sign(&client, Order::sign_message(key("free"), vec![n])).await.unwrap();
+        sign(&client, RequestParams::sign_message(key("free"), vec![n])).await.unwrap();
     }
-    assert_eq!(certified(&cluster, 1).await, (2, 7));
-    assert_eq!(certified(&cluster, 2).await, (0, 7));
-    verified(&cluster).await;
+    assert_eq!(certificate_counts(&cluster, 1).await, (2, 7));
+    assert_eq!(certificate_counts(&cluster, 2).await, (0, 7));
+    verify_audit_logs(&cluster).await;
 }
 
-async fn opens(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, ClientError> {
-    bytes(open_with(caller, vault, ledger(), blob).await)
+async fn try_unwrap(caller: &Client, vault: &str, blob: &[u8]) -> Result<Vec<u8>, ClientError> {
+    bytes(unwrap_with(caller, vault, ledger(), blob).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,138 +172,138 @@ async fn i4_sixteen_concurrent_callers_unwrap_exactly_up_to_each_clients_limit()
     // A witness also votes on the operations of home nodes.
     let witness =
         |roster: String| roster.replacen("\"node-3\"\nrole = \"signer\"", "\"node-3\"\nrole = \"witness\"", 1);
-    let cluster = limited_with(witness).await;
+    let cluster = start_with(witness).await;
     let client = cluster.client("payouts-1");
-    vault_of(&cluster, "vault", 0).await;
-    vault_of(&cluster, "other", 1).await;
+    create_active_kek(&cluster, "vault", 0).await;
+    create_active_kek(&cluster, "other", 1).await;
     let blob = wrap(&client, "vault", b"secret").await.unwrap().blob;
     let beside = wrap(&client, "other", b"secret").await.unwrap().blob;
     let callers: Vec<_> = (0..16).map(|n| client.rotated(n)).collect();
-    let outcomes = join_all(callers.iter().map(|caller| opens(caller, "vault", &blob))).await;
+    let outcomes = join_all(callers.iter().map(|caller| try_unwrap(caller, "vault", &blob))).await;
     let opened = outcomes.iter().filter(|o| o.as_deref().is_ok_and(|plain| plain == b"secret")).count();
     assert_eq!(opened, 10, "{outcomes:?}");
     for refused in outcomes.into_iter().filter(Result::is_err) {
-        assert_eq!(no_room(refused), "unwraps");
+        assert_eq!(exhausted_limit(refused), "unwraps");
     }
     // Each client has one limit bucket, shared by all KEKs. Wrapping is not limited.
-    assert_eq!(no_room(opens(&client, "other", &beside).await), "unwraps");
+    assert_eq!(exhausted_limit(try_unwrap(&client, "other", &beside).await), "unwraps");
     wrap(&client, "vault", b"more").await.unwrap();
 
     // Two home nodes contend for one bucket. They may use less than the limit, but never more.
     let second = cluster.client("payouts-2");
     let callers: Vec<_> = (0..16).map(|n| (second.rotated(n), n % 2 == 0)).collect();
     let open = async |(caller, first): &(Client, bool)| match first {
-        true => opens(caller, "vault", &blob).await,
-        false => opens(caller, "other", &beside).await,
+        true => try_unwrap(caller, "vault", &blob).await,
+        false => try_unwrap(caller, "other", &beside).await,
     };
     let outcomes = join_all(callers.iter().map(open)).await;
     let opened = outcomes.iter().filter(|o| o.is_ok()).count();
     assert!((1..=10).contains(&opened), "{opened}: {outcomes:?}");
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_limited_operations_need_voters() {
-    let mut cluster = limited().await;
+    let mut cluster = start_with_limits().await;
     jwt(&cluster, 0).await;
-    key_of(&cluster, "free", 0, HsmScheme::Ed25519, Purpose::Message).await;
-    vault_of(&cluster, "vault", 0).await;
+    create_active_key(&cluster, "free", 0, HsmScheme::Ed25519, Purpose::Message).await;
+    create_active_kek(&cluster, "vault", 0).await;
     let home = cluster.at(0);
     let blob = wrap(&home, "vault", b"secret").await.unwrap().blob;
-    let shown = home.seal(Order::unwrap(key("vault"), ledger(), &blob)).unwrap();
-    home.unwrap(&shown, &blob).await.unwrap();
+    let displayed = home.seal(RequestParams::unwrap(key("vault"), ledger(), &blob)).unwrap();
+    home.unwrap(&displayed, &blob).await.unwrap();
     cluster.kill(1);
     cluster.kill(2);
-    let intent = home.seal(token("later")).unwrap();
+    let intent = home.seal(jwt_params("later")).unwrap();
     let refused = home.sign(&intent).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!(refused.reason, Reason::Voters);
     assert!(refused.metadata["node"].contains("node-2") || refused.metadata["node"].contains("node-3"));
-    assert_eq!(reason(bytes(open_with(&home, "vault", ledger(), &blob).await)), Reason::Voters);
-    sign(&home, Order::sign_message(key("free"), b"alone".to_vec())).await.unwrap();
+    assert_eq!(reason(bytes(unwrap_with(&home, "vault", ledger(), &blob).await)), Reason::Voters);
+    sign(&home, RequestParams::sign_message(key("free"), b"alone".to_vec())).await.unwrap();
     wrap(&home, "vault", b"alone").await.unwrap();
     // Retrying an earlier unwrap returns its result and uses no budget.
-    assert_eq!(home.unwrap(&shown, &blob).await.unwrap().plaintext.expose(), b"secret");
+    assert_eq!(home.unwrap(&displayed, &blob).await.unwrap().plaintext.expose(), b"secret");
 
     cluster.launch(1, &[]);
     cluster.launch(2, &[]);
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     client.sign(&intent).await.unwrap();
-    assert_eq!(headroom(&client).await, 4, "the try without voters took what its retry has kept");
-    verified(&cluster).await;
+    assert_eq!(remaining_budget(&client).await, 4, "the try without voters took what its retry has kept");
+    verify_audit_logs(&cluster).await;
 }
 
 /// Kills a node at a failpoint while the home node of `jwt` processes an intent, then retries the intent.
-async fn killed_at(cluster: &mut Cluster, victim: usize, place: &str) {
+async fn crash_at(cluster: &mut Cluster, victim: usize, failpoint: &str) {
     let client = cluster.client("payouts-1");
-    let intent = client.seal(token(place)).unwrap();
+    let intent = client.seal(jwt_params(failpoint)).unwrap();
     cluster.kill(victim);
-    cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
-    cluster.serving(victim).await;
+    cluster.launch(victim, &[("TALLY_FAILPOINT", failpoint)]);
+    cluster.wait_serving(victim).await;
     cluster.at(0).sign(&intent).await.unwrap_err();
-    cluster.died(victim).await;
+    cluster.wait_for_crash(victim).await;
     cluster.launch(victim, &[]);
-    cluster.serving(victim).await;
+    cluster.wait_serving(victim).await;
     let signed = client.sign(&intent).await.unwrap();
     for i in 0..3 {
-        assert_eq!(client.rotated(i).sign(&intent).await.unwrap(), signed, "{place}");
+        assert_eq!(client.rotated(i).sign(&intent).await.unwrap(), signed, "{failpoint}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_home_node_killed_around_vote_certificate_or_operation_charges_the_limit_once() {
-    let mut cluster = limited().await;
+    let mut cluster = start_with_limits().await;
     jwt(&cluster, 0).await;
-    for place in ["vote.after", "release.before", "release.after", "complete.before"] {
-        killed_at(&mut cluster, 0, place).await;
+    for failpoint in ["vote.after", "release.before", "release.after", "complete.before"] {
+        crash_at(&mut cluster, 0, failpoint).await;
     }
-    assert_eq!(headroom(&cluster.client("payouts-1")).await, 1);
-    verified(&cluster).await;
+    assert_eq!(remaining_budget(&cluster.client("payouts-1")).await, 1);
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_voter_killed_around_its_vote_charges_the_limit_once() {
-    let mut cluster = limited().await;
+    let mut cluster = start_with_limits().await;
     jwt(&cluster, 0).await;
-    for place in ["concur.before", "concur.after"] {
-        killed_at(&mut cluster, 1, place).await;
+    for failpoint in ["concur.before", "concur.after"] {
+        crash_at(&mut cluster, 1, failpoint).await;
     }
-    assert_eq!(headroom(&cluster.client("payouts-1")).await, 3);
-    verified(&cluster).await;
+    assert_eq!(remaining_budget(&cluster.client("payouts-1")).await, 3);
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frozen_key_consumes_no_limit_budget() {
-    let cluster = limited().await;
+    let cluster = start_with_limits().await;
     let client = cluster.client("payouts-1");
     jwt(&cluster, 0).await;
-    vault_of(&cluster, "vault", 0).await;
+    create_active_kek(&cluster, "vault", 0).await;
     let blob = wrap(&client, "vault", b"secret").await.unwrap().blob;
     let everything = Scope::All;
     let frozen = freeze(&cluster.at(1), &everything).await.unwrap();
     for n in 0..3 {
-        assert_eq!(reason(sign(&client, token(&format!("frozen {n}"))).await), Reason::Frozen);
-        assert_eq!(reason(bytes(open_with(&client, "vault", ledger(), &blob).await)), Reason::Frozen);
+        assert_eq!(reason(sign(&client, jwt_params(&format!("frozen {n}"))).await), Reason::Frozen);
+        assert_eq!(reason(bytes(unwrap_with(&client, "vault", ledger(), &blob).await)), Reason::Frozen);
     }
-    assert_eq!(certified(&cluster, 0).await, (0, 0));
+    assert_eq!(certificate_counts(&cluster, 0).await, (0, 0));
     unfreeze(&client, &everything, &[&frozen]).await.unwrap();
-    assert_eq!(headroom(&client).await, 5);
-    verified(&cluster).await;
+    assert_eq!(remaining_budget(&client).await, 5);
+    verify_audit_logs(&cluster).await;
 }
 
 /// The vote body that the home node of `jwt` sends to its peers.
-fn asked_for(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
+fn vote_body(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
     let facts = Facts::Message(MessageFacts { bytes: intent.content.len() as u64, text: true, on_behalf: None });
     let request = DecisionRequest {
         client: &intent.client,
         key: &intent.key,
         action: PolicyAction::Sign(&facts),
-        statements: tally_policy::Statements::None,
+        attestations: tally_policy::Attestations::None,
     };
     let charges: Vec<Charge> = tally_policy::charges(bundle, &request).unwrap();
-    let piece = Interval::new(from_unit, from_unit + 1).unwrap();
-    let lines = charges.iter().map(|charge| LineClaim::new(charge, vec![piece]).unwrap()).collect();
+    let range = Interval::new(from_unit, from_unit + 1).unwrap();
+    let lines = charges.iter().map(|charge| BucketReservation::new(charge, vec![range]).unwrap()).collect();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis();
     let task = HomeTask {
         tenant: intent.tenant.clone(),
@@ -314,19 +314,19 @@ fn asked_for(bundle: &Bundle, intent: &Intent, from_unit: u128) -> VoteBody {
         bundle: bundle.digest(),
         rule: "messages".into(),
         approvals: Vec::new(),
-        once: None,
+        exclusion_key: None,
     };
-    task.body(Attempt(1), Claims::new(UnixMillis(now.try_into().unwrap()), lines).unwrap())
+    task.body(Attempt(1), Reservations::new(UnixMillis(now.try_into().unwrap()), lines).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation() {
-    let cluster = limited().await;
+    let cluster = start_with_limits().await;
     let client = cluster.client("payouts-1");
     jwt(&cluster, 0).await;
-    vault_of(&cluster, "vault", 0).await;
+    create_active_kek(&cluster, "vault", 0).await;
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let ask = async |from: usize, intent: &Intent, body: &VoteBody| {
+    let send_request = async |from: usize, intent: &Intent, body: &VoteBody| {
         let request = v1::VoteRequest {
             approvals: Vec::new(),
             intent: Some(raw::signed(&cluster, intent)),
@@ -334,32 +334,32 @@ async fn voter_accepts_only_home_node_proposals_that_match_its_own_computation()
             bundle_digest: bundle.digest().0.to_vec(),
             told: None,
         };
-        let answer = PeerServiceClient::new(raw::as_node(&cluster, from, 2).await).vote(request).await;
-        answer.map(tonic::Response::into_inner)
+        let response = PeerServiceClient::new(raw::as_node(&cluster, from, 2).await).vote(request).await;
+        response.map(tonic::Response::into_inner)
     };
-    let sealed = client.seal(token("asked for")).unwrap();
-    let (intent, good) = (sealed.intent(), asked_for(&bundle, sealed.intent(), 0));
-    assert_eq!(raw::typed(ask(1, intent, &good).await).1, Reason::ProtocolViolation, "not the home");
+    let sealed = client.seal(jwt_params("asked for")).unwrap();
+    let (intent, good) = (sealed.intent(), vote_body(&bundle, sealed.intent(), 0));
+    assert_eq!(raw::reason_and_code(send_request(1, intent, &good).await).1, Reason::ProtocolViolation, "not the home");
     let of_a_session = VoteBody { session: Digest([1; 32]), ..good.clone() };
-    assert_eq!(raw::typed(ask(0, intent, &of_a_session).await).1, Reason::KeyNotFound, "no threshold key");
+    assert_eq!(raw::reason_and_code(send_request(0, intent, &of_a_session).await).1, Reason::KeyNotFound, "no threshold key");
     let another_rule = HomeTask { rule: "another".into(), ..task_of(&good) };
     let other_digest = HomeTask { digest: Digest([9; 32]), ..task_of(&good) };
     let other_home = HomeTask { home: home(1), ..task_of(&good) };
     for other in [another_rule, other_digest, other_home] {
-        let body = other.body(Attempt(1), good.claims.clone().unwrap());
-        assert_eq!(raw::typed(ask(0, intent, &body).await).1, Reason::ProtocolViolation, "{body:?}");
+        let body = other.body(Attempt(1), good.reservations.clone().unwrap());
+        assert_eq!(raw::reason_and_code(send_request(0, intent, &body).await).1, Reason::ProtocolViolation, "{body:?}");
     }
     // For a KEK operation, the home node must include the facts that only it knows.
-    let drawn = client.seal(Order::unwrap(key("vault"), ledger(), b"wrapped")).unwrap();
-    let untold = HomeTask { request_id: drawn.request_id(), ..task_of(&good) };
-    let untold = untold.body(Attempt(1), good.claims.clone().unwrap());
-    assert_eq!(raw::typed(ask(0, drawn.intent(), &untold).await).1, Reason::Malformed);
+    let generated = client.seal(RequestParams::unwrap(key("vault"), ledger(), b"wrapped")).unwrap();
+    let untold = HomeTask { request_id: generated.request_id(), ..task_of(&good) };
+    let untold = untold.body(Attempt(1), good.reservations.clone().unwrap());
+    assert_eq!(raw::reason_and_code(send_request(0, generated.intent(), &untold).await).1, Reason::Malformed);
 
-    assert!(ask(0, intent, &good).await.unwrap().vote.is_some());
-    let second = client.seal(token("in the way")).unwrap();
-    let beside = ask(0, second.intent(), &asked_for(&bundle, second.intent(), 0)).await.unwrap();
+    assert!(send_request(0, intent, &good).await.unwrap().vote.is_some());
+    let second = client.seal(jwt_params("in the way")).unwrap();
+    let beside = send_request(0, second.intent(), &vote_body(&bundle, second.intent(), 0)).await.unwrap();
     assert!(beside.vote.is_none() && beside.in_the_way.len() == 1);
-    assert!(ask(0, second.intent(), &asked_for(&bundle, second.intent(), 1)).await.unwrap().vote.is_some());
+    assert!(send_request(0, second.intent(), &vote_body(&bundle, second.intent(), 1)).await.unwrap().vote.is_some());
 }
 
 fn task_of(body: &VoteBody) -> HomeTask {
@@ -372,6 +372,6 @@ fn task_of(body: &VoteBody) -> HomeTask {
         bundle: body.bundle,
         rule: body.rule.clone(),
         approvals: body.approvals.clone(),
-        once: body.once,
+        exclusion_key: body.exclusion_key,
     }
 }

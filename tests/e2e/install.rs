@@ -35,7 +35,7 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Result<Value, String> {
-        let mut command = Command::new(released::todays("tally"));
+        let mut command = Command::new(released::current_program("tally"));
         command.arg("--json").args(line.split_whitespace()).current_dir(self.dir.path());
         let output = command.env("TALLY_PROFILE", "ops/profile.toml").output().unwrap();
         match output.status.success() {
@@ -45,20 +45,20 @@ impl Site {
     }
 
     fn tally(&self, line: &str) -> Value {
-        self.run(line).unwrap_or_else(|said| panic!("tally {line}: {said}"))
+        self.run(line).unwrap_or_else(|reported| panic!("tally {line}: {reported}"))
     }
 
-    fn refused(&self, line: &str, words: &str) {
-        let said = self.run(line).unwrap_err();
-        assert!(said.contains(words), "tally {line}: {said}");
+    fn assert_fails(&self, line: &str, phrase: &str) {
+        let reported = self.run(line).unwrap_err();
+        assert!(reported.contains(phrase), "tally {line}: {reported}");
     }
 
     fn until(&self, line: &str, holds: impl Fn(&Value) -> bool) {
-        let what = format!("`tally {line}` gives the expected answer in {}", self.dir.path().display());
-        wait_blocking(&what, || self.run(line).ok().filter(&holds));
+        let description = format!("`tally {line}` gives the expected answer in {}", self.dir.path().display());
+        wait_blocking(&description, || self.run(line).ok().filter(&holds));
     }
 
-    fn all_joined(&self, version: u64) {
+    fn wait_all_joined(&self, version: u64) {
         let joined = |node: &Value| {
             node["bundle_version"] == version
                 && node["peers"].as_array().unwrap().iter().all(|peer| peer["reachable"] == true)
@@ -79,7 +79,7 @@ impl Site {
             "policy sign {dir} --previous {dir}.bundle --key alice.key --key bob.key --out {version}.bundle"
         ));
         self.tally(&format!("policy propose {version}.bundle"));
-        self.all_joined(version);
+        self.wait_all_joined(version);
     }
 
     fn edit(&self, name: &str, change: impl FnOnce(String) -> String) {
@@ -98,16 +98,16 @@ impl Site {
 
     /// Initializes a node, and returns its address.
     fn make_node(&self, name: &str) -> String {
-        let token = SoftHsmToken::create(&self.path(&format!("{name}-token")), name).unwrap();
+        let hsm = SoftHsmToken::create(&self.path(&format!("{name}-token")), name).unwrap();
         let address = format!("127.0.0.1:{}", ports::free());
         let init = format!(
             "node init {name} --cluster prod --name {name} --address {address} --module {} --token {name} \
              --pin-file {name}-token/pin --env SOFTHSM2_CONF={name}-token/softhsm2.conf --serial",
-            token.module.display()
+            hsm.module.display()
         );
-        self.refused(&format!("{init} 0000"), &token.serial);
-        let made = self.tally(&format!("{init} {}", token.serial));
-        assert_eq!(self.tally(&format!("node card {name} --address {address}"))["card"], made["card"]);
+        self.assert_fails(&format!("{init} 0000"), &hsm.serial);
+        let created = self.tally(&format!("{init} {}", hsm.serial));
+        assert_eq!(self.tally(&format!("node card {name} --address {address}"))["card"], created["card"]);
         self.tally(&format!(
             "cert sign {name}/node.csr --authority ca --node {name} --host 127.0.0.1 --out {name}.pem"
         ));
@@ -132,9 +132,9 @@ fn commands_in_the_manual_install_and_join_nodes_and_create_keys() {
     );
     let signed = site.tally("policy sign policy --key alice.key --out 1.bundle");
     let digest = signed["bundle"]["digest"].as_str().unwrap();
-    site.refused(&format!("node pin n1 1.bundle --digest {digest}"), "cannot pin");
+    site.assert_fails(&format!("node pin n1 1.bundle --digest {digest}"), "cannot pin");
     site.tally("policy sign policy --key bob.key --out 1.bundle");
-    site.refused(&format!("node pin n1 1.bundle --digest {}", "ab".repeat(32)), "cannot pin");
+    site.assert_fails(&format!("node pin n1 1.bundle --digest {}", "ab".repeat(32)), "cannot pin");
     for name in NODES {
         site.tally(&format!("node pin {name} 1.bundle --digest {digest}"));
         let config = format!("{name}/node.toml");
@@ -144,7 +144,7 @@ fn commands_in_the_manual_install_and_join_nodes_and_create_keys() {
         site.edit(&config, |text| format!("mode = \"development\"\n{text}delay_max = \"1s\"\n"));
         site.nodes.push(site.start(name));
     }
-    site.all_joined(1);
+    site.wait_all_joined(1);
     site.tally("key create first --scheme ed25519 --threshold 2");
     new_certificates_and_keys(&mut site);
 
@@ -172,7 +172,7 @@ fn new_certificates_and_keys(site: &mut Site) {
     site.tally("cert renew ops --new-key");
     site.tally("cert sign ops/client.csr --authority ca --client ops --out ops-new.pem");
     site.fetch("next");
-    site.refused("cert install n2 n2-new.pem --bundle next.bundle", "does not list the new key");
+    site.assert_fails("cert install n2 n2-new.pem --bundle next.bundle", "does not list the new key");
     site.tally("policy nodes next n2/card.toml");
     site.activate("next", 2);
     site.tally("cert install n2 n2-new.pem --bundle 2.bundle");
@@ -184,5 +184,5 @@ fn new_certificates_and_keys(site: &mut Site) {
     site.nodes[1].kill().unwrap();
     site.nodes[1].wait().unwrap();
     site.nodes[1] = site.start("n2");
-    site.all_joined(3);
+    site.wait_all_joined(3);
 }

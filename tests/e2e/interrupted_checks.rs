@@ -1,7 +1,7 @@
 //! A node that crashes during oblivious transfer (OT) checks counts an interruption. When the count reaches its limit,
 //! the node blocks the peer until a refresh. A normal shutdown counts none.
 
-use crate::bans::{Pair, ask};
+use crate::bans::{Pair, spawn_requests};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::replicas::{self, client_at, owner};
@@ -15,18 +15,18 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_replica::testing::{Postgres, Relay, url};
 
 const METRIC: &str = "tally_interrupted_checks{peer=\"node-2\"}";
-const WAITS: &str = "the shutdown is waiting for open checks";
+const SHUTDOWN_MESSAGE: &str = "the shutdown is waiting for open checks";
 
 /// How many interruptions a node has counted. All must be for the key `hot` and the second node.
-fn counted(status: &NodeInfo) -> u32 {
+fn interruption_count(status: &NodeInfo) -> u32 {
     let checks = &status.suspicions.interrupted_checks;
     assert!(checks.iter().all(|check| check.key == key("hot") && check.node.as_str() == "node-2"), "{checks:?}");
     checks.iter().map(|check| check.times).sum()
 }
 
-async fn logs(cluster: &Cluster, i: usize, words: &str, times: usize) {
-    let has_logged = async || cluster.log_of(i).matches(words).count() >= times;
-    wait_until(&format!("node {i} logs `{words}`"), has_logged).await;
+async fn wait_for_log(cluster: &Cluster, i: usize, phrase: &str, times: usize) {
+    let has_logged = async || cluster.log_of(i).matches(phrase).count() >= times;
+    wait_until(&format!("node {i} logs `{phrase}`"), has_logged).await;
 }
 
 /// Sends SIGTERM and does not wait.
@@ -38,7 +38,7 @@ fn terminate(cluster: &Cluster, i: usize) {
 async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until_a_refresh() {
     let cluster = Cluster::prepare(3);
     permit_refresh(&cluster);
-    cluster.presign();
+    cluster.enable_presignatures();
     let mut pair = Pair::start(cluster).await;
 
     // Each failed check kills the first node before it has stored the ban.
@@ -46,10 +46,10 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
     std::fs::write(&pair.dies, "ban.before").unwrap();
     for times in 1..=INTERRUPTIONS_MAX {
         sign(&pair.cluster.at(0), pay(times.into(), 1)).await.unwrap_err();
-        pair.cluster.died(0).await;
+        pair.cluster.wait_for_crash(0).await;
         pair.start_node(0).await;
         let status = pair.status(0).await;
-        assert_eq!((counted(&status), status.bans.len()), (times, 0));
+        assert_eq!((interruption_count(&status), status.bans.len()), (times, 0));
     }
 
     // Another check would kill the node again. It must run none as a leader, as a member, or for a presignature pool.
@@ -59,29 +59,29 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
         assert_eq!(refused.reason, Reason::Signers);
         assert!(refused.metadata["detail"].ends_with("run `tally key refresh hot`"), "{refused:?}");
     }
-    logs(&pair.cluster, 1, "no presignatures are made with this peer for now key=hot peer=node-1", 1).await;
+    wait_for_log(&pair.cluster, 1, "no presignatures are made with this peer for now key=hot peer=node-1", 1).await;
     assert!(pair.cluster.log_of(0).contains("too many checks were interrupted"));
-    assert_eq!(watch::number(&pair.cluster, 0, METRIC), f64::from(INTERRUPTIONS_MAX));
+    assert_eq!(watch::metric_value(&pair.cluster, 0, METRIC), f64::from(INTERRUPTIONS_MAX));
 
     // The key signs with the third node, and neither that nor a restart ends the block. The second node stops
     // cheating first, or the third would ban it.
     std::fs::remove_file(&pair.cheat).unwrap();
     pair.start_node(2).await;
     sign(&pair.cluster.at(0), pay(200, 1)).await.unwrap();
-    logs(&pair.cluster, 2, "joins attempt=1", 1).await;
+    wait_for_log(&pair.cluster, 2, "joins attempt=1", 1).await;
     pair.cluster.stop(0);
     pair.start_node(0).await;
-    let shown = pair.cluster.printed(5, "tally node status");
-    assert!(shown.contains("UNHEALTHY: node-1 no longer signs with node-2 for key hot"), "{shown}");
+    let output_text = pair.cluster.run_text(5, "tally node status");
+    assert!(output_text.contains("UNHEALTHY: node-1 no longer signs with node-2 for key hot"), "{output_text}");
 
     // The refresh includes the second node, and the two sign together again.
-    pair.cluster.printed(0, "tally key refresh hot");
+    pair.cluster.run_text(0, "tally key refresh hot");
     pair.cluster.stop(2);
     sign(&pair.cluster.at(0), pay(300, 1)).await.unwrap();
-    assert_eq!(counted(&pair.status(0).await), 0);
+    assert_eq!(interruption_count(&pair.status(0).await), 0);
     pair.cluster.stop(0);
     pair.start_node(0).await;
-    assert_eq!(counted(&pair.status(0).await), 0);
+    assert_eq!(interruption_count(&pair.status(0).await), 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,10 +89,10 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
     let mut pair = Pair::start(Cluster::prepare(3)).await;
     for times in 1..=2 {
         // Pause before the vote, which would remove the session's pending-check record.
-        let (vote, first) = (pair.cluster.hold(0, "vote.before"), u64::from(times) * 100);
-        let calls = [ask(&pair.cluster, 0, first..first + 2), ask(&pair.cluster, 1, first + 2..first + 4)];
-        vote.reached().await;
-        wait_until("4 sessions are open", async || watch::number(&pair.cluster, 0, "tally_sessions") >= 4.0).await;
+        let (vote, first) = (pair.cluster.pause_at(0, "vote.before"), u64::from(times) * 100);
+        let calls = [spawn_requests(&pair.cluster, 0, first..first + 2), spawn_requests(&pair.cluster, 1, first + 2..first + 4)];
+        vote.wait_reached().await;
+        wait_until("4 sessions are open", async || watch::metric_value(&pair.cluster, 0, "tally_sessions") >= 4.0).await;
         pair.cluster.kill(0);
         drop((calls, vote));
         // The second node is left waiting, which is no interruption of its own.
@@ -101,11 +101,11 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
             pair.start_node(i).await;
         }
         let status = pair.status(0).await;
-        assert_eq!((counted(&status), status.bans.len()), (times, 0));
+        assert_eq!((interruption_count(&status), status.bans.len()), (times, 0));
         assert!(pair.status(1).await.suspicions.interrupted_checks.is_empty());
     }
     sign(&pair.cluster.at(0), pay(1_000, 1)).await.unwrap();
-    assert_eq!(watch::number(&pair.cluster, 0, METRIC), 2.0);
+    assert_eq!(watch::metric_value(&pair.cluster, 0, METRIC), 2.0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -114,25 +114,25 @@ async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
 
     // The checks have passed, but their pending-check record is still on disk. Meanwhile the node accepts no new
     // session.
-    let vote = pair.cluster.hold(0, "vote.before");
-    let call = ask(&pair.cluster, 1, 0..1);
-    vote.reached().await;
+    let vote = pair.cluster.pause_at(0, "vote.before");
+    let call = spawn_requests(&pair.cluster, 1, 0..1);
+    vote.wait_reached().await;
     terminate(&pair.cluster, 0);
-    logs(&pair.cluster, 0, WAITS, 1).await;
+    wait_for_log(&pair.cluster, 0, SHUTDOWN_MESSAGE, 1).await;
     let error = sign(&pair.cluster.at(1), pay(1, 1)).await.unwrap_err();
     assert_eq!(error.refused().unwrap().metadata["detail"], "a signer is shutting down");
     drop((call, vote));
     pair.cluster.stop(0);
     pair.start_node(0).await;
-    assert_eq!(counted(&pair.status(0).await), 0);
+    assert_eq!(interruption_count(&pair.status(0).await), 0);
 
     // The peer cheats in many concurrent sessions. Only one check fails, and writing the ban to disk fails at first.
     std::fs::write(&pair.full, "ban").unwrap();
     std::fs::write(&pair.cheat, "offline").unwrap();
-    let calls = ask(&pair.cluster, 1, 100..116);
-    logs(&pair.cluster, 0, "the ban is in force, but it is not on the disk yet", 1).await;
+    let calls = spawn_requests(&pair.cluster, 1, 100..116);
+    wait_for_log(&pair.cluster, 0, "the ban is in force, but it is not on the disk yet", 1).await;
     terminate(&pair.cluster, 0);
-    logs(&pair.cluster, 0, WAITS, 2).await;
+    wait_for_log(&pair.cluster, 0, SHUTDOWN_MESSAGE, 2).await;
     drop(calls);
     std::fs::remove_file(&pair.full).unwrap();
     pair.cluster.stop(0);
@@ -140,7 +140,7 @@ async fn s_3_16_shutdown_waits_for_pending_checks_and_counts_no_interruption() {
     assert_eq!(log.lines().filter(|line| line.contains("session failed") && line.contains("cheated")).count(), 1);
     pair.start_node(0).await;
     let status = pair.status(0).await;
-    assert_eq!((counted(&status), status.bans.len()), (0, 1));
+    assert_eq!((interruption_count(&status), status.bans.len()), (0, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +156,7 @@ async fn s_3_16_replica_counts_a_ban_lost_in_a_database_outage_but_not_a_clean_s
         owner(&cluster, &all, None, followers).await;
     }
     for i in 1..3 {
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
     create_hot(&cluster.client("payouts-1")).await;
     cluster.stop(2);
@@ -164,27 +164,27 @@ async fn s_3_16_replica_counts_a_ban_lost_in_a_database_outage_but_not_a_clean_s
     let status = async |i: usize| client_at(&cluster, "payouts-1", ports[i]).node().await.unwrap();
 
     // The owner hands over its lease while a pending-check record is on disk.
-    let vote = cluster.hold(0, "vote.before");
-    let call = ask(&cluster, 1, 0..1);
-    vote.reached().await;
+    let vote = cluster.pause_at(0, "vote.before");
+    let call = spawn_requests(&cluster, 1, 0..1);
+    vote.wait_reached().await;
     all[0].signal(Signal::TERM);
-    all[0].says(WAITS).await;
+    all[0].wait_for_log(SHUTDOWN_MESSAGE).await;
     drop((call, vote));
     all[0].stop();
     all[0].launch();
     owner(&cluster, &all, Some(0), 1).await;
-    assert_eq!(counted(&status(1).await), 0);
+    assert_eq!(interruption_count(&status(1).await), 0);
 
     // The next owner loses its database between a failed check and the ban.
     std::fs::write(&cheat, "offline").unwrap();
-    let ban = cluster.hold(0, "ban.before");
+    let ban = cluster.pause_at(0, "ban.before");
     let leader = client_at(&cluster, "payouts-1", ports[1]);
     let call = tokio::spawn(async move { sign(&leader, pay(1, 1)).await });
-    ban.reached().await;
+    ban.wait_reached().await;
     relay.cut_off(true);
     drop(ban);
     call.await.unwrap().unwrap_err();
     owner(&cluster, &all, Some(1), 0).await;
     let status = status(0).await;
-    assert_eq!((counted(&status), status.bans.len()), (1, 0));
+    assert_eq!((interruption_count(&status), status.bans.len()), (1, 0));
 }

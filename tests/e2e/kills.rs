@@ -3,61 +3,61 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use std::collections::BTreeSet;
-use tally_client::{ClientError, Order, RequestState, SealedIntent, Signed};
+use tally_client::{ClientError, RequestParams, RequestState, SignedIntent, Signed};
 use tally_domain::RequestId;
 
-const PLACES: [&str; 6] =
+const FAILPOINTS: [&str; 6] =
     ["vote.before", "vote.after", "release.before", "release.after", "complete.before", "complete.after"];
 
-/// Kills `victim` at `place` while node 1 leads, with all three nodes up or only the two that sign.
-pub async fn killed_at(cluster: &mut Cluster, id: RequestId, order: Order, place: &str, victim: usize, third: bool) {
+/// Kills `victim` at `failpoint` while node 1 leads, with all three nodes up or only the two that sign.
+pub async fn crash_at(cluster: &mut Cluster, id: RequestId, params: RequestParams, failpoint: &str, victim: usize, third: bool) {
     let client = cluster.client("payouts-1");
-    let intent = client.seal(order.request_id(id)).unwrap();
+    let intent = client.seal(params.request_id(id)).unwrap();
     let early = if third && victim != 0 {
-        kill_member_beside_a_spare(cluster, &intent, place, victim).await
+        kill_member_beside_a_spare(cluster, &intent, failpoint, victim).await
     } else {
         cluster.kill(victim);
-        cluster.launch(victim, &[("TALLY_FAILPOINT", place)]);
-        cluster.serving(victim).await;
+        cluster.launch(victim, &[("TALLY_FAILPOINT", failpoint)]);
+        cluster.wait_serving(victim).await;
         if !third {
             cluster.kill(2);
         }
         let early = cluster.at(0).sign(&intent).await;
-        cluster.died(victim).await;
+        cluster.wait_for_crash(victim).await;
         early
     };
     cluster.launch(victim, &[]);
-    cluster.serving(victim).await;
+    cluster.wait_serving(victim).await;
     if !third {
         cluster.launch(2, &[]);
-        cluster.serving(2).await;
+        cluster.wait_serving(2).await;
     }
     let mut results = Vec::new();
     for i in 0..3 {
         results.push(cluster.client("payouts-1").rotated(i).sign(&intent).await.unwrap());
     }
     results.extend(early);
-    assert!(results.iter().all(|r| *r == results[0]), "{place}: two results for one request");
+    assert!(results.iter().all(|r| *r == results[0]), "{failpoint}: two results for one request");
     for i in 0..3 {
         let stored = cluster.at(i).request(id).await.unwrap();
-        assert!(matches!(stored.state, RequestState::Completed(Some(s)) if *s == results[0]), "{place}, node {i}");
+        assert!(matches!(stored.state, RequestState::Completed(Some(s)) if *s == results[0]), "{failpoint}, node {i}");
     }
 }
 
 /// The leader draws its partner among the reachable nodes. So the third node starts only when the victim has been chosen
-/// and is paused at `place`.
+/// and is paused at `failpoint`.
 async fn kill_member_beside_a_spare(
     cluster: &mut Cluster,
-    intent: &SealedIntent,
-    place: &str,
+    intent: &SignedIntent,
+    failpoint: &str,
     victim: usize,
 ) -> Result<Signed, ClientError> {
     cluster.kill(2);
-    let (paused, leader) = (cluster.hold(victim, place), cluster.at(0));
+    let (paused, leader) = (cluster.pause_at(victim, failpoint), cluster.at(0));
     let kill = async {
-        paused.reached().await;
+        paused.wait_reached().await;
         cluster.launch(2, &[]);
-        cluster.serving(2).await;
+        cluster.wait_serving(2).await;
         cluster.kill(victim);
     };
     tokio::join!(leader.sign(intent), kill).0
@@ -67,10 +67,10 @@ async fn kill_member_beside_a_spare(
 async fn s_3_3_a_signer_killed_at_any_durable_step_loses_nothing() {
     let mut cluster = Cluster::start().await;
     create_fast(&cluster.client("payouts-1")).await;
-    for (n, place) in (1u8..).zip(PLACES) {
+    for (n, failpoint) in (1u8..).zip(FAILPOINTS) {
         for (m, third) in [(0, false), (100, true)] {
-            let order = say(&format!("member {place} {third}"));
-            killed_at(&mut cluster, RequestId([n + m; 16]), order, place, 1, third).await;
+            let params = message_params(&format!("member {failpoint} {third}"));
+            crash_at(&mut cluster, RequestId([n + m; 16]), params, failpoint, 1, third).await;
         }
     }
 }
@@ -81,11 +81,11 @@ async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     create_hot(&client).await;
-    for (n, place) in (1u8..).zip(PLACES) {
-        killed_at(&mut cluster, RequestId([n; 16]), say(&format!("leader {place}")), place, 0, true).await;
+    for (n, failpoint) in (1u8..).zip(FAILPOINTS) {
+        crash_at(&mut cluster, RequestId([n; 16]), message_params(&format!("leader {failpoint}")), failpoint, 0, true).await;
     }
-    for (n, place) in (50u8..).zip(["release.before", "release.after"]) {
-        killed_at(&mut cluster, RequestId([n; 16]), pay(n.into(), 10), place, 1, false).await;
+    for (n, failpoint) in (50u8..).zip(["release.before", "release.after"]) {
+        crash_at(&mut cluster, RequestId([n; 16]), pay(n.into(), 10), failpoint, 1, false).await;
     }
     let distinct: BTreeSet<Vec<u8>> = client
         .requests(50, None)
@@ -98,5 +98,5 @@ async fn s_3_3_a_leader_killed_at_any_durable_step_loses_nothing() {
             _ => None,
         })
         .collect();
-    assert_eq!(distinct.len(), PLACES.len() + 2, "every request has a signature of its own");
+    assert_eq!(distinct.len(), FAILPOINTS.len() + 2, "every request has a signature of its own");
 }

@@ -1,14 +1,14 @@
 //! Limits in real processes: three signers and two witnesses, of whom four must agree.
 
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
-use crate::harness::people::until;
-use crate::harness::raw::{self, typed};
-use crate::harness::vault::verified;
+use crate::harness::people::poll_request;
+use crate::harness::raw::{self, reason_and_code};
+use crate::harness::vault::verify_audit_logs;
 use crate::harness::watch;
-use crate::limits_votes::Asker;
+use crate::limits_votes::VoteRequester;
 use std::collections::BTreeMap;
-use tally_client::{Client, ClientError, RequestState, SealedIntent, Signed};
+use tally_client::{Client, ClientError, RequestState, SignedIntent, Signed};
 use tally_domain::{Reason, RequestId};
 use tonic::Code;
 
@@ -33,62 +33,62 @@ per = "24h"
 const WITNESSES: [usize; 2] = [3, 4];
 
 /// Returns an error's reason and metadata. Any other outcome fails the test.
-fn refused(outcome: Result<Signed, ClientError>) -> (Reason, BTreeMap<String, String>) {
+fn error_details(outcome: Result<Signed, ClientError>) -> (Reason, BTreeMap<String, String>) {
     let error = outcome.expect_err("this must be refused");
     let refused = error.refused().unwrap_or_else(|| panic!("not a typed refusal: {error:?}"));
     (refused.reason, refused.metadata.clone())
 }
 
 /// Asserts that the request exceeded this limit, and that budget is available again in about `window_s` seconds.
-fn full(outcome: Result<Signed, ClientError>, limit: &str, window_s: u64) {
-    let (reason, facts) = refused(outcome);
+fn assert_limit_exceeded(outcome: Result<Signed, ClientError>, limit: &str, window_s: u64) {
+    let (reason, facts) = error_details(outcome);
     assert_eq!((reason, facts["limit"].as_str()), (Reason::VelocityLimit, limit), "{facts:?}");
-    let room_in_s: u64 = facts["room_in_s"].parse().unwrap();
+    let budget_in_s: u64 = facts["room_in_s"].parse().unwrap();
     // A reservation lasts for the window, plus a quorum certificate's lifetime and the clock tolerance.
-    assert!((window_s - 120..=window_s + 67).contains(&room_in_s), "{facts:?}");
+    assert!((window_s - 120..=window_s + 67).contains(&budget_in_s), "{facts:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limit_holds_exactly_whichever_leader_is_asked() {
-    let cluster = Cluster::limited(LIMITS).await;
+    let cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     let public_key = create_fast(&client).await;
     create_hot(&client).await;
     for leader in 0..3 {
-        let signed = sign(&cluster.at(leader), say(&format!("by leader {leader}"))).await.unwrap();
-        verified_ed25519(&public_key, &signed.signed_bytes, &signed.signature);
+        let signed = sign(&cluster.at(leader), message_params(&format!("by leader {leader}"))).await.unwrap();
+        verify_ed25519(&public_key, &signed.signed_bytes, &signed.signature);
         assert_eq!(signed.certificate.votes.len(), 2, "a result carries the votes of those who signed");
     }
     for leader in 0..3 {
-        let intent = client.seal(say(&format!("too many {leader}"))).unwrap();
-        full(cluster.at(leader).sign(&intent).await, "fast-hour", 3_600);
-        refused_for_room(&cluster.at(leader), &intent).await;
+        let intent = client.seal(message_params(&format!("too many {leader}"))).unwrap();
+        assert_limit_exceeded(cluster.at(leader).sign(&intent).await, "fast-hour", 3_600);
+        check_limit_denial_logged(&cluster.at(leader), &intent).await;
     }
     // Amount limits are exact to the last unit.
     for (nonce, leader, whole) in [(0, 0, 600), (1, 1, 399)] {
         sign(&cluster.at(leader), pay(nonce, whole)).await.unwrap();
     }
-    full(sign(&cluster.at(2), pay(2, 2)).await, "hot-usdc-day", 86_400);
+    assert_limit_exceeded(sign(&cluster.at(2), pay(2, 2)).await, "hot-usdc-day", 86_400);
     let last = client.seal(pay(3, 1)).unwrap();
     let simulated = cluster.at(2).simulate(&last, None).await.unwrap();
     let charge = &simulated.charges[0];
     assert_eq!((simulated.verdict.as_str(), charge.decimals, charge.amount), ("permit", Some(6), 1_000_000));
     assert_eq!(charge.stands.map(|s| (s.taken, s.left, s.full)), Some((999_000_000, 1_000_000, false)));
     cluster.at(2).sign(&last).await.unwrap();
-    full(sign(&cluster.at(0), pay(4, 1)).await, "hot-usdc-day", 86_400);
-    let numbers = watch::shown(&cluster, 0);
+    assert_limit_exceeded(sign(&cluster.at(0), pay(4, 1)).await, "hot-usdc-day", 86_400);
+    let numbers = watch::node_metrics(&cluster, 0);
     let refused_by = |limit: &str| {
         let labels = format!("reason=\"VELOCITY_LIMIT\",rule=\"{limit}\",from=\"client\"");
         watch::value(&numbers, &format!("tally_refusals_total{{{labels}}}"))
     };
     assert_eq!(["fast-hour", "hot-usdc-day"].map(refused_by), [2.0, 1.0]);
     // Every certificate has a quorum of votes, and no unit of budget was certified twice.
-    assert_eq!(verified(&cluster).await.len(), 5);
+    assert_eq!(verify_audit_logs(&cluster).await.len(), 5);
 }
 
 /// The audit log records the denial and the limit bucket's state once, however often the request is retried. A
 /// simulation reports the same.
-async fn refused_for_room(node: &Client, intent: &SealedIntent) {
+async fn check_limit_denial_logged(node: &Client, intent: &SignedIntent) {
     let explained = node.explain(intent.request_id()).await.unwrap();
     let outcome = explained.outcome.unwrap();
     assert_eq!((outcome.state.as_str(), outcome.reason.as_deref()), ("refused", Some("VELOCITY_LIMIT")));
@@ -100,7 +100,7 @@ async fn refused_for_room(node: &Client, intent: &SealedIntent) {
     assert_eq!((stood.taken, stood.left, stood.full), (3, 0, true));
     assert!(stood.room_at.is_some_and(|at| at > last.time));
 
-    full(node.sign(intent).await, "fast-hour", 3_600);
+    assert_limit_exceeded(node.sign(intent).await, "fast-hour", 3_600);
     let again = node.explain(intent.request_id()).await.unwrap().decisions;
     assert_eq!(again, explained.decisions, "the same decisions are in the log already");
     assert_eq!(again.iter().map(|d| d.verdict.as_str()).collect::<Vec<_>>(), ["permit", "deny"]);
@@ -111,90 +111,90 @@ async fn refused_for_room(node: &Client, intent: &SealedIntent) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn witness_redirects_the_sdk_to_a_signer() {
-    let cluster = Cluster::limited(LIMITS).await;
+    let cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     // Keys are made by the signers, also when a witness is asked first.
     create_fast(&client.rotated(WITNESSES[0])).await;
     let at = |witness| cluster.at(witness);
     for witness in WITNESSES {
-        let (why, facts) = refused(sign(&at(witness), say("to a witness")).await);
+        let (why, facts) = error_details(sign(&at(witness), message_params("to a witness")).await);
         assert_eq!((why, facts["signers"].as_str()), (Reason::NotASigner, "node-1,node-2,node-3"));
         assert_eq!(reason(at(witness).key(&key("unheard-of")).await), Reason::NotASigner);
         assert_eq!(at(witness).node().await.unwrap().role.as_str(), "witness");
-        sign(&client.rotated(witness), say(&format!("past witness {witness}"))).await.unwrap();
+        sign(&client.rotated(witness), message_params(&format!("past witness {witness}"))).await.unwrap();
     }
-    let intent = client.seal(say("as it goes over the wire")).unwrap();
+    let intent = client.seal(message_params("as it goes over the wire")).unwrap();
     let outcome = raw::sign(raw::as_client(&cluster, WITNESSES[1]).await, raw::signed(&cluster, intent.intent())).await;
-    assert_eq!(typed(outcome), (Code::Unavailable, Reason::NotASigner));
+    assert_eq!(reason_and_code(outcome), (Code::Unavailable, Reason::NotASigner));
     assert_eq!(at(WITNESSES[0]).node().await.unwrap().quorum.votes, 4);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limit_tolerates_one_unreachable_voter_not_two_and_a_retry_reuses_its_reservation() {
-    let mut cluster = Cluster::limited(LIMITS).await;
+    let mut cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     cluster.kill(WITNESSES[0]);
-    sign(&client, say("four of five")).await.unwrap();
+    sign(&client, message_params("four of five")).await.unwrap();
     cluster.kill(WITNESSES[1]);
-    let third = client.seal(say("three of five")).unwrap();
-    let (reason, facts) = refused(cluster.at(0).sign(&third).await);
+    let third = client.seal(message_params("three of five")).unwrap();
+    let (reason, facts) = error_details(cluster.at(0).sign(&third).await);
     assert_eq!(reason, Reason::Voters, "{facts:?}");
     // Each node logs its decision once, however often the request is retried.
     for _ in 0..3 {
-        assert_eq!(refused(cluster.at(0).sign(&third).await).0, Reason::Voters);
+        assert_eq!(error_details(cluster.at(0).sign(&third).await).0, Reason::Voters);
     }
     for node in 0..3 {
-        let told = cluster.at(node).explain(third.request_id()).await;
-        let verdicts = told.map(|t| t.decisions.into_iter().map(|d| d.verdict).collect::<Vec<_>>()).unwrap_or_default();
+        let reported = cluster.at(node).explain(third.request_id()).await;
+        let verdicts = reported.map(|t| t.decisions.into_iter().map(|d| d.verdict).collect::<Vec<_>>()).unwrap_or_default();
         assert!(verdicts.len() <= 1 && verdicts.iter().all(|verdict| verdict == "permit"), "node {node}: {verdicts:?}");
         assert!(node != 0 || verdicts.len() == 1);
     }
     // The request's votes are stored, so its next leader needs no other budget ranges.
-    let second = client.seal(say("meanwhile")).unwrap();
-    assert_eq!(refused(cluster.at(1).sign(&second).await).0, Reason::Voters);
+    let second = client.seal(message_params("meanwhile")).unwrap();
+    assert_eq!(error_details(cluster.at(1).sign(&second).await).0, Reason::Voters);
     // With one signer down and both witnesses back, there are four voters again.
     for witness in WITNESSES {
         cluster.launch(witness, &[]);
-        cluster.serving(witness).await;
+        cluster.wait_serving(witness).await;
     }
     cluster.kill(2);
     cluster.at(0).sign(&third).await.unwrap();
     cluster.at(1).sign(&second).await.unwrap();
-    let last = client.seal(say("one too many")).unwrap();
+    let last = client.seal(message_params("one too many")).unwrap();
     let state = async |c: &Client| c.find_request(last.request_id()).await.unwrap().state;
-    full(cluster.at(0).sign(&last).await, "fast-hour", 3_600);
+    assert_limit_exceeded(cluster.at(0).sign(&last).await, "fast-hour", 3_600);
     assert_eq!(state(&client).await, RequestState::Refused("VELOCITY_LIMIT".into()));
     // Without a quorum, no node knows whether budget has become available, so none reports the limit as exceeded.
     cluster.kill(WITNESSES[0]);
-    let known = async |c: Client| {
+    let is_known = async |c: Client| {
         let peers = c.node().await.ok()?.peers;
         peers.iter().any(|p| p.node.as_str() == "node-4" && !p.reachable).then_some(())
     };
-    until(&cluster, 0, "it must know who is away", known).await;
-    assert_eq!(refused(cluster.at(0).sign(&last).await).0, Reason::Voters);
+    poll_request(&cluster, 0, "it must know who is away", is_known).await;
+    assert_eq!(error_details(cluster.at(0).sign(&last).await).0, Reason::Voters);
     assert_eq!(state(&client).await, RequestState::Received);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_with_a_day_of_clock_skew_is_reported_and_the_others_continue() {
-    let mut cluster = Cluster::limited(LIMITS).await;
+    let mut cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let day = 24 * 60 * 60 * 1_000;
     for (node, offset) in [(2, day), (WITNESSES[0], -day)] {
         cluster.kill(node);
         cluster.launch(node, &[("TALLY_TEST_CLOCK_OFFSET_MS", &i64::to_string(&offset))]);
-        cluster.serving(node).await;
+        cluster.wait_serving(node).await;
         // The other four nodes form a quorum, whichever leads. A client that starts at the skewed node moves on to the
         // next.
-        sign(&client.rotated(node), say(&format!("without node {node}"))).await.unwrap();
+        sign(&client.rotated(node), message_params(&format!("without node {node}"))).await.unwrap();
         if node == 2 {
-            let (reason, facts) = refused(sign(&cluster.at(node), say("to the one that is off")).await);
+            let (reason, facts) = error_details(sign(&cluster.at(node), message_params("to the one that is off")).await);
             assert_eq!((reason, facts["node"].as_str()), (Reason::ClockSkew, "node-3"), "{facts:?}");
             cluster.kill(node);
             cluster.launch(node, &[]);
-            cluster.serving(node).await;
+            cluster.wait_serving(node).await;
         }
     }
     let status = cluster.at(0).node().await.unwrap();
@@ -203,74 +203,74 @@ async fn node_with_a_day_of_clock_skew_is_reported_and_the_others_continue() {
     // With its clock corrected the witness votes again, so the second witness may now be down.
     cluster.kill(WITNESSES[0]);
     cluster.launch(WITNESSES[0], &[]);
-    cluster.serving(WITNESSES[0]).await;
+    cluster.wait_serving(WITNESSES[0]).await;
     cluster.kill(WITNESSES[1]);
-    sign(&client, say("the third")).await.unwrap();
+    sign(&client, message_params("the third")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hung_voters_are_reported_and_blocked_requests_resume_when_they_respond() {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(LIMITS) });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(LIMITS) });
     cluster.production_timings();
     (0..5).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let away = |facts: &BTreeMap<String, String>| facts.get("node").cloned().unwrap_or_default();
-    WITNESSES.iter().for_each(|witness| cluster.freeze(*witness, true));
-    let first = client.seal(say("while they hang")).unwrap();
-    let (reason, facts) = refused(cluster.at(0).sign(&first).await);
-    assert_eq!((reason, away(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
-    let asked_again = refused(client.sign(&first).await);
-    assert_eq!((asked_again.0, away(&asked_again.1).as_str()), (Reason::Voters, "node-4,node-5"), "{asked_again:?}");
+    let unreachable = |facts: &BTreeMap<String, String>| facts.get("node").cloned().unwrap_or_default();
+    WITNESSES.iter().for_each(|witness| cluster.set_paused(*witness, true));
+    let first = client.seal(message_params("while they hang")).unwrap();
+    let (reason, facts) = error_details(cluster.at(0).sign(&first).await);
+    assert_eq!((reason, unreachable(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
+    let resubmitted = error_details(client.sign(&first).await);
+    assert_eq!((resubmitted.0, unreachable(&resubmitted.1).as_str()), (Reason::Voters, "node-4,node-5"), "{resubmitted:?}");
     // Once the node knows that the voters are unreachable, it reserves nothing more for the request.
-    let known = async |c: Client| {
+    let is_known = async |c: Client| {
         let peers = c.node().await.ok()?.peers;
         let unheard: Vec<_> = peers.iter().filter(|p| !p.reachable).map(|p| p.node.as_str()).collect();
         (unheard == ["node-4", "node-5"]).then_some(())
     };
-    until(&cluster, 0, "it must know who is away", known).await;
-    let (reason, facts) = refused(cluster.at(0).sign(&first).await);
-    assert_eq!((reason, away(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
+    poll_request(&cluster, 0, "it must know who is away", is_known).await;
+    let (reason, facts) = error_details(cluster.at(0).sign(&first).await);
+    assert_eq!((reason, unreachable(&facts).as_str()), (Reason::Voters, "node-4,node-5"), "{facts:?}");
     assert_eq!((facts["needed"].as_str(), facts["available"].as_str()), ("4", "3"));
-    WITNESSES.iter().for_each(|witness| cluster.freeze(*witness, false));
+    WITNESSES.iter().for_each(|witness| cluster.set_paused(*witness, false));
     client.sign(&first).await.unwrap();
     // If one witness hangs, the other is enough, whichever node leads.
-    cluster.freeze(WITNESSES[0], true);
-    sign(&cluster.at(1), say("one hangs")).await.unwrap();
-    sign(&cluster.at(2), say("and again")).await.unwrap();
-    full(sign(&cluster.at(0), say("one too many")).await, "fast-hour", 3_600);
-    cluster.freeze(WITNESSES[0], false);
+    cluster.set_paused(WITNESSES[0], true);
+    sign(&cluster.at(1), message_params("one hangs")).await.unwrap();
+    sign(&cluster.at(2), message_params("and again")).await.unwrap();
+    assert_limit_exceeded(sign(&cluster.at(0), message_params("one too many")).await, "fast-hour", 3_600);
+    cluster.set_paused(WITNESSES[0], false);
 }
 
 /// Signs a request while one voter crashes at its vote.
-async fn past_a_dying_voter(cluster: &mut Cluster, client: &Client, place: &str, id: u8) {
+async fn sign_while_voter_crashes(cluster: &mut Cluster, client: &Client, place: &str, id: u8) {
     cluster.kill(WITNESSES[0]);
     cluster.launch(WITNESSES[0], &[("TALLY_FAILPOINT", place)]);
-    cluster.serving(WITNESSES[0]).await;
-    let intent = client.seal(say(place).request_id(RequestId([id; 16]))).unwrap();
+    cluster.wait_serving(WITNESSES[0]).await;
+    let intent = client.seal(message_params(place).request_id(RequestId([id; 16]))).unwrap();
     cluster.at(0).sign(&intent).await.unwrap();
-    cluster.died(WITNESSES[0]).await;
+    cluster.wait_for_crash(WITNESSES[0]).await;
     cluster.launch(WITNESSES[0], &[]);
-    cluster.serving(WITNESSES[0]).await;
+    cluster.wait_serving(WITNESSES[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_3_3_voter_killed_while_voting_retains_exactly_its_committed_writes() {
-    let mut cluster = Cluster::limited(LIMITS).await;
+    let mut cluster = Cluster::start_with_limits(LIMITS).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    past_a_dying_voter(&mut cluster, &client, "concur.before", 1).await;
-    past_a_dying_voter(&mut cluster, &client, "concur.after", 2).await;
+    sign_while_voter_crashes(&mut cluster, &client, "concur.before", 1).await;
+    sign_while_voter_crashes(&mut cluster, &client, "concur.after", 2).await;
     // Node 1 led both requests and started in its own part of the limit bucket: it reserved the first unit, then
     // another.
-    let asker = Asker::new(&cluster, 0, WITNESSES[0]).await;
-    let first_unit = asker.ask_unit(&asker.intent(&client, 40), 0).await.unwrap();
+    let requester = VoteRequester::new(&cluster, 0, WITNESSES[0]).await;
+    let first_unit = requester.request_unit(&requester.intent(&client, 40), 0).await.unwrap();
     assert!(first_unit.vote.is_some(), "what was not written is not remembered");
     let mut taken = 0;
     for (id, unit) in [(41, 1), (42, 2)] {
-        let answer = asker.ask_unit(&asker.intent(&client, id), unit).await.unwrap();
-        taken += usize::from(answer.vote.is_none() && !answer.in_the_way.is_empty());
+        let response = requester.request_unit(&requester.intent(&client, id), unit).await.unwrap();
+        taken += usize::from(response.vote.is_none() && !response.in_the_way.is_empty());
     }
     assert_eq!(taken, 1, "what was written is in the way of others");
 }

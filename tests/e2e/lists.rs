@@ -2,15 +2,15 @@
 //! are produced or none.
 
 use crate::cancelled::tally_json;
-use crate::children::output;
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::children::taproot_output_key;
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
-use crate::kills::killed_at;
-use crate::main_job::logs_of;
+use crate::kills::crash_at;
+use crate::main_job::export_logs;
 use secp256k1::schnorr;
 use tally_audit::event::Event;
 use tally_audit::verify::verify_together;
-use tally_client::Order;
+use tally_client::RequestParams;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{DerivationPath, Digest, HsmScheme, Purpose, Reason, RequestId, Scheme};
 
@@ -40,25 +40,25 @@ pub fn digests(count: u8) -> Vec<RawDigest> {
     (1..=count).map(raw).collect()
 }
 
-pub fn order(digests: &[RawDigest]) -> Order {
-    Order::sign_raw_list(key("root"), digests)
+pub fn list_params(digests: &[RawDigest]) -> RequestParams {
+    RequestParams::sign_raw_list(key("root"), digests)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
-    let mut cluster = Cluster::of_edition_two(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
+    let mut cluster = Cluster::start_edition_two(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) }, RULES).await;
     let client = cluster.client("payouts-1");
     create(&client, "root", Scheme::Taproot, Purpose::Raw).await;
-    let (asked, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
-    let signed = sign(&cluster.at(0), order(&asked).path(account)).await.unwrap();
+    let (requested, account) = (digests(12), DerivationPath::parse("m/0").unwrap());
+    let signed = sign(&cluster.at(0), list_params(&requested).path(account)).await.unwrap();
     assert_eq!((signed.signatures.len(), &signed.signatures[0].signature), (12, &signed.signature));
-    for (raw, made) in asked.iter().zip(signed.signatures) {
-        let key = output(&client, "root", raw.path.steps(), &raw.to_bytes()[32..]).await;
-        schnorr::Signature::from_byte_array(made.signature.try_into().unwrap()).verify(&raw.digest.0, &key).unwrap();
-        assert_eq!((&made.path, made.public_key), (&raw.path, key.serialize().into()));
+    for (raw, created) in requested.iter().zip(signed.signatures) {
+        let key = taproot_output_key(&client, "root", raw.path.steps(), &raw.to_bytes()[32..]).await;
+        schnorr::Signature::from_byte_array(created.signature.try_into().unwrap()).verify(&raw.digest.0, &key).unwrap();
+        assert_eq!((&created.path, created.public_key), (&raw.path, key.serialize().into()));
     }
-    let log = logs_of(&cluster).await.remove(0).entries;
-    let kinds: Vec<_> = log.iter().map(|leaf| Event::from_leaf(leaf).unwrap().kind()).collect();
+    let log = export_logs(&cluster).await.remove(0).entries;
+    let kinds: Vec<_> = log.iter().map(|entry| Event::from_entry(entry).unwrap().kind()).collect();
     assert!(
         kinds.ends_with(&["key-active", "intent-received", "decided", "voted", "released", "completed"]),
         "{kinds:?}"
@@ -66,10 +66,10 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
 
     let zero = [digests(1), vec![RawDigest { digest: Digest([0; 32]), ..digests(1).remove(0) }]].concat();
     for (wrong, why) in [
-        (order(&digests(101)), "101 signatures, but the maximum is 100"),
-        (order(&[]), "empty"),
-        (order(&zero), "digest 2:"),
-        (order(&asked).path(DerivationPath::parse("m/1").unwrap()), "m/0/1 does not begin with the request's path m/1"),
+        (list_params(&digests(101)), "101 signatures, but the maximum is 100"),
+        (list_params(&[]), "empty"),
+        (list_params(&zero), "digest 2:"),
+        (list_params(&requested).path(DerivationPath::parse("m/1").unwrap()), "m/0/1 does not begin with the request's path m/1"),
     ] {
         let error = sign(&client, wrong).await.unwrap_err();
         assert!(error.refused().unwrap().metadata["detail"].contains(why), "{error}");
@@ -82,10 +82,10 @@ async fn digest_list_is_signed_under_one_vote_and_charged_per_digest() {
     assert_eq!((code, &printed["signatures"][99]["signed_bytes"]), (Some(0), &format!("{:064x}", 100).into()));
 
     for (n, (place, victim)) in (1..).zip([("release.before", 1), ("release.after", 1), ("complete.before", 0)]) {
-        killed_at(&mut cluster, RequestId([n; 16]), order(&digests(4)), place, victim, false).await;
+        crash_at(&mut cluster, RequestId([n; 16]), list_params(&digests(4)), place, victim, false).await;
     }
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let reports = verify_together(bundle.roster(), &logs_of(&cluster).await).unwrap();
+    let reports = verify_together(bundle.roster(), &export_logs(&cluster).await).unwrap();
     assert_eq!(reports[0].signatures, 12 + 2 * 5 + 100 + 3 * 4);
 }
 
@@ -93,7 +93,7 @@ async fn rules_and_limits_see_each_digest(cluster: &Cluster) {
     let client = cluster.client("payouts-2");
     create(&client, "counted", Scheme::Taproot, Purpose::Raw).await;
     create_hsm(&client, "stamp", &in_hsm_of(0, HsmScheme::EcdsaP256, Purpose::Raw)).await.unwrap();
-    let signs = async |name, digests: &[RawDigest]| sign(&client, Order::sign_raw_list(key(name), digests)).await;
+    let signs = async |name, digests: &[RawDigest]| sign(&client, RequestParams::sign_raw_list(key(name), digests)).await;
     assert_eq!(reason(signs("counted", &digests(4)).await), Reason::PolicyDenied, "the fourth has scripts");
     assert_eq!(reason(signs("stamp", &digests(2)).await), Reason::ParameterRange, "an HSM's key has no children");
     let three: Vec<_> =

@@ -3,20 +3,20 @@
 mod faults;
 mod kills;
 
-use crate::cards_keys::at_token;
+use crate::cards_keys::connect_to_hsm;
 use crate::harness::admins::now;
-use crate::harness::cluster::{Cluster, Makeup, tallyd};
+use crate::harness::cluster::{Cluster, ClusterSpec, tallyd};
 use crate::harness::orders::*;
 use crate::harness::people::*;
 use crate::harness::sinks;
-use crate::harness::states::{LONG_S, all_meet, sessions_end};
+use crate::harness::states::{LONG_S, wait_all_connected, wait_sessions_idle};
 use crate::key_ends::{stored, tally};
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_audit::verify::{Basis, verify_together};
-use tally_client::{Client, ClientError, NewShares, Order, SealedIntent, Signed};
+use tally_audit::verify::{TrustedInputs, verify_together};
+use tally_client::{Client, ClientError, NewShares, RequestParams, SignedIntent, Signed};
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::{ShareChange, ShareOrder};
+use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::ports::hsm::{Hsm as _, HsmError, SealingKeyId};
 use tally_domain::{Epoch, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold};
 
@@ -32,8 +32,8 @@ permit (principal in Group::"operators", action == Action::"reshare_key", resour
 permit (principal in Group::"operators", action in [Action::"retire_key", Action::"destroy_key"], resource);
 "#;
 
-pub fn first_refresh(name: &str) -> Order {
-    Order::change_shares(key(name), &ShareOrder { from: Epoch(1), change: ShareChange::Refresh })
+pub fn first_refresh(name: &str) -> RequestParams {
+    RequestParams::change_shares(key(name), &ShareChangeParams { from: Epoch(1), change: ShareChange::Refresh })
 }
 
 fn node(i: usize) -> NodeName {
@@ -48,46 +48,46 @@ fn record(cluster: &Cluster, i: usize, name: &str) -> KeyRecord {
     KeyRecord::from_bytes(&stored(cluster, i, "record FROM key", name)).unwrap()
 }
 
-fn order(cluster: &Cluster, name: &str, change: ShareChange) -> SealedIntent {
+fn change_intent(cluster: &Cluster, name: &str, change: ShareChange) -> SignedIntent {
     let from = record(cluster, 0, name).epoch;
-    cluster.at(0).seal(Order::change_shares(key(name), &ShareOrder { from, change })).unwrap()
+    cluster.at(0).seal(RequestParams::change_shares(key(name), &ShareChangeParams { from, change })).unwrap()
 }
 
-async fn ordered(cluster: &Cluster, i: usize, intent: &SealedIntent) -> Result<NewShares, ClientError> {
+async fn submit_change(cluster: &Cluster, i: usize, intent: &SignedIntent) -> Result<NewShares, ClientError> {
     cluster.at(i).change_shares(intent).await
 }
 
-async fn prepared(cluster: &Cluster, intent: &SealedIntent) {
+async fn prepare_shares(cluster: &Cluster, intent: &SignedIntent) {
     cluster.at(0).prepare_shares(intent).await.unwrap();
 }
 
-async fn signature(cluster: &Cluster, i: usize, intent: &SealedIntent) -> Result<Signed, ClientError> {
+async fn signature(cluster: &Cluster, i: usize, intent: &SignedIntent) -> Result<Signed, ClientError> {
     cluster.at(i).sign(intent).await
 }
 
 async fn change(cluster: &Cluster, name: &str, change: ShareChange) -> Result<NewShares, ClientError> {
-    ordered(cluster, 0, &order(cluster, name, change)).await
+    submit_change(cluster, 0, &change_intent(cluster, name, change)).await
 }
 
-/// Waits until all nodes except those in `away` have switched epochs and erased their old shares. The request is
+/// Waits until all nodes except those in `unreachable` have switched epochs and erased their old shares. The request is
 /// idempotent and its response names the lagging nodes, so it serves as the probe. Every call must succeed.
-async fn confirmed(cluster: &Cluster, i: usize, intent: &SealedIntent, away: &[NodeName]) -> NewShares {
-    let by_all = async |_| Some(ordered(cluster, i, intent).await.unwrap()).filter(|done| done.behind == away);
-    until(cluster, i, "all that run must confirm the switch", by_all).await
+async fn wait_confirmed(cluster: &Cluster, i: usize, intent: &SignedIntent, unreachable: &[NodeName]) -> NewShares {
+    let by_all = async |_| Some(submit_change(cluster, i, intent).await.unwrap()).filter(|done| done.behind == unreachable);
+    poll_request(cluster, i, "all that run must confirm the switch", by_all).await
 }
 
 /// A change that all nodes have confirmed.
-async fn changed(cluster: &Cluster, name: &str, change: ShareChange) -> NewShares {
-    confirmed(cluster, 0, &order(cluster, name, change), &[]).await
+async fn change_and_confirm(cluster: &Cluster, name: &str, change: ShareChange) -> NewShares {
+    wait_confirmed(cluster, 0, &change_intent(cluster, name, change), &[]).await
 }
 
 /// Waits until all nodes have the key's newest epoch and have erased the old share. The erasure also uses up an
 /// operator's consent to a repair.
-async fn all_follow(cluster: &Cluster, name: &str) {
+async fn wait_for_newest_epoch(cluster: &Cluster, name: &str) {
     let newest = (0..cluster.nodes.len()).map(|i| record(cluster, i, name).epoch).max().unwrap();
     for i in 0..cluster.nodes.len() {
-        until(cluster, i, "it must switch", async |_| (record(cluster, i, name).epoch >= newest).then_some(())).await;
-        none_left(cluster, i, "state = 'replaced'").await;
+        poll_request(cluster, i, "it must switch", async |_| (record(cluster, i, name).epoch >= newest).then_some(())).await;
+        wait_no_epoch_rows(cluster, i, "state = 'replaced'").await;
     }
 }
 
@@ -107,9 +107,9 @@ fn database(cluster: &Cluster, i: usize) -> rusqlite::Connection {
 }
 
 /// Waits until none of a node's epoch rows matches the SQL condition.
-async fn none_left(cluster: &Cluster, i: usize, condition: &str) {
+async fn wait_no_epoch_rows(cluster: &Cluster, i: usize, condition: &str) {
     let sql = format!("SELECT count(*) = 0 FROM key_epoch WHERE {condition}");
-    until(cluster, i, condition, async |_| {
+    poll_request(cluster, i, condition, async |_| {
         database(cluster, i).query_row(&sql, [], |row| row.get::<_, bool>(0)).unwrap().then_some(())
     })
     .await;
@@ -117,42 +117,42 @@ async fn none_left(cluster: &Cluster, i: usize, condition: &str) {
 
 async fn start(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
     cluster.launch(i, env);
-    cluster.serving(i).await;
+    cluster.wait_serving(i).await;
 }
 
 async fn create_3_of(cluster: &Cluster, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let threshold = Threshold::new(3, cluster.nodes.len() as u32).unwrap();
     let client = cluster.client("payouts-1");
     client
-        .create_key(&client.seal(Order::create_key(key(name), KeySpec { scheme, purpose, threshold })).unwrap())
+        .create_key(&client.seal(RequestParams::create_key(key(name), KeySpec { scheme, purpose, threshold })).unwrap())
         .await
         .unwrap();
     client.key(&key(name)).await.unwrap().public_key
 }
 
-async fn fast_signs(cluster: &Cluster, i: usize, public_key: &[u8]) {
-    let intent = cluster.at(i).seal(say("same key")).unwrap();
-    verified_ed25519(public_key, b"same key", &signature(cluster, i, &intent).await.unwrap().signature);
+async fn assert_fast_signs(cluster: &Cluster, i: usize, public_key: &[u8]) {
+    let intent = cluster.at(i).seal(message_params("same key")).unwrap();
+    verify_ed25519(public_key, b"same key", &signature(cluster, i, &intent).await.unwrap().signature);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_get_new_shares_and_keep_their_addresses() {
-    let mut cluster = Cluster::of_edition_two(Makeup { signers: 5, witnesses: 0, limits: None }, RULES).await;
+    let mut cluster = Cluster::start_edition_two(ClusterSpec { signers: 5, witnesses: 0, limits: None }, RULES).await;
     let fast = create_3_of(&cluster, "fast", Scheme::Ed25519, Purpose::Message).await;
     every_scheme_signs_while_its_shares_change(&cluster, &fast).await;
-    orders_that_cannot_be_are_refused_by_name(&mut cluster).await;
-    prepared_shares_are_taken_or_discarded(&mut cluster, &fast).await;
-    a_repair_takes_every_operator(&mut cluster, &fast).await;
+    invalid_changes_are_refused_with_a_reason(&mut cluster).await;
+    prepared_shares_are_activated_or_discarded(&mut cluster, &fast).await;
+    a_repair_needs_every_operator(&mut cluster, &fast).await;
     faults::a_wrong_term_names_its_dealer(&mut cluster, &fast).await;
     faults::a_rival_waits_for_the_leader_that_has_the_votes(&mut cluster).await;
     faults::peers_of_another_epoch_are_refused(&cluster).await;
     kills::a_node_dies_at_each_write(&mut cluster).await;
     faults::an_id_has_one_signature_across_a_reshare(&mut cluster, &fast).await;
-    persons_decide_who_holds_a_key_and_it_can_still_end(&cluster).await;
+    reshare_needs_approval_and_key_can_still_be_retired(&cluster).await;
 
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    sinks::assert_told(&cluster, 0, &["key.reshared"]).await;
-    verify_together(Basis::from(bundle.roster()).with_approvers(&[&OfBundle(&bundle)]), &logs_of(&cluster).await)
+    sinks::assert_emitted(&cluster, 0, &["key.reshared"]).await;
+    verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&BundleApprovers(&bundle)]), &export_logs(&cluster).await)
         .unwrap();
     for i in 0..5 {
         assert_eq!(cluster.at(i).node().await.unwrap().bans, []);
@@ -169,8 +169,8 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
             let child =
                 client.derive(&key(name), &tally_domain::DerivationPath::parse("m/0/7").unwrap()).await.unwrap();
             // The second leader holds no share.
-            let first = changed(cluster, name, reshare(2, &[0, 1, 2])).await;
-            let second = confirmed(cluster, 4, &order(cluster, name, ShareChange::Refresh), &[]).await;
+            let first = change_and_confirm(cluster, name, reshare(2, &[0, 1, 2])).await;
+            let second = wait_confirmed(cluster, 4, &change_intent(cluster, name, ShareChange::Refresh), &[]).await;
             assert_eq!((first.epoch, second.epoch), (Epoch(2), Epoch(3)));
             assert_eq!(
                 client.derive(&key(name), &tally_domain::DerivationPath::parse("m/0/7").unwrap()).await.unwrap(),
@@ -182,9 +182,9 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
     let signing = async {
         for nonce in 0.. {
             let is_last = is_done.load(Ordering::Relaxed);
-            assert_eq!(recovered(&sign(&client, pay(nonce, 1)).await.unwrap()), hot);
-            assert_eq!(sign(&client, Order::sign_message(key("tap"), b"hi".to_vec())).await.unwrap().public_key, tap);
-            verified_ed25519(fast, b"same key", &sign(&client, say("same key")).await.unwrap().signature);
+            assert_eq!(recover_public_key(&sign(&client, pay(nonce, 1)).await.unwrap()), hot);
+            assert_eq!(sign(&client, RequestParams::sign_message(key("tap"), b"hi".to_vec())).await.unwrap().public_key, tap);
+            verify_ed25519(fast, b"same key", &sign(&client, message_params("same key")).await.unwrap().signature);
             if is_last {
                 break;
             }
@@ -193,77 +193,77 @@ async fn every_scheme_signs_while_its_shares_change(cluster: &Cluster, fast: &[u
     tokio::join!(changing, signing);
     assert_eq!(reason(sign(&cluster.at(4), pay(0, 1)).await), Reason::NoShare);
     assert!(stored(cluster, 4, "sealed_share FROM key", "hot").is_empty());
-    let token = tokio::task::block_in_place(|| at_token(&cluster.nodes[4].token));
+    let hsm = tokio::task::block_in_place(|| connect_to_hsm(&cluster.nodes[4].hsm));
     let opened =
-        token.open(SealingKeyId::of(&old.name, old.epoch, &old.request_id), old.share_aad(&node(4)).0.to_vec(), sealed);
+        hsm.unseal(SealingKeyId::of(&old.name, old.epoch, &old.request_id), old.share_aad(&node(4)).0.to_vec(), sealed);
     assert!(matches!(opened.await, Err(HsmError::KeyNotFound { .. })), "a copy of the old database is worthless");
 }
 
-async fn orders_that_cannot_be_are_refused_by_name(cluster: &mut Cluster) {
+async fn invalid_changes_are_refused_with_a_reason(cluster: &mut Cluster) {
     let client = cluster.at(0);
-    for (bad, says) in [
+    for (bad, expected_text) in [
         (reshare(4, &[0, 1, 2]), "threshold 4 of 3"),
         (reshare(2, &[0, 1, 8]), "node-9 is not a signer"),
         (ShareChange::Repair([node(4)].into()), "node-5 is not a holder"),
         (ShareChange::Repair([node(0), node(1)].into()), "from their backups"),
     ] {
         let (reason, detail) = refusal(change(cluster, "fast", bad).await, "detail");
-        assert!(reason == Reason::ParameterRange && detail.contains(says), "{reason:?}: {detail}");
+        assert!(reason == Reason::ParameterRange && detail.contains(expected_text), "{reason:?}: {detail}");
     }
     assert_eq!(reason(change(cluster, "fast", reshare(2, &[3, 4])).await), Reason::PolicyDenied);
-    let stale = ordered(cluster, 0, &client.seal(first_refresh("fast")).unwrap()).await;
+    let stale = submit_change(cluster, 0, &client.seal(first_refresh("fast")).unwrap()).await;
     assert_eq!(refusal(stale, "epoch"), (Reason::StaleEpoch, "3".into()));
 
-    let [one, other] = [(); 2].map(|()| order(cluster, "fast", ShareChange::Refresh));
+    let [one, other] = [(); 2].map(|()| change_intent(cluster, "fast", ShareChange::Refresh));
     // Concurrent requests may block each other. Retrying each then shows which one has won.
-    let raced = tokio::join!(ordered(cluster, 0, &one), ordered(cluster, 1, &other));
+    let raced = tokio::join!(submit_change(cluster, 0, &one), submit_change(cluster, 1, &other));
     assert!(raced.0.is_err() || raced.1.is_err(), "{raced:?}");
-    sessions_end(cluster, 0..5).await;
-    let (one, other) = (ordered(cluster, 0, &one).await, ordered(cluster, 1, &other).await);
+    wait_sessions_idle(cluster, 0..5).await;
+    let (one, other) = (submit_change(cluster, 0, &one).await, submit_change(cluster, 1, &other).await);
     assert!((raced.0.is_err() || one.is_ok()) && (raced.1.is_err() || other.is_ok()), "{raced:?} {one:?} {other:?}");
     assert_ne!(one.is_ok(), other.is_ok(), "{one:?} {other:?}");
     assert_eq!(reason(one.and(other)), Reason::StaleEpoch);
-    all_follow(cluster, "fast").await;
+    wait_for_newest_epoch(cluster, "fast").await;
 
     assert_eq!(tally(cluster, "freeze --key fast").0, 0);
     // The command skips a slow node, so the freeze may have been sent to a different one.
-    until(cluster, 0, "it must hear of the freeze", async |c: Client| c.freezes().await.ok()?.pop()).await;
+    poll_request(cluster, 0, "it must hear of the freeze", async |c: Client| c.freezes().await.ok()?.pop()).await;
     assert_eq!(reason(change(cluster, "fast", reshare(2, &[0, 1, 3])).await), Reason::Frozen);
-    changed(cluster, "fast", ShareChange::Refresh).await;
+    change_and_confirm(cluster, "fast", ShareChange::Refresh).await;
     assert_eq!(tally(cluster, "unfreeze --key fast").0, 0);
 
     cluster.kill(2);
-    let (exit, said) = tally(cluster, "key refresh fast");
+    let (exit, reported) = tally(cluster, "key refresh fast");
     assert!(
-        exit == 5 && ["PARTICIPANTS", r#""waits_for":"node-3""#, "until"].iter().all(|w| said.to_string().contains(w)),
-        "{said}"
+        exit == 5 && ["PARTICIPANTS", r#""waits_for":"node-3""#, "until"].iter().all(|w| reported.to_string().contains(w)),
+        "{reported}"
     );
     // A reshare can drop an unreachable holder, which catches up when it returns.
-    confirmed(cluster, 0, &order(cluster, "tap", reshare(2, &[0, 1, 3])), &[node(2)]).await;
+    wait_confirmed(cluster, 0, &change_intent(cluster, "tap", reshare(2, &[0, 1, 3])), &[node(2)]).await;
     start(cluster, 2, &[]).await;
     let is_erased = async |_| stored(cluster, 2, "sealed_share FROM key", "tap").is_empty().then_some(());
-    until(cluster, 2, "it must erase its share", is_erased).await;
-    all_meet(cluster).await;
+    poll_request(cluster, 2, "it must erase its share", is_erased).await;
+    wait_all_connected(cluster).await;
 }
 
-async fn prepared_shares_are_taken_or_discarded(cluster: &mut Cluster, fast: &[u8]) {
+async fn prepared_shares_are_activated_or_discarded(cluster: &mut Cluster, fast: &[u8]) {
     let before = record(cluster, 1, "fast");
-    let (exit, said) = tally(cluster, "key reshare fast --threshold 3 --nodes node-1,node-2,node-4 --dry-run");
-    assert_eq!((exit, &said["plan"]["after"]["nodes"][2]), (0, &"node-4".into()), "{said}");
+    let (exit, reported) = tally(cluster, "key reshare fast --threshold 3 --nodes node-1,node-2,node-4 --dry-run");
+    assert_eq!((exit, &reported["plan"]["after"]["nodes"][2]), (0, &"node-4".into()), "{reported}");
     let prepare =
         |cluster: &Cluster| tally(cluster, "key refresh fast --prepare").1["request_id"].as_str().unwrap().to_owned();
     let stopped = prepare(cluster);
     assert!(!stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast").is_empty());
     assert_eq!(tally(cluster, &format!("request cancel {stopped}")).0, 0);
     assert_eq!(tally(cluster, &format!("key refresh fast --request-id {stopped}")).1["reason"], "CANCELLED");
-    none_left(cluster, 1, "state IN ('prepared', 'discarded')").await;
+    wait_no_epoch_rows(cluster, 1, "state IN ('prepared', 'discarded')").await;
 
     // A prepared share expires with its request. The test moves that time into the past instead of waiting for it.
-    let asked_at = now();
-    let (exit, said) = tally(cluster, &format!("key refresh fast --prepare --valid-for {LONG_S}s"));
-    assert_eq!(exit, 0, "{said}");
-    let expiry = asked_at.plus(LONG_S * 1_000).0..=now().plus(LONG_S * 1_000).0;
-    sessions_end(cluster, 0..3).await;
+    let requested_at = now();
+    let (exit, reported) = tally(cluster, &format!("key refresh fast --prepare --valid-for {LONG_S}s"));
+    assert_eq!(exit, 0, "{reported}");
+    let expiry = requested_at.plus(LONG_S * 1_000).0..=now().plus(LONG_S * 1_000).0;
+    wait_sessions_idle(cluster, 0..3).await;
     for i in 0..3 {
         cluster.kill(i);
         let sql = "UPDATE key_epoch SET until = 1 WHERE state = 'prepared' AND until BETWEEN ?1 AND ?2";
@@ -271,29 +271,29 @@ async fn prepared_shares_are_taken_or_discarded(cluster: &mut Cluster, fast: &[u
         assert_eq!(database(cluster, i).execute(sql, between).unwrap(), 1, "node {i}");
         start(cluster, i, &[]).await;
     }
-    all_meet(cluster).await;
+    wait_all_connected(cluster).await;
     for i in 0..3 {
-        none_left(cluster, i, "state IN ('prepared', 'discarded')").await;
+        wait_no_epoch_rows(cluster, i, "state IN ('prepared', 'discarded')").await;
     }
 
     let (taken, share) = (prepare(cluster), stored(cluster, 1, "max(sealed_share) FROM key_epoch", "fast"));
-    fast_signs(cluster, 1, fast).await;
+    assert_fast_signs(cluster, 1, fast).await;
     assert_eq!(record(cluster, 1, "fast"), before);
     for _ in 0..2 {
-        let (_, said) = tally(cluster, &format!("key refresh fast --request-id {taken}"));
-        assert_eq!((&said["verdict"], &said["epoch"]), (&"switched".into(), &(before.epoch.0 + 1).into()), "{said}");
+        let (_, reported) = tally(cluster, &format!("key refresh fast --request-id {taken}"));
+        assert_eq!((&reported["verdict"], &reported["epoch"]), (&"switched".into(), &(before.epoch.0 + 1).into()), "{reported}");
     }
-    all_follow(cluster, "fast").await;
+    wait_for_newest_epoch(cluster, "fast").await;
     assert_eq!(stored(cluster, 1, "sealed_share FROM key", "fast"), share);
 }
 
-async fn a_repair_takes_every_operator(cluster: &mut Cluster, fast: &[u8]) {
+async fn a_repair_needs_every_operator(cluster: &mut Cluster, fast: &[u8]) {
     cluster.kill(2);
     database(cluster, 2)
         .execute_batch("DELETE FROM key WHERE name = 'fast'; DELETE FROM key_epoch WHERE name = 'fast'")
         .unwrap();
     start(cluster, 2, &[]).await;
-    all_meet(cluster).await;
+    wait_all_connected(cluster).await;
     let repair = async || change(cluster, "fast", ShareChange::Repair([node(2)].into())).await;
     assert_eq!(
         refusal(change(cluster, "fast", ShareChange::Refresh).await, "node"),
@@ -305,31 +305,31 @@ async fn a_repair_takes_every_operator(cluster: &mut Cluster, fast: &[u8]) {
     assert_eq!(refusal(repair().await, "node"), (Reason::RepairNotAccepted, "node-2".into()));
     faults::an_impostor_cannot_lead_itself_to_a_share(cluster).await;
     accept_repair(cluster, 1, "fast", 2);
-    let (exit, said) = tally(cluster, "key repair fast --node node-9 --dry-run");
-    assert!(exit == 2 && said.to_string().contains("node-9 holds no share of fast"), "{exit}: {said}");
+    let (exit, reported) = tally(cluster, "key repair fast --node node-9 --dry-run");
+    assert!(exit == 2 && reported.to_string().contains("node-9 holds no share of fast"), "{exit}: {reported}");
     assert_eq!(tally(cluster, "key repair fast --node node-3").1["verdict"], "switched");
-    all_follow(cluster, "fast").await;
-    fast_signs(cluster, 2, fast).await;
+    wait_for_newest_epoch(cluster, "fast").await;
+    assert_fast_signs(cluster, 2, fast).await;
     assert_eq!(reason(repair().await), Reason::RepairNotAccepted, "a consent serves once");
 }
 
-async fn persons_decide_who_holds_a_key_and_it_can_still_end(cluster: &Cluster) {
-    let (client, intent) = (cluster.at(0), order(cluster, "tap", reshare(2, &[0, 4])));
-    assert_eq!(reason(ordered(cluster, 0, &intent).await), Reason::ApprovalsRequired);
-    let shown = holds(cluster, 1, intent.request_id(), 0).await;
-    assert!(format!("{shown:?}").contains("signers afterwards: 2 of node-1,node-5"), "{shown:?}");
-    for person in ["alice", "bob"] {
-        approves(&client, intent.request_id(), person).await.unwrap();
+async fn reshare_needs_approval_and_key_can_still_be_retired(cluster: &Cluster) {
+    let (client, intent) = (cluster.at(0), change_intent(cluster, "tap", reshare(2, &[0, 4])));
+    assert_eq!(reason(submit_change(cluster, 0, &intent).await), Reason::ApprovalsRequired);
+    let displayed = wait_for_verdicts(cluster, 1, intent.request_id(), 0).await;
+    assert!(format!("{displayed:?}").contains("signers afterwards: 2 of node-1,node-5"), "{displayed:?}");
+    for approver in ["alice", "bob"] {
+        submit_approval(&client, intent.request_id(), approver).await.unwrap();
     }
     // Only one holder stays, so a departing holder must also act as a dealer.
-    assert_eq!(ordered(cluster, 0, &intent).await.unwrap().rule.as_deref(), Some("no-spare"));
-    all_follow(cluster, "tap").await;
-    signature(cluster, 4, &client.seal(Order::sign_message(key("tap"), b"hi".to_vec())).unwrap()).await.unwrap();
+    assert_eq!(submit_change(cluster, 0, &intent).await.unwrap().rule.as_deref(), Some("no-spare"));
+    wait_for_newest_epoch(cluster, "tap").await;
+    signature(cluster, 4, &client.seal(RequestParams::sign_message(key("tap"), b"hi".to_vec())).unwrap()).await.unwrap();
 
-    let late = order(cluster, "tap", reshare(2, &[0, 1, 2]));
-    prepared(cluster, &late).await;
+    let late = change_intent(cluster, "tap", reshare(2, &[0, 1, 2]));
+    prepare_shares(cluster, &late).await;
     assert_eq!(tally(cluster, "key retire tap --yes").0, 0);
-    assert_eq!(reason(ordered(cluster, 0, &late).await), Reason::KeyRetired);
+    assert_eq!(reason(submit_change(cluster, 0, &late).await), Reason::KeyRetired);
     assert_eq!(tally(cluster, "key destroy tap --yes").0, 0);
-    none_left(cluster, 1, "name = 'tap' AND state NOT IN ('active', 'erased')").await;
+    wait_no_epoch_rows(cluster, 1, "name = 'tap' AND state NOT IN ('active', 'erased')").await;
 }

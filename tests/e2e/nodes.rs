@@ -3,45 +3,45 @@
 mod commands;
 mod joining;
 
-use crate::freezes::{freeze, knows, of_key, unfreeze};
-use crate::harness::admins::{self, ALICE, BOB, SAME, Signed, decides_by, propose};
+use crate::freezes::{freeze, wait_for_freezes, key_scope, unfreeze};
+use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, wait_active, propose};
 use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::orders::*;
-use crate::harness::people::until;
+use crate::harness::people::poll_request;
 use crate::harness::raw;
 use crate::harness::sinks;
 use crate::harness::wait::wait_until;
-use crate::main_job::logs_of;
-use tally_audit::verify::{Basis, BundleProblem, Oddity, Problem, verify_together};
-use tally_client::{Client, Order};
+use crate::main_job::export_logs;
+use tally_audit::verify::{TrustedInputs, BundleProblem, WarningKind, Problem, verify_together};
+use tally_client::{Client, RequestParams};
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1::{self, peer_service_client::PeerServiceClient};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// Proposes a bundle at node 0 until its description of the outstanding nodes contains `words`.
-async fn waits_for(cluster: &Cluster, bundle: &Signed, words: &str) {
-    let said = async |c: Client| {
-        propose(&c, bundle).await.ok()?.not_active.filter(|not| not.waits_for.concat().contains(words))
+/// Proposes a bundle at node 0 until its description of the outstanding nodes contains `phrase`.
+async fn propose_until(cluster: &Cluster, bundle: &TestBundle, phrase: &str) {
+    let reported = async |c: Client| {
+        propose(&c, bundle).await.ok()?.not_active.filter(|not| not.waits_for.concat().contains(phrase))
     };
-    until(cluster, 0, words, said).await;
+    poll_request(cluster, 0, phrase, reported).await;
 }
 
 /// A peer's message claiming that enough nodes are willing to vote.
-fn asks_for_a_vote(bundle: &Signed) -> v1::TellBundleRequest {
+fn vote_request(bundle: &TestBundle) -> v1::TellBundleRequest {
     let (version, digest) = (bundle.bundle.version(), bundle.digest().0.into());
     v1::TellBundleRequest { version, digest, enough_willing: true, ..Default::default() }
 }
 
-async fn signs(cluster: &Cluster, i: usize) {
-    sign(&cluster.at(i), say("still")).await.unwrap();
+async fn assert_signs(cluster: &Cluster, i: usize) {
+    sign(&cluster.at(i), message_params("still")).await.unwrap();
 }
 
 /// Starts a new machine, and pauses it when state sync is complete on disk but calls are still refused.
 async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) {
-    let finished_on_disk = cluster.hold(i, "learnt.after");
+    let finished_on_disk = cluster.pause_at(i, "learnt.after");
     cluster.launch(i, &[]);
-    finished_on_disk.reached().await;
+    finished_on_disk.wait_reached().await;
     let (node, health) = (cluster.at(i), HealthClient::new(raw::as_client(cluster, i).await));
     let status_of = async |service: &str| {
         health.clone().check(HealthCheckRequest { service: service.into() }).await.unwrap().into_inner().status()
@@ -51,7 +51,7 @@ async fn is_reported_ready_only_when_it_serves(cluster: &mut Cluster, i: usize) 
     assert_eq!(status_of("tally.v1.KeyService").await, ServingStatus::NotServing);
     assert_eq!([status_of("").await, status_of("tally.v1.FreezeService").await], [ServingStatus::Serving; 2]);
     drop(finished_on_disk);
-    cluster.has_learnt(i).await;
+    cluster.wait_synced(i).await;
     node.keys().await.unwrap();
     wait_until("the keys are served", async || status_of("tally.v1.KeyService").await == ServingStatus::Serving).await;
 }
@@ -66,93 +66,93 @@ async fn signer_is_replaced_without_a_restart_and_its_past_signatures_still_coun
     // node.
     for i in 0..2 {
         let is_active = async |c: Client| c.key(&key("bank")).await.ok().filter(|bank| bank.state == "active");
-        until(&cluster, i, "has the certificate", is_active).await;
+        poll_request(&cluster, i, "has the certificate", is_active).await;
     }
-    let intent = doomed.seal(say("before")).unwrap();
+    let intent = doomed.seal(message_params("before")).unwrap();
     let before = doomed.sign(&intent).await.unwrap();
-    let lifted = freeze(&doomed, &of_key("fast")).await.unwrap();
-    unfreeze(&doomed, &of_key("fast"), &[&lifted]).await.unwrap();
-    let frozen = freeze(&doomed, &of_key("bank")).await.unwrap();
+    let lifted = freeze(&doomed, &key_scope("fast")).await.unwrap();
+    unfreeze(&doomed, &key_scope("fast"), &[&lifted]).await.unwrap();
+    let frozen = freeze(&doomed, &key_scope("bank")).await.unwrap();
     // A node that is behind has one freeze too: the lifted one.
     for i in 0..2 {
         let is_level =
             async |c: Client| c.freezes().await.ok().filter(|all| all.len() == 1 && all[0].name == frozen.freeze.name);
-        until(&cluster, i, "has the second freeze only", is_level).await;
+        poll_request(&cluster, i, "has the second freeze only", is_level).await;
     }
-    knows(&cluster, 0, 1).await;
-    let old_log = logs_of(&cluster).await.remove(2);
+    wait_for_freezes(&cluster, 0, 1).await;
+    let old_log = export_logs(&cluster).await.remove(2);
     let removal = first.with_nodes(2, &first.nodes_without("node-3"), &[]);
     assert_eq!(reason(propose(&cluster.at(0), &removal).await), Reason::NodeHoldsKeys);
 
     // A renewal uses up both survivors' single votes. That must not block the chain of bundles.
     let machine = cluster.new_machine(2, "signer");
-    let renewal = first.next(2, SAME, &[ALICE, BOB]);
-    waits_for(&cluster, &renewal, "node-3: does not answer").await;
+    let renewal = first.next(2, NO_CHANGE, &[ALICE, BOB]);
+    propose_until(&cluster, &renewal, "node-3: does not answer").await;
     let early = first.with_nodes(3, &first.nodes_with(&machine), &[]);
-    waits_for(&cluster, &early, "it has voted for version 2").await;
+    propose_until(&cluster, &early, "it has voted for version 2").await;
     cluster.accept(0, &first, &early, &[]);
-    waits_for(&cluster, &renewal, "node-2: NODE_NOT_ACCEPTED").await;
+    propose_until(&cluster, &renewal, "node-2: NODE_NOT_ACCEPTED").await;
     cluster.accept(1, &first, &early, &[]);
-    decides_by(&cluster, 0, &renewal).await;
+    wait_active(&cluster, 0, &renewal).await;
 
     // The right identity with another TLS key is not what the operators have accepted.
     let mut impostor = machine.clone();
     impostor.tls_spki_sha256 = "ab".repeat(32);
     let wrong = renewal.with_nodes(4, &renewal.nodes_with(&impostor), &[]);
-    waits_for(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
+    propose_until(&cluster, &wrong, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
     // One operator's consent alone does not make the node cast its vote.
     cluster.accept(0, &renewal, &wrong, &[]);
     assert_eq!(propose(&cluster.at(0), &wrong).await.unwrap().not_active.unwrap().votes, 1);
-    let told = asks_for_a_vote(&wrong);
-    let answer = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await).tell_bundle(told).await;
-    assert_eq!(answer.unwrap().into_inner().reason, "PARTICIPANTS", "nor does a peer's false word");
+    let reported = vote_request(&wrong);
+    let response = PeerServiceClient::new(raw::as_node(&cluster, 1, 0).await).tell_bundle(reported).await;
+    assert_eq!(response.unwrap().into_inner().reason, "PARTICIPANTS", "nor does a peer's false word");
     cluster.accept(0, &renewal, &wrong, &["--withdraw"]);
     let right = renewal.with_nodes(5, &renewal.nodes_with(&machine), &[]);
-    waits_for(&cluster, &right, "node-1: NODE_NOT_ACCEPTED, its operator has accepted nothing").await;
-    waits_for(&cluster, &wrong, "version 5 changes nodes too").await;
-    signs(&cluster, 1).await;
+    propose_until(&cluster, &right, "node-1: NODE_NOT_ACCEPTED, its operator has accepted nothing").await;
+    propose_until(&cluster, &wrong, "version 5 changes nodes too").await;
+    assert_signs(&cluster, 1).await;
     cluster.accept(0, &renewal, &right, &[]);
-    decides_by(&cluster, 1, &right).await;
+    wait_active(&cluster, 1, &right).await;
     assert_eq!(admins::state(&cluster, 1, 4).await, "overtaken");
 
     cluster.pin(2, &right);
     is_reported_ready_only_when_it_serves(&mut cluster, 2).await;
-    knows(&cluster, 2, 1).await;
-    unfreeze(&cluster.at(2), &of_key("bank"), &[&frozen]).await.unwrap();
+    wait_for_freezes(&cluster, 2, 1).await;
+    unfreeze(&cluster.at(2), &key_scope("bank"), &[&frozen]).await.unwrap();
     assert_eq!(cluster.at(1).sign(&intent).await.unwrap().signature, before.signature);
     create(&cluster.at(2), "fresh", tally_domain::Scheme::Ed25519, Purpose::Message).await;
-    let after = right.next(6, SAME, &[ALICE, BOB]);
+    let after = right.next(6, NO_CHANGE, &[ALICE, BOB]);
     propose(&cluster.at(2), &after).await.unwrap();
-    decides_by(&cluster, 0, &after).await;
+    wait_active(&cluster, 0, &after).await;
     audit(&cluster, &[&first, &renewal, &early, &wrong, &right, &after], old_log).await;
     the_tolerance_changes_and_a_key_is_given_up(&cluster, &after).await;
 }
 
-async fn the_tolerance_changes_and_a_key_is_given_up(cluster: &Cluster, active: &Signed) {
-    let weaker = active.by_command(cluster, "--voting 1 0");
-    waits_for(cluster, &weaker, "node-1: NODE_NOT_ACCEPTED, its operator has accepted nothing for voting").await;
+async fn the_tolerance_changes_and_a_key_is_given_up(cluster: &Cluster, active: &TestBundle) {
+    let weaker = active.next_from_cli(cluster, "--voting 1 0");
+    propose_until(cluster, &weaker, "node-1: NODE_NOT_ACCEPTED, its operator has accepted nothing for voting").await;
     cluster.change_nodes(active, &weaker).await;
 
-    let removal = weaker.by_command(cluster, "--remove node-3");
+    let removal = weaker.next_from_cli(cluster, "--remove node-3");
     let refused = propose(&cluster.at(0), &removal).await.unwrap_err();
     let refused = refused.refused().unwrap();
     assert_eq!((refused.reason, &*refused.metadata["detail"]), (Reason::NodeHoldsKeys, "1 key(s) would be lost: bank"));
-    let removal = weaker.by_command(cluster, "--remove node-3 --key-lost bank");
+    let removal = weaker.next_from_cli(cluster, "--remove node-3 --key-lost bank");
     (0..2).for_each(|i| cluster.accept(i, &weaker, &removal, &["--even-if-alive"]));
     propose(&cluster.at(0), &removal).await.unwrap();
-    decides_by(cluster, 1, &removal).await;
-    signs(cluster, 1).await;
+    wait_active(cluster, 1, &removal).await;
+    assert_signs(cluster, 1).await;
 }
 
-async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verify::ExportedLog) {
+async fn audit(cluster: &Cluster, chain: &[&TestBundle], old_log: tally_audit::verify::ExportedLog) {
     let bundles = admins::bundles(chain);
-    let basis = Basis::from(chain[0].bundle.roster()).under(&bundles);
-    sinks::assert_told(cluster, 0, &["node.left"]).await;
-    sinks::assert_told(cluster, 2, &["node.joined"]).await;
-    let mut logs = logs_of(cluster).await;
+    let basis = TrustedInputs::from(chain[0].bundle.roster()).with_bundles(&bundles);
+    sinks::assert_emitted(cluster, 0, &["node.left"]).await;
+    sinks::assert_emitted(cluster, 2, &["node.joined"]).await;
+    let mut logs = export_logs(cluster).await;
     let warnings = verify_together(basis, &logs).unwrap().remove(0).warnings;
-    assert!(warnings.iter().any(|w| matches!(w.what, Oddity::FormerLogShort { given: 0, .. })), "{warnings:?}");
-    assert!(warnings.iter().any(|w| matches!(w.what, Oddity::CountedOut { version: 2, .. })), "{warnings:?}");
+    assert!(warnings.iter().any(|w| matches!(w.kind, WarningKind::FormerLogShort { supplied: 0, .. })), "{warnings:?}");
+    assert!(warnings.iter().any(|w| matches!(w.kind, WarningKind::NodeExcluded { version: 2, .. })), "{warnings:?}");
     logs.push(old_log);
     let former: Vec<_> = verify_together(basis, &logs).unwrap().iter().map(|report| report.former).collect();
     assert_eq!(former, [false, false, false, true]);
@@ -161,7 +161,7 @@ async fn audit(cluster: &Cluster, chain: &[&Signed], old_log: tally_audit::verif
     logs[2].entries.splice(1..1, new_log.entries);
     let problems: Vec<_> = verify_together(basis, &logs).unwrap_err().into_iter().map(|found| found.problem).collect();
     assert!(problems.contains(&Problem::LogMissing));
-    assert!(problems.iter().any(|p| matches!(p, Problem::Bundle(BundleProblem::OtherFormerLog { .. }))));
+    assert!(problems.iter().any(|p| matches!(p, Problem::Bundle(BundleProblem::FormerLogDiffers { .. }))));
 }
 
 #[tokio::test]
@@ -175,67 +175,67 @@ async fn roster_change_survives_a_lost_voter_an_expired_bundle_and_a_kill_at_eac
     cluster.kill(1);
     for i in 0..2 {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
     let removal = first.with_nodes(9, &first.nodes_without("node-3"), &[]);
     // Accepting a node's removal is not consent to its new TLS key.
     cluster.accept(1, &first, &both, &["--withdraw"]);
     (0..2).for_each(|i| cluster.accept(i, &first, &removal, &[]));
-    waits_for(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
+    propose_until(&cluster, &both, "node-2: NODE_NOT_ACCEPTED, its operator has accepted something else").await;
     [&both, &removal].iter().for_each(|next| cluster.accept(1, &first, next, &[]));
-    decides_by(&cluster, 0, &both).await;
-    decides_by(&cluster, 1, &both).await;
+    wait_active(&cluster, 0, &both).await;
+    wait_active(&cluster, 1, &both).await;
 
-    let short = both.next_within(4, SAME, &[ALICE, BOB], 12_000);
+    let short = both.next_within(4, NO_CHANGE, &[ALICE, BOB], 12_000);
     propose(&cluster.at(0), &short).await.unwrap();
-    decides_by(&cluster, 0, &short).await;
-    decides_by(&cluster, 1, &short).await;
+    wait_active(&cluster, 0, &short).await;
+    wait_active(&cluster, 1, &short).await;
     wait_until("the bundle has expired", async || short.bundle.check_time(admins::now()).is_err()).await;
-    assert_eq!(reason(sign(&cluster.at(0), say("late")).await), Reason::BundleExpired);
+    assert_eq!(reason(sign(&cluster.at(0), message_params("late")).await), Reason::BundleExpired);
     let next = short.with_nodes(5, &short.nodes_with(&machine), &[]);
     replaces_between_kills(&mut cluster, 1, &short, &next).await;
     let again = next.with_nodes(6, &next.nodes_with(&cluster.new_machine(2, "signer")), &[]);
     replaces_between_kills(&mut cluster, 0, &next, &again).await;
-    admins::logs_verify(&cluster, &[&first, &rival, &both, &short, &next, &again]).await;
+    admins::verify_logs(&cluster, &[&first, &rival, &both, &short, &next, &again]).await;
 }
 
 /// All nodes are willing to vote for `next`, and the first crashes after its vote. The later bundle `rival` keeps the
 /// others from starting the vote themselves.
-async fn only_the_first_node_votes(cluster: &mut Cluster, active: &Signed, next: &Signed, rival: &Signed) {
+async fn only_the_first_node_votes(cluster: &mut Cluster, active: &TestBundle, next: &TestBundle, rival: &TestBundle) {
     cluster.kill(0);
     cluster.launch(0, &[("TALLY_FAILPOINT", "bundle-vote.after")]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     for bundle in [next, rival] {
         let all_know = async |c: Client| propose(&c, bundle).await.ok().filter(|p| p.told.waiting.is_empty());
-        until(cluster, 0, "tells all", all_know).await;
+        poll_request(cluster, 0, "tells all", all_know).await;
     }
     (0..3).for_each(|i| cluster.accept(i, active, next, &[]));
     let mut peer = PeerServiceClient::new(raw::as_node(cluster, 1, 0).await);
-    until(cluster, 0, "votes", async |_| peer.tell_bundle(asks_for_a_vote(next)).await.err()).await;
-    cluster.died(0).await;
+    poll_request(cluster, 0, "votes", async |_| peer.tell_bundle(vote_request(next)).await.err()).await;
+    cluster.wait_for_crash(0).await;
 }
 
 /// Replaces the third node's machine while `victim` is killed at each write. Node 0 proposes.
-async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &Signed, next: &Signed) {
+async fn replaces_between_kills(cluster: &mut Cluster, victim: usize, active: &TestBundle, next: &TestBundle) {
     cluster.kill(victim);
     (0..2).for_each(|i| cluster.accept(i, active, next, &[]));
     if victim != 0 {
-        waits_for(cluster, next, "node-2: does not answer").await;
+        propose_until(cluster, next, "node-2: does not answer").await;
     }
     for write in ["bundle-seen", "bundle-vote", "bundle-active"] {
         for moment in ["before", "after"] {
             cluster.launch(victim, &[("TALLY_FAILPOINT", &format!("{write}.{moment}"))]);
             if (victim, write) == (0, "bundle-seen") {
-                cluster.serving(0).await;
+                cluster.wait_serving(0).await;
                 propose(&cluster.at(0), next).await.unwrap_err();
             }
-            cluster.died(victim).await;
+            cluster.wait_for_crash(victim).await;
         }
     }
     cluster.pin(2, next);
     [victim, 2].into_iter().for_each(|i| cluster.launch(i, &[]));
-    cluster.has_learnt(2).await;
-    signs(cluster, victim).await;
+    cluster.wait_synced(2).await;
+    assert_signs(cluster, victim).await;
     let withdrawn =
         cluster.nodes[victim].tallyd().args(["--accept-node", "node-3=none", "--withdraw"]).output().unwrap();
     assert!(String::from_utf8_lossy(&withdrawn.stderr).contains("a bundle has used it"), "{withdrawn:?}");
@@ -259,36 +259,36 @@ async fn roster_changes_renew_a_tls_key_move_a_node_remove_a_signer_and_add_node
         std::fs::write(file, text.replace(&format!(":{old_port}\""), &format!(":{port}\""))).unwrap();
     }
     cluster.launch(1, &[]);
-    cluster.serving(1).await;
+    cluster.wait_serving(1).await;
 
-    let only_new = both.by_command(&cluster, "--drop-old-tls-key node-1");
+    let only_new = both.next_from_cli(&cluster, "--drop-old-tls-key node-1");
     assert_eq!(reason(propose(&cluster.at(0), &only_new).await), Reason::BundleRoster);
     std::fs::remove_file(cluster.nodes[0].dir.join("node.key")).unwrap();
     renewed.write(&cluster.nodes[0].dir, "node");
-    cluster.hang_up(0);
-    until(&cluster, 0, "reloads", async |c: Client| propose(&c, &only_new).await.ok()).await;
+    cluster.sighup(0);
+    poll_request(&cluster, 0, "reloads", async |c: Client| propose(&c, &only_new).await.ok()).await;
     // Wait for the third node too, because it receives the successor bundle below.
     for i in 0..3 {
-        decides_by(&cluster, i, &only_new).await;
+        wait_active(&cluster, i, &only_new).await;
     }
-    signs(&cluster, 0).await;
+    assert_signs(&cluster, 0).await;
 
     let two = only_new.with_nodes(4, &only_new.nodes_without("node-3"), &[]);
     cluster.accept(0, &only_new, &two, &[]);
-    waits_for(&cluster, &two, "node-1: NODE_ALIVE").await;
+    propose_until(&cluster, &two, "node-1: NODE_ALIVE").await;
     let unwanted = cluster.at(2);
     let name = propose(&unwanted, &two).await.unwrap().proposal.name;
-    unwanted.veto(&unwanted.seal(Order::veto_policy(name).unwrap()).unwrap()).await.unwrap();
+    unwanted.veto(&unwanted.seal(RequestParams::veto_policy(name).unwrap()).unwrap()).await.unwrap();
     (0..2).for_each(|i| cluster.accept(i, &only_new, &two, &["--even-if-alive"]));
-    decides_by(&cluster, 0, &two).await;
-    decides_by(&cluster, 1, &two).await;
-    assert!(sign(&cluster.at(2), say("out")).await.is_err());
-    until(&cluster, 2, "is told", async |_| cluster.log_of(2).find("another machine has replaced it")).await;
-    signs(&cluster, 0).await;
+    wait_active(&cluster, 0, &two).await;
+    wait_active(&cluster, 1, &two).await;
+    assert!(sign(&cluster.at(2), message_params("out")).await.is_err());
+    poll_request(&cluster, 2, "is told", async |_| cluster.log_of(2).find("another machine has replaced it")).await;
+    assert_signs(&cluster, 0).await;
     let joined = cluster.add_node("witness", &two).await;
     let replaced = cluster.replace_node(3, &joined).await;
     let grown = joining::a_signer_joins_and_gets_a_share(&mut cluster, &replaced, &fast).await;
-    let last = joining::signing_goes_on_beside_a_replacement(&mut cluster, &grown, &fast).await;
-    admins::logs_verify(&cluster, &[&first, &both, &only_new, &two, &joined, &replaced, &grown, &last]).await;
-    joining::disks_that_cannot_come_back_say_so(&mut cluster).await;
+    let last = joining::signing_continues_during_a_replacement(&mut cluster, &grown, &fast).await;
+    admins::verify_logs(&cluster, &[&first, &both, &only_new, &two, &joined, &replaced, &grown, &last]).await;
+    joining::unrecoverable_disks_are_reported(&mut cluster).await;
 }

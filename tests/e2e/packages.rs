@@ -8,9 +8,9 @@ use tally_node::timings::TEST_TIMINGS;
 
 #[test]
 fn packaged_programs_sign_for_the_packaged_clients_of_python_and_typescript() {
-    let (folder, programs) = (tempfile::tempdir().unwrap(), released::todays("tally").with_file_name(""));
+    let (folder, programs) = (tempfile::tempdir().unwrap(), released::current_program("tally").with_file_name(""));
     let mut python = Command::new(stock::for_packages());
     python.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../clients/test/packages.py")).env(TEST_TIMINGS, "1");
     let output = python.arg(programs).arg(stock::anvil()).arg(folder.path()).output().unwrap();
-    assert!(output.status.success(), "{}", stock::said(&output));
+    assert!(output.status.success(), "{}", stock::output_text(&output));
 }

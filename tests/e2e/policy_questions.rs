@@ -11,11 +11,11 @@ use tally_domain::{Reason, UnixMillis};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn evaluating_a_draft_policy_has_no_side_effects() {
     let (cluster, first) = admins::start().await;
-    let (client, reader) = (cluster.at(0), cluster.as_at("reader", 0));
+    let (client, reader) = (cluster.at(0), cluster.client_at("reader", 0));
     create_hot(&client).await;
-    let leaves = client.node().await.unwrap().log_size;
+    let entries = client.node().await.unwrap().log_size;
     // The draft is neither signed nor proposed.
-    let draft = first.next(2, LOOSER, &[]).bytes();
+    let draft = first.next(2, PERMISSIVE, &[]).bytes();
     for (whole, now, then) in [(900, "permit", "permit"), (2_000, "deny", "permit"), (6_000, "deny", "deny")] {
         let intent = client.seal(pay(1, whole)).unwrap();
         let active = client.simulate(&intent, None).await.unwrap();
@@ -40,7 +40,7 @@ async fn evaluating_a_draft_policy_has_no_side_effects() {
     assert_eq!(reason(reader.simulate(&others, None).await), Reason::Acl);
     assert_eq!(reason(client.simulate(&own, Some(b"draft".to_vec())).await), Reason::BundleInvalid);
     // Nothing was written, and the same intents can still be signed.
-    assert_eq!(client.node().await.unwrap().log_size, leaves);
+    assert_eq!(client.node().await.unwrap().log_size, entries);
     client.sign(&others).await.unwrap();
 }
 
@@ -50,27 +50,27 @@ async fn past_decision_is_explained_under_the_bundle_active_at_the_time() {
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
     let text = "x".repeat(100);
-    let permitted = client.seal(say(&text)).unwrap();
+    let permitted = client.seal(message_params(&text)).unwrap();
     cluster.at(0).sign(&permitted).await.unwrap();
-    let tighter = first.next(2, TIGHTER, &[ALICE, BOB]);
-    admins::propose(&cluster.at(0), &tighter).await.unwrap();
-    let denied = client.seal(say(&text)).unwrap();
+    let restrictive = first.next(2, RESTRICTIVE, &[ALICE, BOB]);
+    admins::propose(&cluster.at(0), &restrictive).await.unwrap();
+    let denied = client.seal(message_params(&text)).unwrap();
     assert_eq!(reason(cluster.at(0).sign(&denied).await), Reason::PolicyDenied);
 
-    let told = cluster.at(0).explain(permitted.request_id()).await.unwrap();
-    let (outcome, then) = (told.outcome.unwrap(), told.decisions);
+    let reported = cluster.at(0).explain(permitted.request_id()).await.unwrap();
+    let (outcome, then) = (reported.outcome.unwrap(), reported.decisions);
     assert_eq!((outcome.state.as_str(), outcome.reason), ("completed", None));
     assert_eq!((then.len(), then[0].verdict.as_str(), then[0].rule.as_deref()), (1, "permit", Some("messages")));
     assert_eq!((then[0].bundle, then[0].from.as_str()), (first.digest(), "client payouts-1"));
     let again = then[0].again.as_ref().unwrap();
     assert_eq!((again.bundle.digest, again.verdict.as_str()), (first.digest(), "permit"));
-    let told = cluster.at(0).explain(denied.request_id()).await.unwrap();
-    let (outcome, now) = (told.outcome.unwrap(), told.decisions);
+    let reported = cluster.at(0).explain(denied.request_id()).await.unwrap();
+    let (outcome, now) = (reported.outcome.unwrap(), reported.decisions);
     assert_eq!((outcome.state.as_str(), outcome.reason.as_deref()), ("refused", Some("POLICY_DENIED")));
     assert_eq!((now[0].verdict.as_str(), now[0].reason.as_deref()), ("deny", Some("POLICY_DENIED")));
     assert_eq!(now[0].again.as_ref().unwrap().rules, ["no-large"]);
 
-    let reader = cluster.as_at("reader", 0);
+    let reader = cluster.client_at("reader", 0);
     let codes = reader.explain(denied.request_id()).await.unwrap().decisions;
     assert_eq!((codes[0].reason.as_deref(), codes[0].rule.as_deref()), (Some("POLICY_DENIED"), None));
     assert!(codes[0].condition.is_none() && codes[0].again.is_none());
@@ -85,18 +85,18 @@ async fn past_requests_are_replayed_against_a_draft_policy() {
     create_fast(&client).await;
     create_hot(&client).await;
     let node = cluster.at(0);
-    let long = client.seal(say(&"x".repeat(100))).unwrap();
+    let long = client.seal(message_params(&"x".repeat(100))).unwrap();
     node.sign(&long).await.unwrap();
-    sign(&node, say("short")).await.unwrap();
+    sign(&node, message_params("short")).await.unwrap();
     let large = client.seal(pay(1, 2_000)).unwrap();
     assert_eq!(reason(node.sign(&large).await), Reason::PolicyDenied);
-    let (none, nothing) = (UnixMillis(0), first.next(2, SAME, &[]).bytes());
+    let (none, nothing) = (UnixMillis(0), first.next(2, NO_CHANGE, &[]).bytes());
 
-    let both = first.next(2, LOOSER, &[]);
+    let both = first.next(2, PERMISSIVE, &[]);
     let mut files = both.files.clone();
-    let tight = String::from_utf8(files["policy.cedar"].clone()).unwrap().replace(TIGHTER.1, TIGHTER.2);
+    let tight = String::from_utf8(files["policy.cedar"].clone()).unwrap().replace(RESTRICTIVE.1, RESTRICTIVE.2);
     files.insert("policy.cedar".into(), tight.into_bytes());
-    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), valid(60_000)).unwrap().to_bytes();
+    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), validity(60_000)).unwrap().to_bytes();
     let mut changes = Vec::new();
     let counts = node.replay(draft.clone(), none, |change| changes.push(change)).await.unwrap();
     assert_eq!((counts.requests, counts.unchanged, counts.tightened, counts.loosened), (5, 3, 1, 1), "{counts:?}");
@@ -111,7 +111,7 @@ async fn past_requests_are_replayed_against_a_draft_policy() {
     assert_eq!((counts.requests, counts.unchanged), (5, 5));
     let counts = node.replay(draft.clone(), now(), |_| ()).await.unwrap();
     assert_eq!(counts.requests, 0, "none is that new");
-    let reader = cluster.as_at("reader", 0);
+    let reader = cluster.client_at("reader", 0);
     assert_eq!(reason(reader.replay(draft, none, |_| ()).await), Reason::Acl);
 }
 
@@ -124,35 +124,35 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
     let node = cluster.at(0);
     create_fast(&client).await;
     create_board(&client).await;
-    let one = client.seal(say("one")).unwrap();
-    let two = client.seal(say("two")).unwrap();
+    let one = client.seal(message_params("one")).unwrap();
+    let two = client.seal(message_params("two")).unwrap();
     node.sign(&one).await.unwrap();
     node.sign(&two).await.unwrap();
-    let signed = asked(&node, minute("signed")).await.request_id();
-    approves(&node, signed, "alice").await.unwrap();
-    approves(&node, signed, "bob").await.unwrap();
-    done(&cluster, 0, signed).await;
-    let waits = asked(&node, minute("waits")).await.request_id();
-    approves(&node, waits, "alice").await.unwrap();
-    let rejected = asked(&node, minute("rejected")).await.request_id();
-    says(&node, rejected, "bob", Verdict::Reject).await.unwrap();
+    let signed = submit_pending(&node, board_message("signed")).await.request_id();
+    submit_approval(&node, signed, "alice").await.unwrap();
+    submit_approval(&node, signed, "bob").await.unwrap();
+    wait_for_signature(&cluster, 0, signed).await;
+    let waits = submit_pending(&node, board_message("waits")).await.request_id();
+    submit_approval(&node, waits, "alice").await.unwrap();
+    let rejected = submit_pending(&node, board_message("rejected")).await.request_id();
+    submit_verdict(&node, rejected, "bob", Verdict::Reject).await.unwrap();
 
-    let told = node.explain(signed).await.unwrap();
-    let said: Vec<_> = told.said.iter().map(|s| (s.person.as_str(), s.verdict.as_str(), s.void.as_deref())).collect();
+    let reported = node.explain(signed).await.unwrap();
+    let said: Vec<_> = reported.said.iter().map(|s| (s.person.as_str(), s.verdict.as_str(), s.void.as_deref())).collect();
     assert_eq!(said, [("alice", "approved", None), ("bob", "approved", None)]);
-    let verdicts: Vec<_> = told.decisions.iter().map(|d| (d.verdict.as_str(), d.reason.as_deref())).collect();
+    let verdicts: Vec<_> = reported.decisions.iter().map(|d| (d.verdict.as_str(), d.reason.as_deref())).collect();
     assert_eq!(verdicts, [("deny", Some("APPROVALS_REQUIRED")), ("permit", None)]);
-    assert_eq!(told.decisions[1].again.as_ref().unwrap().verdict, "permit", "by what they had said by then");
-    assert_eq!(told.outcome.unwrap().state, "completed");
-    let told = node.explain(waits).await.unwrap().outcome.unwrap();
-    assert_eq!((told.state.as_str(), told.missing), ("awaiting-approval", vec!["minutes: 1 of treasury".to_owned()]));
+    assert_eq!(reported.decisions[1].again.as_ref().unwrap().verdict, "permit", "by what they had said by then");
+    assert_eq!(reported.outcome.unwrap().state, "completed");
+    let reported = node.explain(waits).await.unwrap().outcome.unwrap();
+    assert_eq!((reported.state.as_str(), reported.missing), ("awaiting-approval", vec!["minutes: 1 of treasury".to_owned()]));
     assert_eq!(node.explain(rejected).await.unwrap().outcome.unwrap().state, "rejected");
-    let asks = node.simulate(&client.seal(minute("another")).unwrap(), None).await.unwrap();
-    let persons: Vec<_> = asks.approvers.iter().map(|person| person.as_str()).collect();
-    assert_eq!((asks.verdict.as_str(), persons), ("needs-approval", vec!["alice", "bob"]));
+    let requests = node.simulate(&client.seal(board_message("another")).unwrap(), None).await.unwrap();
+    let approvers: Vec<_> = requests.approvers.iter().map(|approver| approver.as_str()).collect();
+    assert_eq!((requests.verdict.as_str(), approvers), ("needs-approval", vec!["alice", "bob"]));
 
     // With the same rules nothing changes, although the approvals were given under another bundle.
-    let same = first.next(2, SAME, &[]);
+    let same = first.next(2, NO_CHANGE, &[]);
     let counts = node.replay(same.bytes(), UnixMillis(0), |change| panic!("{change:?}")).await.unwrap();
     assert_eq!((counts.requests, counts.unchanged), (7, 7));
     assert!(!counts.assumes.is_empty());
@@ -162,7 +162,7 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
     let rules =
         String::from_utf8(files["policy.cedar"].clone()).unwrap().replace("2 of treasury\")", "1 of treasury\")");
     files.insert("policy.cedar".into(), rules.into_bytes());
-    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), valid(60_000)).unwrap().to_bytes();
+    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), validity(60_000)).unwrap().to_bytes();
     let mut changes = Vec::new();
     node.replay(draft, UnixMillis(0), |change| changes.push(change)).await.unwrap();
     let seen: Vec<_> = changes.iter().map(|c| (c.request, c.was.as_str(), c.now.as_str())).collect();
@@ -182,15 +182,15 @@ async fn replay_charges_draft_limits_and_uses_recorded_approvals() {
 async fn replay_charges_card_reveals_to_draft_limits() {
     let (cluster, first) = admins::start().await;
     let client = cluster.client("payouts-1");
-    make_domain(&client, &spec("cards", hybrid())).await.unwrap();
+    create_domain(&client, &spec("cards", hybrid())).await.unwrap();
     let token = tokenize(&client, "cards", CANARY).await.unwrap().token;
     for _ in 0..2 {
         reveal(&client, "cards", &token).await.unwrap();
     }
     let limit = "[[limit]]\nid = \"shown\"\ndomain = \"cards\"\naction = \"reveal\"\ncount = 1\nper = \"24h\"\nby = [\"client\"]\n";
-    let mut files = first.next(2, SAME, &[]).files.clone();
+    let mut files = first.next(2, NO_CHANGE, &[]).files.clone();
     files.insert("limits.toml".into(), limit.as_bytes().to_vec());
-    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), valid(60_000)).unwrap().to_bytes();
+    let draft = tally_policy::SignedBundle::pack(&files, Some(&first.bundle), validity(60_000)).unwrap().to_bytes();
     let mut changes = Vec::new();
     cluster.at(0).replay(draft, UnixMillis(0), |change| changes.push(change)).await.unwrap();
     let seen: Vec<_> = changes.iter().map(|c| (c.was.as_str(), c.now.as_str())).collect();

@@ -4,7 +4,7 @@ use crate::harness::admins::{self, *};
 use crate::harness::orders::*;
 use crate::harness::raw;
 use crate::harness::sinks;
-use crate::harness::states::{LONG_S, clock_passes, restart_ahead};
+use crate::harness::states::{LONG_S, wait_for_clock, restart_ahead};
 use std::collections::BTreeMap;
 use tally_domain::Reason;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// Code, reason and metadata of a refused proposal.
-async fn refused(
+async fn proposal_error(
     cluster: &crate::harness::cluster::Cluster,
     bundle: Vec<u8>,
 ) -> (Code, Reason, BTreeMap<String, String>) {
@@ -22,20 +22,20 @@ async fn refused(
     let outcome: Result<_, Status> = service.propose(v1::ProposeRequest { bundle }).await;
     let status = outcome.as_ref().expect_err("this must be refused").clone();
     let metadata = status.get_details_error_info().unwrap().metadata.into_iter().collect();
-    let (code, reason) = raw::typed(outcome);
+    let (code, reason) = raw::reason_and_code(outcome);
     (code, reason, metadata)
 }
 
 /// The next bundle with one file replaced as a whole.
-fn with(first: &Signed, file: &str, text: &str) -> Vec<u8> {
+fn next_with_file(first: &TestBundle, file: &str, text: &str) -> Vec<u8> {
     let mut files = first.files.clone();
     files.insert("bundle.toml".into(), b"version = 2\n".to_vec());
     files.insert(file.into(), text.as_bytes().to_vec());
-    by_hand(first, &files, |_| {})
+    raw_bundle(first, &files, |_| {})
 }
 
 /// Builds a bundle that the normal tools would not pack: a raw protobuf body, signed by two admins.
-fn by_hand(first: &Signed, files: &tally_policy::Files, edit: impl FnOnce(&mut Body)) -> Vec<u8> {
+fn raw_bundle(first: &TestBundle, files: &tally_policy::Files, edit: impl FnOnce(&mut Body)) -> Vec<u8> {
     use prost::Message as _;
     let mut body = Body {
         format: 1,
@@ -87,26 +87,26 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
     let text = |file: &str| String::from_utf8(first.files[file].clone()).unwrap();
     let mut next = first.files.clone();
     next.insert("bundle.toml".into(), b"version = 2\n".to_vec());
-    let too_few = first.next(2, TIGHTER, &[ALICE]).bytes();
-    let twice = first.next(2, TIGHTER, &[ALICE, ALICE]).bytes();
-    let stranger = first.next(2, TIGHTER, &[ALICE, 9]).bytes();
+    let too_few = first.next(2, RESTRICTIVE, &[ALICE]).bytes();
+    let twice = first.next(2, RESTRICTIVE, &[ALICE, ALICE]).bytes();
+    let stranger = first.next(2, RESTRICTIVE, &[ALICE, 9]).bytes();
     let expired =
-        by_hand(&first, &next, |b| (b.not_before_ms, b.not_after_ms) = (now().0 - 90_000_000, now().0 - 3_600_000));
-    let future = by_hand(&first, &next, |b| b.not_before_ms += 3_600_000);
-    let unknown_layout = by_hand(&first, &next, |b| b.format = 2);
-    let gap = by_hand(&first, &next, |b| b.version = 99);
-    let orphan = by_hand(&first, &next, |b| b.previous = vec![7; 32]);
-    let back = by_hand(&first, &next, |b| b.version = 0);
-    let elsewhere = by_hand(&first, &next, |b| b.cluster = "other".into());
-    let cedar = with(&first, "policy.cedar", "@id(\"a\")\npermit (principal, action == Action::\"sgin\", resource);\n");
-    let limit = with(&first, "limits.toml", "[[limit]]\nid = \"day\"\nasset = \"DAI\"\nmax = \"10\"\nper = \"24h\"\n");
+        raw_bundle(&first, &next, |b| (b.not_before_ms, b.not_after_ms) = (now().0 - 90_000_000, now().0 - 3_600_000));
+    let future = raw_bundle(&first, &next, |b| b.not_before_ms += 3_600_000);
+    let unknown_layout = raw_bundle(&first, &next, |b| b.format = 2);
+    let gap = raw_bundle(&first, &next, |b| b.version = 99);
+    let orphan = raw_bundle(&first, &next, |b| b.previous = vec![7; 32]);
+    let back = raw_bundle(&first, &next, |b| b.version = 0);
+    let elsewhere = raw_bundle(&first, &next, |b| b.cluster = "other".into());
+    let cedar = next_with_file(&first, "policy.cedar", "@id(\"a\")\npermit (principal, action == Action::\"sgin\", resource);\n");
+    let limit = next_with_file(&first, "limits.toml", "[[limit]]\nid = \"day\"\nasset = \"DAI\"\nmax = \"10\"\nper = \"24h\"\n");
     let mut small = next.clone();
     let approved = text("policy.cedar").replace("@id(\"raw\")", "@id(\"raw\") @approvals(\"2 of risk\")");
     small.insert("policy.cedar".into(), approved.into_bytes());
-    let group = by_hand(&first, &small, |_| {});
-    let nodes = with(&first, "roster.toml", &text("roster.toml").replace("role = \"signer\"", "role = \"witness\""));
+    let group = raw_bundle(&first, &small, |_| {});
+    let nodes = next_with_file(&first, "roster.toml", &text("roster.toml").replace("role = \"signer\"", "role = \"witness\""));
     use Code::*;
-    for (what, bundle, code, reason, words) in [
+    for (description, bundle, code, reason, phrase) in [
         ("one signature too few", too_few, PermissionDenied, Reason::BundleSignatures, "1 of the 2 required admins"),
         ("one admin twice", twice, PermissionDenied, Reason::BundleSignatures, "1 of the 2 required admins"),
         ("a stranger", stranger, PermissionDenied, Reason::BundleSignatures, "does not belong to an admin"),
@@ -130,10 +130,10 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
         ("no bundle", b"bundle".to_vec(), InvalidArgument, Reason::BundleInvalid, "not a signed bundle"),
         ("too large", vec![0; 961 * 1024], InvalidArgument, Reason::Oversized, ""),
     ] {
-        let (found_code, found, metadata) = refused(&cluster, bundle).await;
-        assert_eq!((found_code, found), (code, reason), "{what}: {metadata:?}");
+        let (found_code, found, metadata) = proposal_error(&cluster, bundle).await;
+        assert_eq!((found_code, found), (code, reason), "{description}: {metadata:?}");
         let detail = metadata.get("detail").cloned().unwrap_or_default();
-        assert!(detail.contains(words), "{what}: {detail}");
+        assert!(detail.contains(phrase), "{description}: {detail}");
     }
     // None of the rejected bundles is in any node's history.
     for i in 0..3 {
@@ -145,7 +145,7 @@ async fn every_bad_bundle_is_refused_with_code_reason_and_message() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
     let (cluster, first) = admins::start().await;
-    let (one, other) = (first.next(2, LOOSER, &[ALICE, BOB]), first.next(2, TIGHTER, &[BOB, CAROL]));
+    let (one, other) = (first.next(2, PERMISSIVE, &[ALICE, BOB]), first.next(2, RESTRICTIVE, &[BOB, CAROL]));
     admins::propose(&cluster.at(0), &one).await.unwrap();
     for i in [0, 1, 2, 0] {
         let forked = admins::propose(&cluster.at(i), &other).await.unwrap_err();
@@ -155,12 +155,12 @@ async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
         assert_eq!(forked.metadata["ours"], one.digest().to_string());
     }
     for i in 0..3 {
-        decides_by(&cluster, i, &one).await;
+        wait_active(&cluster, i, &one).await;
     }
-    sinks::assert_told(&cluster, 0, &["bundle.forked"]).await;
-    let logs = crate::main_job::logs_of(&cluster).await;
+    sinks::assert_emitted(&cluster, 0, &["bundle.forked"]).await;
+    let logs = crate::main_job::export_logs(&cluster).await;
     for log in &logs {
-        let events = log.entries.iter().map(|leaf| tally_audit::event::Event::from_leaf(leaf).unwrap());
+        let events = log.entries.iter().map(|entry| tally_audit::event::Event::from_entry(entry).unwrap());
         assert_eq!(events.filter(|e| e.kind() == "bundle-forked").count(), 1, "{}", log.node);
     }
 }
@@ -171,23 +171,23 @@ async fn s_2_4_expired_bundle_blocks_signing_until_a_new_one_is_active() {
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    sign(&client, say("in time")).await.unwrap();
+    sign(&client, message_params("in time")).await.unwrap();
     // The clocks are set to shortly before the end, so that the bundle expires while the nodes run.
     let (end, soon) = (first.bundle.header().validity.unwrap().not_after, now().plus(2_000));
     let ahead_ms = end.0 - soon.0;
     restart_ahead(&mut cluster, ahead_ms).await;
-    clock_passes(soon.plus(CLOCK_TOLERANCE_MS)).await;
-    assert_eq!(reason(sign(&cluster.at(0), say("too late")).await), Reason::BundleExpired);
+    wait_for_clock(soon.plus(CLOCK_TOLERANCE_MS)).await;
+    assert_eq!(reason(sign(&cluster.at(0), message_params("too late")).await), Reason::BundleExpired);
     assert!(Reason::BundleExpired.sentence().contains("must sign a new one"));
     // Reads still work, even after a restart, and so does proposing a new bundle.
     assert_eq!(client.keys().await.unwrap().len(), 1);
     cluster.stop(1);
     cluster.launch(1, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ahead_ms.to_string())]);
-    cluster.serving(1).await;
-    let renewed = first.next(2, SAME, &[ALICE, BOB]);
+    cluster.wait_serving(1).await;
+    let renewed = first.next(2, NO_CHANGE, &[ALICE, BOB]);
     assert_eq!(admins::propose(&cluster.at(1), &renewed).await.unwrap().proposal.state, "active");
-    sign(&client, say("renewed")).await.unwrap();
+    sign(&client, message_params("renewed")).await.unwrap();
 }

@@ -1,15 +1,15 @@
 //! Presignature pools follow recent demand. Each presignature is used once, and is discarded on a restart, new shares,
 //! a freeze or a ban.
 
-use crate::freezes::{freeze, of_key, unfreeze};
+use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
 use crate::harness::wait::wait_until;
 use crate::harness::watch;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;
-use tally_client::SealedIntent;
+use tally_client::SignedIntent;
 
 const REFRESH: &str =
     r#"@id("refresh") permit (principal in Group::"operators", action == Action::"refresh_key", resource);"#;
@@ -24,7 +24,7 @@ async fn pool_of(cluster: &Cluster, i: usize, name: &str) -> (u32, u32) {
     stocks.get(&key(name)).map_or((0, 0), |stock| (stock.ready, stock.wanted))
 }
 
-async fn filled(cluster: &Cluster, name: &str) {
+async fn wait_pool_filled(cluster: &Cluster, name: &str) {
     wait_until(
         "the pool is full",
         async || matches!(pool(cluster, name).await, (ready, wanted) if ready >= wanted.max(1)),
@@ -33,19 +33,19 @@ async fn filled(cluster: &Cluster, name: &str) {
 }
 
 /// How often the first node has been through a stage of signing.
-async fn times(cluster: &Cluster, stage: &str) -> u64 {
+async fn stage_count(cluster: &Cluster, stage: &str) -> u64 {
     let stages = cluster.at(0).node().await.unwrap().work.stages;
     stages.iter().filter(|s| s.session == "sign" && s.stage == stage).map(|s| s.count).sum()
 }
 
-fn kept_for_peers(cluster: &Cluster, i: usize) -> f64 {
-    watch::number(cluster, i, "tally_presignatures{leader=\"peer\"}")
+fn held_for_peers(cluster: &Cluster, i: usize) -> f64 {
+    watch::metric_value(cluster, i, "tally_presignatures{leader=\"peer\"}")
 }
 
 async fn restart(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
     cluster.kill(i);
     cluster.launch(i, env);
-    cluster.serving(i).await;
+    cluster.wait_serving(i).await;
 }
 
 /// Gives a cluster that has not started yet a bundle that permits `tally key refresh`.
@@ -58,15 +58,15 @@ pub fn permit_refresh(cluster: &Cluster) {
 async fn presigning_cluster() -> Cluster {
     let mut cluster = Cluster::prepare(3);
     permit_refresh(&cluster);
-    cluster.presign();
+    cluster.enable_presignatures();
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     cluster
 }
 
-async fn logs_verify(cluster: &Cluster) {
+async fn verify_logs(cluster: &Cluster) {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    verify_together(bundle.roster(), &logs_of(cluster).await).unwrap();
+    verify_together(bundle.roster(), &export_logs(cluster).await).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,22 +80,22 @@ async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     let mut nonces = BTreeSet::new();
     for n in 0..4 {
         let signed = sign(&first, pay(n, 1)).await.unwrap();
-        assert!(recovered(&signed) == hot && nonces.insert(signed.signature[..32].to_vec()));
-        filled(&cluster, "hot").await;
+        assert!(recover_public_key(&signed) == hot && nonces.insert(signed.signature[..32].to_vec()));
+        wait_pool_filled(&cluster, "hot").await;
     }
-    assert_eq!((times(&cluster, "direct").await, times(&cluster, "offline").await), (3, 1));
+    assert_eq!((stage_count(&cluster, "direct").await, stage_count(&cluster, "offline").await), (3, 1));
     assert_eq!(pool(&cluster, "hot").await, (4, 4));
-    assert_eq!(watch::number(&cluster, 0, "tally_presignatures{leader=\"node\"}"), 4.0);
-    assert_eq!(kept_for_peers(&cluster, 1) + kept_for_peers(&cluster, 2), 4.0);
+    assert_eq!(watch::metric_value(&cluster, 0, "tally_presignatures{leader=\"node\"}"), 4.0);
+    assert_eq!(held_for_peers(&cluster, 1) + held_for_peers(&cluster, 2), 4.0);
 
     // With a presignature of the old shares the next signature would not verify, and take a second attempt.
-    cluster.printed(0, "tally key refresh hot");
-    assert_eq!(recovered(&sign(&first, pay(10, 1)).await.unwrap()), hot);
+    cluster.run_text(0, "tally key refresh hot");
+    assert_eq!(recover_public_key(&sign(&first, pay(10, 1)).await.unwrap()), hot);
     assert!(!cluster.log_of(0).contains("session failed"), "{}", cluster.log_of(0));
 
-    filled(&cluster, "hot").await;
-    let frozen = freeze(&first, &of_key("hot")).await.unwrap();
-    let is_empty = async || pool(&cluster, "hot").await.0 == 0 && (1..3).all(|i| kept_for_peers(&cluster, i) == 0.0);
+    wait_pool_filled(&cluster, "hot").await;
+    let frozen = freeze(&first, &key_scope("hot")).await.unwrap();
+    let is_empty = async || pool(&cluster, "hot").await.0 == 0 && (1..3).all(|i| held_for_peers(&cluster, i) == 0.0);
     wait_until("a frozen key has no presignatures", is_empty).await;
 
     // The second node is the only peer. It signs honestly, but cheats when it requests the next presignatures.
@@ -104,31 +104,31 @@ async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     restart(&mut cluster, 1, &[("TALLY_CHEAT", cheat.to_str().unwrap())]).await;
     // Unfreeze only now. Otherwise presignatures made with the third node could be replaced at any time, and trigger
     // the cheating too early.
-    unfreeze(&client, &of_key("hot"), &[&frozen]).await.unwrap();
+    unfreeze(&client, &key_scope("hot"), &[&frozen]).await.unwrap();
     // This also shows that both nodes have received the unfreeze.
-    filled(&cluster, "hot").await;
+    wait_pool_filled(&cluster, "hot").await;
     let second = cluster.at(1);
     sign(&second, pay(20, 1)).await.unwrap();
     let ready = async || matches!(pool_of(&cluster, 1, "hot").await, (ready, wanted) if ready >= wanted.max(1));
     wait_until("the second node has a presignature", ready).await;
-    filled(&cluster, "hot").await;
+    wait_pool_filled(&cluster, "hot").await;
     std::fs::write(&cheat, "offline").unwrap();
     sign(&second, pay(21, 1)).await.unwrap();
     wait_until("the cheat is banned", async || !first.node().await.unwrap().bans.is_empty()).await;
-    let is_empty = async || pool(&cluster, "hot").await.0 == 0 && kept_for_peers(&cluster, 0) == 0.0;
+    let is_empty = async || pool(&cluster, "hot").await.0 == 0 && held_for_peers(&cluster, 0) == 0.0;
     wait_until("nothing is left of what was made with the cheat", is_empty).await;
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    filled(&cluster, "hot").await;
-    assert_eq!(recovered(&sign(&first, pay(11, 1)).await.unwrap()), hot);
-    logs_verify(&cluster).await;
+    cluster.wait_serving(2).await;
+    wait_pool_filled(&cluster, "hot").await;
+    assert_eq!(recover_public_key(&sign(&first, pay(11, 1)).await.unwrap()), hot);
+    verify_logs(&cluster).await;
 }
 
 /// Checks that the nodes return the same signature, whichever node has crashed meanwhile.
-async fn has_one_result(cluster: &Cluster, intent: &SealedIntent, hot: &[u8], what: &str) {
+async fn assert_one_result(cluster: &Cluster, intent: &SignedIntent, hot: &[u8], description: &str) {
     let first = cluster.client("payouts-1").sign(intent).await.unwrap();
-    assert_eq!(recovered(&first), hot);
-    assert_eq!(cluster.client("payouts-1").rotated(1).sign(intent).await.unwrap(), first, "{what}");
+    assert_eq!(recover_public_key(&first), hot);
+    assert_eq!(cluster.client("payouts-1").rotated(1).sign(intent).await.unwrap(), first, "{description}");
 }
 
 /// The third node is down, so the first two make every presignature and signature. The member writes its vote and
@@ -152,21 +152,21 @@ async fn s_3_3_kill_at_any_step_of_single_call_signing_loses_nothing() {
         cluster.at(0).sign(&demand).await.unwrap();
         // The member may write this result after the leader has responded. That write must not hit the failpoint.
         cluster.at(1).sign(&demand).await.unwrap();
-        filled(&cluster, "hot").await;
-        let (intent, direct) = (client.seal(pay(n + 1, 1)).unwrap(), times(&cluster, "direct").await);
+        wait_pool_filled(&cluster, "hot").await;
+        let (intent, direct) = (client.seal(pay(n + 1, 1)).unwrap(), stage_count(&cluster, "direct").await);
         std::fs::write(&arm, &place).unwrap();
         let early = cluster.at(0).sign(&intent).await;
-        cluster.died(victim).await;
+        cluster.wait_for_crash(victim).await;
         std::fs::remove_file(&arm).unwrap();
-        assert!(victim == 0 || times(&cluster, "direct").await == direct + 1, "{place}");
+        assert!(victim == 0 || stage_count(&cluster, "direct").await == direct + 1, "{place}");
         cluster.launch(victim, &[]);
-        cluster.serving(victim).await;
-        has_one_result(&cluster, &intent, &hot, &place).await;
+        cluster.wait_serving(victim).await;
+        assert_one_result(&cluster, &intent, &hot, &place).await;
         if let Ok(early) = early {
             assert_eq!(client.sign(&intent).await.unwrap(), early, "{place}");
         }
     }
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    logs_verify(&cluster).await;
+    cluster.wait_serving(2).await;
+    verify_logs(&cluster).await;
 }

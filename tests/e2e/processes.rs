@@ -1,7 +1,7 @@
 //! The process of a node's PKCS#11 module is killed, stopped or crashes. Shares that are already decrypted keep
 //! signing. Other operations fail with a reason until the process is replaced. No process outlives its node.
 
-use crate::harness::cluster::{Cluster, refuses, tallyd};
+use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
 use crate::harness::orders::*;
 use crate::harness::programs;
 use crate::harness::wait::{wait_for, wait_until};
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::cell::Cell;
 use std::path::Path;
 use std::process::Command;
-use tally_client::{Client, HsmInfo, Order};
+use tally_client::{Client, HsmInfo, RequestParams};
 use tally_domain::{Digest, HsmScheme, Purpose, Reason};
 
 async fn hsm(node: &Client) -> HsmInfo {
@@ -22,13 +22,13 @@ fn process(hsm: &HsmInfo) -> Pid {
 }
 
 /// Waits until the node's HSM works, after at least `restarts` restarts of its process.
-async fn replaced(node: &Client, restarts: u32) -> HsmInfo {
+async fn wait_for_hsm_restart(node: &Client, restarts: u32) -> HsmInfo {
     let works = async || Some(hsm(node).await).filter(|hsm| hsm.error.is_none() && hsm.restarts >= restarts);
     wait_for(&format!("the token works after {restarts} restarts of its process"), works).await
 }
 
-fn jwt(text: &str) -> Order {
-    Order::sign_message(key("jwt"), text.as_bytes().to_vec())
+fn jwt(text: &str) -> RequestParams {
+    RequestParams::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,7 +38,7 @@ async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
     let fast = create_fast(&client).await;
     let public = create_hsm(&client, "jwt", &in_hsm_of(1, HsmScheme::EcdsaP256, Purpose::Message)).await.unwrap();
     let node = cluster.at(1);
-    sign(&node, say("opens the share")).await.unwrap();
+    sign(&node, message_params("opens the share")).await.unwrap();
     let first = hsm(&node).await;
     assert_eq!((first.isolation.as_str(), first.restarts), ("process", 0));
 
@@ -49,7 +49,7 @@ async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
                 Ok(_) => signatures.set(signatures.get() + 1),
                 refused => {
                     assert_eq!(reason(refused), Reason::Hsm);
-                    replaced(&node, 0).await;
+                    wait_for_hsm_restart(&node, 0).await;
                 }
             }
         }
@@ -61,8 +61,8 @@ async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
             kill_process(process(&hsm(&node).await), signal).unwrap();
             // Threshold signing does not wait for the HSM, and no share is lost.
             let text = format!("without a token, {round}");
-            verified_ed25519(&fast, text.as_bytes(), &sign(&node, say(&text)).await.unwrap().signature);
-            replaced(&node, round).await;
+            verify_ed25519(&fast, text.as_bytes(), &sign(&node, message_params(&text)).await.unwrap().signature);
+            wait_for_hsm_restart(&node, round).await;
             let signed = sign(&node, jwt(&format!("after {round}"))).await.unwrap();
             public.verify(&Digest::of(format!("after {round}").as_bytes()).0, &signed.signature).unwrap();
         }
@@ -74,30 +74,30 @@ async fn node_keeps_running_when_its_hsm_process_is_killed_or_stopped() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn module_crash_does_not_crash_the_node() {
     let mut cluster = Cluster::prepare(3);
-    let faults = Faults::between(&cluster, 1);
-    let module = cluster.nodes[1].token.module.display().to_string();
+    let faults = Faults::install(&cluster, 1);
+    let module = cluster.nodes[1].hsm.module.display().to_string();
     for i in 0..3 {
         let env = [("P11FAULT_MODULE", module.as_str()), ("P11FAULT_FILE", faults.env())];
         cluster.launch(i, if i == 1 { &env } else { &[] });
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let fast = create_fast(&cluster.client("payouts-1")).await;
     let node = cluster.at(1);
     let home = in_hsm_of(1, HsmScheme::EcdsaP256, Purpose::Message);
     let public = create_hsm(&cluster.client("payouts-1"), "jwt", &home).await.unwrap();
-    sign(&node, say("opens the share")).await.unwrap();
+    sign(&node, message_params("opens the share")).await.unwrap();
 
-    faults.order("C_Sign crash");
+    faults.set_rules("C_Sign crash");
     assert_eq!(reason(sign(&node, jwt("crash")).await), Reason::Hsm);
     for n in 0..3 {
         let text = format!("while the module crashes, {n}");
-        verified_ed25519(&fast, text.as_bytes(), &sign(&node, say(&text)).await.unwrap().signature);
+        verify_ed25519(&fast, text.as_bytes(), &sign(&node, message_params(&text)).await.unwrap().signature);
     }
     let down = hsm(&node).await;
     assert!(down.error.is_some_and(|e| e.contains("SIGABRT") || e.contains("process")) && down.breaker != "closed");
 
-    faults.order("");
-    replaced(&node, 1).await;
+    faults.set_rules("");
+    wait_for_hsm_restart(&node, 1).await;
     let signed = sign(&node, jwt("again")).await.unwrap();
     public.verify(&Digest::of(b"again").0, &signed.signature).unwrap();
 }
@@ -130,9 +130,9 @@ fn missing_module_host_program_is_reported_with_its_expected_path() {
         command.arg("--config").arg(&config);
         command
     };
-    let said = refuses(run(&alone));
-    assert!(said.contains(dir.path().join("hsmd").to_str().unwrap()) && said.contains("isolation"), "{said}");
-    assert_eq!(said.trim().lines().count(), 1, "{said}");
+    let output_text = expect_start_failure(run(&alone));
+    assert!(output_text.contains(dir.path().join("hsmd").to_str().unwrap()) && output_text.contains("isolation"), "{output_text}");
+    assert_eq!(output_text.trim().lines().count(), 1, "{output_text}");
 }
 
 #[test]
@@ -142,19 +142,19 @@ fn a_capability_file_is_read_strictly() {
     let text = std::fs::read_to_string(&config).unwrap();
     std::fs::write(&config, text.replace("[hsm]\n", "[hsm]\nprofile = \"token.toml\"\n")).unwrap();
     let file = cluster.nodes[0].dir.join("token.toml");
-    let refused = || refuses(tallyd(&config));
-    let said = refused();
-    assert!(said.contains("token.toml") && said.contains("cannot read"), "{said}");
+    let refused = || expect_start_failure(tallyd(&config));
+    let reported = refused();
+    assert!(reported.contains("token.toml") && reported.contains("cannot read"), "{reported}");
     let good = include_str!("../../hsm-adapter/profiles/softhsm-2.6.toml");
-    for (bad, words) in [
+    for (bad, phrase) in [
         (format!("{good}\nspeed = 9\n"), "speed"),
         (good.replace("gcm_iv = \"caller\"", "gcm_iv = \"nobody\""), "gcm_iv"),
         (good.replace("restart = true", ""), "restart"),
     ] {
         assert_ne!(bad, good);
         std::fs::write(&file, bad).unwrap();
-        let said = refused();
-        assert!(said.contains(words) && said.contains("token.toml"), "{said}");
+        let reported = refused();
+        assert!(reported.contains(phrase) && reported.contains("token.toml"), "{reported}");
     }
     std::fs::write(&file, good.replace("softhsm-2.6", "ours")).unwrap();
     let output = tallyd(&config).arg("--init").output().unwrap();

@@ -2,7 +2,7 @@
 
 use crate::harness::cluster::{Cluster, TENANT};
 use crate::harness::orders::*;
-use crate::harness::raw::{self, typed};
+use crate::harness::raw::{self, reason_and_code};
 use tally_client::RequestState;
 use tally_domain::{DerivationPath, Reason, RequestId};
 use tally_proto::v1;
@@ -20,7 +20,7 @@ async fn requests_keys_policy_and_nodes_can_be_read() {
     let client = cluster.at(0);
     create_fast(&client).await;
     for n in 1..=5u8 {
-        sign(&client, say("page").request_id(RequestId([n; 16]))).await.unwrap();
+        sign(&client, message_params("page").request_id(RequestId([n; 16]))).await.unwrap();
     }
     assert_eq!(reason(sign(&client, pay(0, 1).request_id(RequestId([6; 16]))).await), Reason::KeyNotFound);
 
@@ -78,8 +78,8 @@ async fn only_auditors_read_logs_and_tenants_read_only_their_own_requests() {
     let reader = raw::connect(&cluster, 0, &cluster.clients["reader"].tls).await.unwrap();
     let mut audit = AuditServiceClient::new(reader);
     let denied = (Code::PermissionDenied, Reason::Acl);
-    assert_eq!(typed(audit.read_entries(v1::ReadEntriesRequest { from: 0, limit: 0 }).await), denied);
-    assert_eq!(typed(audit.get_checkpoint(v1::GetCheckpointRequest {}).await), denied);
+    assert_eq!(reason_and_code(audit.read_entries(v1::ReadEntriesRequest { from: 0, limit: 0 }).await), denied);
+    assert_eq!(reason_and_code(audit.get_checkpoint(v1::GetCheckpointRequest {}).await), denied);
 
     let mut signing = SigningServiceClient::new(raw::as_client(&cluster, 0).await);
     let list = |tenant: &str, token: &str| v1::ListRequestsRequest {
@@ -87,12 +87,12 @@ async fn only_auditors_read_logs_and_tenants_read_only_their_own_requests() {
         page_size: 0,
         page_token: token.into(),
     };
-    assert_eq!(typed(signing.list_requests(list("other", "")).await), denied);
-    assert_eq!(typed(signing.list_requests(list(TENANT, "x")).await).1, Reason::Malformed);
+    assert_eq!(reason_and_code(signing.list_requests(list("other", "")).await), denied);
+    assert_eq!(reason_and_code(signing.list_requests(list(TENANT, "x")).await).1, Reason::Malformed);
     let get = v1::GetRequestRequest { tenant: "other".into(), request_id: vec![1; 16] };
-    assert_eq!(typed(signing.get_request(get).await), denied);
+    assert_eq!(reason_and_code(signing.get_request(get).await), denied);
     let get = v1::GetRequestRequest { tenant: TENANT.into(), request_id: vec![1; 3] };
-    assert_eq!(typed(signing.get_request(get).await).1, Reason::Malformed);
+    assert_eq!(reason_and_code(signing.get_request(get).await).1, Reason::Malformed);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,9 +103,9 @@ async fn reflection_lists_every_service() {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
-    let mut answers = reflection.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
-    let answer = answers.message().await.unwrap().unwrap().message_response.unwrap();
-    let MessageResponse::ListServicesResponse(list) = answer else { panic!("{answer:?}") };
+    let mut responses = reflection.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().unwrap().message_response.unwrap();
+    let MessageResponse::ListServicesResponse(list) = response else { panic!("{response:?}") };
     let names: Vec<_> = list.service.iter().map(|s| s.name.as_str()).collect();
     for service in ["SigningService", "KeyService", "PolicyService", "AuditService", "NodeService", "PeerService"] {
         assert!(names.contains(&format!("tally.v1.{service}").as_str()), "{names:?}");

@@ -3,7 +3,7 @@
 
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::usdc;
-use crate::harness::released::{Made, program, todays};
+use crate::harness::released::{Fixtures, program, current_program};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -76,7 +76,7 @@ const CALLS: &[Call] = &[
 
 /// Calls that contact no node, and so need to run only once. `{drafted}` is a bundle that the release's CLI has
 /// written.
-const ALONE: [Call; 6] = [
+const OFFLINE_CALLS: [Call; 6] = [
     (0, "policy check policy", ""),
     (0, "policy show policy", ""),
     (0, "policy init p-{run}", ""),
@@ -89,24 +89,24 @@ const ALONE: [Call; 6] = [
 pub type Output = BTreeMap<&'static str, BTreeSet<String>>;
 
 /// Runs each call, and returns the shape of its output.
-fn output(calls: &[Call], program: &Path, (who, phase): (&str, &str), cluster: &Cluster, made: &Made) -> Output {
-    let (dir, run) = (cluster.dir.path(), format!("{who}-{phase}"));
+fn output(calls: &[Call], program: &Path, (label, phase): (&str, &str), cluster: &Cluster, created: &Fixtures) -> Output {
+    let (dir, run) = (cluster.dir.path(), format!("{label}-{phase}"));
     let drafted = format!("p-old-{phase}");
     std::fs::write(dir.join("text"), "said by a program").unwrap();
     std::fs::write(dir.join("too-much"), hex::encode(usdc(1, 9, 5_000_000_000))).unwrap();
     let (mut output, mut wrong) = (Output::new(), Vec::new());
     for (exit, call, input) in calls.iter().copied() {
-        let words = call.replace("{run}", &run).replace("{drafted}", &drafted);
-        let words = words.replace("{token}", made.cards[0].1.as_str()).replace("{request}", &made.request);
+        let args = call.replace("{run}", &run).replace("{drafted}", &drafted);
+        let args = args.replace("{token}", created.cards[0].1.as_str()).replace("{request}", &created.request);
         let mut command = Command::new(program);
-        command.arg("--json").args(words.split(' ')).current_dir(dir).env("TALLY_PROFILE", "payouts-1/profile.toml");
+        command.arg("--json").args(args.split(' ')).current_dir(dir).env("TALLY_PROFILE", "payouts-1/profile.toml");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // A program that reads nothing may have ended.
         let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         let done = child.wait_with_output().unwrap();
-        let (text, said) = (String::from_utf8(done.stdout).unwrap(), String::from_utf8_lossy(&done.stderr));
+        let (text, output_text) = (String::from_utf8(done.stdout).unwrap(), String::from_utf8_lossy(&done.stderr));
         if done.status.code() != Some(exit) {
-            wrong.push(format!("{run}: {words}: {:?}, not {exit}: {text}{said}", done.status.code()));
+            wrong.push(format!("{run}: {args}: {:?}, not {exit}: {text}{output_text}", done.status.code()));
         }
         let mut members = BTreeSet::new();
         // `tally events` prints one document on each line.
@@ -141,15 +141,15 @@ fn read(value: &Value, path: &str, members: &mut BTreeSet<String>) {
 
 /// Runs both CLIs and compares their output with `released`. If that is `None`, the baseline is the released CLI's
 /// output against the running nodes.
-pub fn same(cluster: &Cluster, made: &Made, phase: &str, released: Option<&Output>) -> Output {
-    let calls = if released.is_some() { CALLS.to_vec() } else { [CALLS, &ALONE].concat() };
-    let old = output(&calls, &program("tally"), ("old", phase), cluster, made);
-    let new = output(&calls, &todays("tally"), ("new", phase), cluster, made);
+pub fn assert_compatible(cluster: &Cluster, created: &Fixtures, phase: &str, released: Option<&Output>) -> Output {
+    let calls = if released.is_some() { CALLS.to_vec() } else { [CALLS, &OFFLINE_CALLS].concat() };
+    let old = output(&calls, &program("tally"), ("old", phase), cluster, created);
+    let new = output(&calls, &current_program("tally"), ("new", phase), cluster, created);
     let released = released.unwrap_or(&old);
-    for (who, now) in [("the release's program", &old), ("today's program", &new)] {
+    for (label, now) in [("the release's program", &old), ("today's program", &new)] {
         for (call, members) in now {
             let gone: Vec<_> = released[call].difference(members).collect();
-            assert!(gone.is_empty(), "{phase}: {who} no longer prints, for `{call}`: {gone:#?}");
+            assert!(gone.is_empty(), "{phase}: {label} no longer prints, for `{call}`: {gone:#?}");
         }
     }
     old

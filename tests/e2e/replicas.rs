@@ -3,14 +3,14 @@
 
 mod faults;
 
-use crate::freezes::{freeze, of_key};
+use crate::freezes::{freeze, key_scope};
 use crate::harness::cards::{self, nth_card};
-use crate::harness::cluster::{Cluster, refuses, tallyd};
+use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
 use crate::harness::orders::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
 use crate::harness::wait::wait_for;
 use crate::harness::{ports, raw, vault};
-use tally_client::{Client, Order, RequestState};
+use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::token::Reuse;
 use tally_domain::{HsmScheme, Purpose, Reason};
 use tally_proto::v1;
@@ -20,25 +20,25 @@ use tally_tokenization::DomainSpec;
 const DB: &str = "postgres";
 
 async fn make_cards(client: &Client) {
-    cards::make_domain(client, &DomainSpec { reuse: Reuse::Random, ..cards::spec("cards", cards::hybrid()) })
+    cards::create_domain(client, &DomainSpec { reuse: Reuse::Random, ..cards::spec("cards", cards::hybrid()) })
         .await
         .unwrap();
 }
 
-fn jwt(text: &str) -> Order {
-    Order::sign_message(key("jwt"), text.as_bytes().to_vec())
+fn jwt(text: &str) -> RequestParams {
+    RequestParams::sign_message(key("jwt"), text.as_bytes().to_vec())
 }
 
-async fn steps_of_followers(cluster: &Cluster) -> u64 {
+async fn follower_batch_count(cluster: &Cluster) -> u64 {
     cluster.at(0).node().await.unwrap().replicas.unwrap().steps_of_followers
 }
 
-/// Repeats `call` until the follower has served it itself, in `steps` write batches. For a second after a change, a
+/// Repeats `call` until the follower has served it itself, in `batches` write batches. For a second after a change, a
 /// follower forwards everything to the owner.
-async fn at_follower<T>(cluster: &Cluster, steps: u64, call: impl AsyncFn() -> T) -> T {
+async fn at_follower<T>(cluster: &Cluster, batches: u64, call: impl AsyncFn() -> T) -> T {
     wait_for("the follower does the work", async || {
-        let (before, answer) = (steps_of_followers(cluster).await, call().await);
-        (steps_of_followers(cluster).await == before + steps).then_some(answer)
+        let (before, response) = (follower_batch_count(cluster).await, call().await);
+        (follower_batch_count(cluster).await == before + batches).then_some(response)
     })
     .await
 }
@@ -52,8 +52,8 @@ async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
     owner(&cluster, &all, None, 0).await;
     all[1].launch();
     owner(&cluster, &all, None, 1).await;
-    cluster.serving(1).await;
-    cluster.serving(2).await;
+    cluster.wait_serving(1).await;
+    cluster.wait_serving(2).await;
     let (client, direct) = (cluster.client("payouts-1"), client_at(&cluster, "payouts-1", all[1].direct));
     wait_for("the direct address", async || direct.node().await.ok()).await;
     let fast = create_fast(&client).await;
@@ -72,50 +72,50 @@ async fn followers_serve_from_the_owners_state_and_support_rolling_upgrades() {
     })
     .await;
     assert_eq!(
-        at_follower(&cluster, 1, async || vault::opened(&direct, "vault", &blob).await).await,
+        at_follower(&cluster, 1, async || vault::unwrap_blob(&direct, "vault", &blob).await).await,
         b"a data key of 24 bytes.."
     );
     let signed = at_follower(&cluster, 2, async || sign(&direct, jwt("by a follower")).await.unwrap()).await;
-    verified_ed25519(&signed.public_key[signed.public_key.len() - 32..], b"by a follower", &signed.signature);
+    verify_ed25519(&signed.public_key[signed.public_key.len() - 32..], b"by a follower", &signed.signature);
     // Work that only the owner can do, sent to each of a follower's two addresses.
     for through in [&direct, &client_at(&cluster, "payouts-1", all[1].port)] {
-        verified_ed25519(&fast, b"passed on", &sign(through, say("passed on")).await.unwrap().signature);
+        verify_ed25519(&fast, b"passed on", &sign(through, message_params("passed on")).await.unwrap().signature);
     }
-    assert_eq!(cards::many(&direct, "cards", &[nth_card(1), nth_card(2)]).await.len(), 2);
-    one_result_and_no_old_answers(&cluster, &direct, &token).await;
-    callers_stay_who_they_are(&cluster, all[1].direct).await;
+    assert_eq!(cards::tokenize_many(&direct, "cards", &[nth_card(1), nth_card(2)]).await.len(), 2);
+    one_result_and_no_stale_responses(&cluster, &direct, &token).await;
+    forwarding_preserves_caller_identity(&cluster, all[1].direct).await;
 
     server.set("fsync", "off");
     let weak = async || cluster.at(0).node().await.ok()?.replicas?.refused_setting;
     assert!(wait_for("the setting is shown", weak).await.contains("`fsync` is off"));
-    let shown = cluster.printed(5, "tally node status");
-    assert!(shown.contains("would refuse to start") && shown.contains("entries behind"), "{shown}");
+    let output_text = cluster.run_text(5, "tally node status");
+    assert!(output_text.contains("would refuse to start") && output_text.contains("entries behind"), "{output_text}");
     all[1].stop();
-    assert!(refuses(tallyd(&all[1].config)).contains("`fsync` is off"));
+    assert!(expect_start_failure(tallyd(&all[1].config)).contains("`fsync` is off"));
     server.set("fsync", "on");
 
     // An update: the follower first, then the owner.
     all[1].launch();
-    all[1].says("follows 127.0.0.1").await;
+    all[1].wait_for_log("follows 127.0.0.1").await;
     all[0].stop();
     assert_eq!(
         server.sql(DB, &format!("SELECT term IS NULL OR holder LIKE '%:{}' FROM tally_owner", all[1].port)),
         "t"
     );
     owner(&cluster, &all, Some(0), 0).await;
-    assert_eq!(vault::opened(&cluster.client("payouts-1"), "vault", &blob).await, b"a data key of 24 bytes..");
-    sign(&cluster.client("payouts-1"), say("updated")).await.unwrap();
+    assert_eq!(vault::unwrap_blob(&cluster.client("payouts-1"), "vault", &blob).await, b"a data key of 24 bytes..");
+    sign(&cluster.client("payouts-1"), message_params("updated")).await.unwrap();
     assert_eq!(vault::found_in_files(&cluster, cards::CANARY.as_bytes()), [""; 0]);
-    vault::verified(&cluster).await;
+    vault::verify_audit_logs(&cluster).await;
 }
 
-async fn one_result_and_no_old_answers(cluster: &Cluster, direct: &Client, token: &tally_domain::token::Token) {
+async fn one_result_and_no_stale_responses(cluster: &Cluster, direct: &Client, token: &tally_domain::token::CardToken) {
     let at_owner = cluster.at(0);
     for n in 0..10 {
-        let (id, card) = cards::bound(direct, &nth_card(100 + n), None);
-        let order = Order::tokens(key("cards"), "", tally_tokenization::Call::Tokenize { card: card.commitment() })
+        let (id, card) = cards::bind_card(direct, &nth_card(100 + n), None);
+        let params = RequestParams::tokens(key("cards"), "", tally_tokenization::Call::Tokenize { card: card.commitment() })
             .request_id(id);
-        let intent = direct.seal(order).unwrap();
+        let intent = direct.seal(params).unwrap();
         let (here, there) = tokio::join!(direct.tokenize(&intent, &card), at_owner.tokenize(&intent, &card));
         assert_eq!(here.unwrap().token, there.unwrap().token, "one request at two replicas at once");
 
@@ -134,25 +134,25 @@ async fn one_result_and_no_old_answers(cluster: &Cluster, direct: &Client, token
     vault::change(&at_owner, "vault", tally_domain::KekChange::Rotate).await.unwrap();
     assert_eq!(vault::wrap(direct, "vault", &[1; 32]).await.unwrap().by.version.0, 2);
     at_follower(cluster, 2, async || sign(direct, jwt("before the freeze")).await.unwrap()).await;
-    freeze(&at_owner, &of_key("jwt")).await.unwrap();
+    freeze(&at_owner, &key_scope("jwt")).await.unwrap();
     assert_eq!(reason(sign(direct, jwt("frozen")).await), Reason::Frozen);
 }
 
-async fn callers_stay_who_they_are(cluster: &Cluster, direct: u16) {
+async fn forwarding_preserves_caller_identity(cluster: &Cluster, direct: u16) {
     let reader = client_at(cluster, "reader", direct);
     assert_eq!(reason(cards::tokenize(&reader, "cards", &nth_card(7)).await), Reason::PolicyDenied);
     assert_eq!(reason(reader.checkpoint().await), Reason::Acl);
     // The node's TLS key is not enough to act as a replica without its HSM.
     let thief = raw::as_node(cluster, 0, 0).await;
-    let steps = v1::CommitStepsRequest { sealed: vec![0; 100] };
-    let written = v1::replica_service_client::ReplicaServiceClient::new(thief.clone()).commit_steps(steps).await;
-    assert_eq!(raw::typed(written).1, Reason::UnknownNode);
+    let batches = v1::CommitStepsRequest { sealed: vec![0; 100] };
+    let written = v1::replica_service_client::ReplicaServiceClient::new(thief.clone()).commit_steps(batches).await;
+    assert_eq!(raw::reason_and_code(written).1, Reason::UnknownNode);
     let mut call = tonic::Request::new(v1::GetStatusRequest::default());
-    let claimed = format!("{} {} spiffe://test/client/payouts-1", u64::MAX, cluster.clients["payouts-1"].tls.spki);
+    let reserved = format!("{} {} spiffe://test/client/payouts-1", u64::MAX, cluster.clients["payouts-1"].tls.spki);
     call.metadata_mut()
-        .insert("tally-caller", base64::Engine::encode(&base64::prelude::BASE64_STANDARD, claimed).parse().unwrap());
+        .insert("tally-caller", base64::Engine::encode(&base64::prelude::BASE64_STANDARD, reserved).parse().unwrap());
     assert_eq!(
-        raw::typed(v1::node_service_client::NodeServiceClient::new(thief).get_status(call).await).1,
+        raw::reason_and_code(v1::node_service_client::NodeServiceClient::new(thief).get_status(call).await).1,
         Reason::UnknownClient
     );
 }
@@ -166,20 +166,20 @@ async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_b
     (1..3).for_each(|i| cluster.launch(i, &[]));
     all.iter_mut().for_each(Replica::launch);
     let (old, _) = owner(&cluster, &all, None, 1).await;
-    cluster.serving(1).await;
-    cluster.serving(2).await;
+    cluster.wait_serving(1).await;
+    cluster.wait_serving(2).await;
     let client = cluster.at(0);
     create_fast(&client).await;
     make_cards(&client).await;
 
     let mut second = first.standby(second_port);
     second.kill();
-    let intent = client.seal(say("only the primary has this")).unwrap();
+    let intent = client.seal(message_params("only the primary has this")).unwrap();
     let signed = client.sign(&intent).await.unwrap();
     let token = cards::tokenize(&client, "cards", &nth_card(1)).await.unwrap().token;
     // Once the follower has the commits, destroy both the owner's disk and the primary database.
     let head = first.sql(DB, "SELECT head FROM tally_owner");
-    first.until(DB, &format!("SELECT min(seq) >= {head} FROM tally_replica"));
+    first.wait_until(DB, &format!("SELECT min(seq) >= {head} FROM tally_replica"));
     all[old].wipe();
     first.kill();
     second.run();
@@ -194,16 +194,16 @@ async fn standby_database_missing_commits_is_repaired_by_a_replica_or_detected_b
 
     let mut third = second.standby(third_port);
     third.kill();
-    sign(&client, say("nobody will have this")).await.unwrap();
+    sign(&client, message_params("nobody will have this")).await.unwrap();
     assert!(cluster.at(1).node().await.unwrap().peers.iter().all(|peer| !peer.fenced));
-    vault::verified(&cluster).await;
+    vault::verify_audit_logs(&cluster).await;
     all[1 - old].wipe();
     second.kill();
     third.run();
     third.promote();
     all[old].launch();
     owner(&cluster, &all, None, 0).await;
-    assert_eq!(reason(sign(&cluster.at(0), say("with a vote forgotten")).await), Reason::Recovering);
+    assert_eq!(reason(sign(&cluster.at(0), message_params("with a vote forgotten")).await), Reason::Recovering);
     // An owner that is told to stop while its database is unreachable exits, and does not restart.
     third.kill();
     all[old].stop();

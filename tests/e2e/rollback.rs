@@ -4,9 +4,9 @@ use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
 use crate::harness::sinks;
 use crate::harness::wait::wait_until;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use std::path::Path;
-use tally_audit::verify::{Finding, Oddity, Report, verify_together};
+use tally_audit::verify::{Finding, WarningKind, Report, verify_together};
 use tally_domain::{NodeName, Reason};
 
 fn copy(from: &Path, to: &Path) {
@@ -20,11 +20,11 @@ fn copy(from: &Path, to: &Path) {
 
 async fn check_logs(cluster: &Cluster) -> Result<Vec<Report>, Vec<Finding>> {
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    verify_together(bundle.roster(), &logs_of(cluster).await)
+    verify_together(bundle.roster(), &export_logs(cluster).await)
 }
 
 /// Waits until node `restored` takes part again, and these nodes reach it and no longer fence it.
-async fn accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
+async fn wait_accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
     wait_until("the restored node resumes", async || !cluster.at(restored).node().await.unwrap().recovering).await;
     for &i in by {
         wait_until(&format!("node {i} accepts the restored node"), async || {
@@ -37,7 +37,7 @@ async fn accepted(cluster: &Cluster, restored: usize, by: &[usize]) {
 }
 
 /// Waits until every other node has stored a checkpoint of the whole log of node `of`.
-async fn peers_know_the_log(cluster: &Cluster, of: usize) {
+async fn wait_for_peer_checkpoints(cluster: &Cluster, of: usize) {
     let size = i64::try_from(cluster.at(of).node().await.unwrap().log_size).unwrap();
     let name = &cluster.nodes[of].name;
     for peer in cluster.nodes.iter().filter(|peer| peer.name != *name) {
@@ -56,35 +56,35 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
     let fast = create_fast(&client).await;
     let (data, backup) = (cluster.nodes[2].dir.join("data"), cluster.dir.path().join("backup"));
     // Snapshot the disk, then kill the node right after the next signatures, before any heartbeat has reported them.
-    cluster.freeze(2, true);
+    cluster.set_paused(2, true);
     copy(&data, &backup);
-    cluster.freeze(2, false);
+    cluster.set_paused(2, false);
     for n in 0..4 {
-        sign(&cluster.at(2), say(&format!("forgotten {n}"))).await.unwrap();
+        sign(&cluster.at(2), message_params(&format!("forgotten {n}"))).await.unwrap();
     }
     cluster.kill(2);
     copy(&backup, &data);
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
+    cluster.wait_serving(2).await;
     assert!(cluster.log_of(2).contains("a peer holds this node's signature over state that this node has lost"));
 
-    let said = sign(&cluster.at(2), say("from the restored node")).await;
-    assert_eq!(reason(said), Reason::Recovering);
+    let reported = sign(&cluster.at(2), message_params("from the restored node")).await;
+    assert_eq!(reason(reported), Reason::Recovering);
     // Node 1 signs with node 2, but not with only the restored node.
     for n in 0..4 {
-        sign(&cluster.at(0), say(&format!("without it {n}"))).await.unwrap();
+        sign(&cluster.at(0), message_params(&format!("without it {n}"))).await.unwrap();
     }
     cluster.kill(1);
-    let refused = reason(sign(&cluster.at(0), say("with it")).await);
+    let refused = reason(sign(&cluster.at(0), message_params("with it")).await);
     assert!(matches!(refused, Reason::Signers | Reason::RolledBack), "{refused:?}");
 
     // Fencing survives a restart of the peers that imposed it, and ends when their operators accept the node.
     cluster.kill(0);
     for i in [0, 1] {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
-    assert_eq!(reason(sign(&cluster.at(2), say("still not")).await), Reason::Recovering);
+    assert_eq!(reason(sign(&cluster.at(2), message_params("still not")).await), Reason::Recovering);
     for i in 0..3 {
         cluster.stop(i);
     }
@@ -96,22 +96,22 @@ async fn s_3_6_node_restored_from_an_older_copy_is_fenced_until_its_peers_accept
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
-    accepted(&cluster, 2, &[0, 1]).await;
-    let said = sign(&cluster.at(2), say("back")).await.unwrap();
-    verified_ed25519(&fast, b"back", &said.signature);
+    cluster.wait_all_serving().await;
+    wait_accepted(&cluster, 2, &[0, 1]).await;
+    let reported = sign(&cluster.at(2), message_params("back")).await.unwrap();
+    verify_ed25519(&fast, b"back", &reported.signature);
     // The audit log records the restore and which operators accepted it, so the audit reports a warning instead of a
     // finding.
     wait_until("the log has both operators' acceptances", async || {
         let reports = check_logs(&cluster).await.unwrap();
-        let told = reports[2].warnings.iter().filter_map(|warning| match &warning.what {
-            Oddity::Restored { by, .. } => Some(by.as_str()),
+        let reported = reports[2].warnings.iter().filter_map(|warning| match &warning.kind {
+            WarningKind::Restored { by, .. } => Some(by.as_str()),
             _ => None,
         });
-        told.collect::<std::collections::BTreeSet<_>>() == ["node-1", "node-2"].into()
+        reported.collect::<std::collections::BTreeSet<_>>() == ["node-1", "node-2"].into()
     })
     .await;
-    sinks::assert_told(&cluster, 2, &["node.accepted"]).await;
+    sinks::assert_emitted(&cluster, 2, &["node.accepted"]).await;
 }
 
 /// Node 3 has been down since before the backup, and nodes 1 and 2 sign. Then node 1 stops, node 2's disk is restored,
@@ -125,32 +125,32 @@ async fn rollback_is_detected_even_after_the_log_grows_past_the_size_known_to_pe
     cluster.stop(1);
     copy(&data, &backup);
     cluster.launch(1, &[]);
-    cluster.serving(1).await;
-    sign(&cluster.at(0), say("forgotten")).await.unwrap();
+    cluster.wait_serving(1).await;
+    sign(&cluster.at(0), message_params("forgotten")).await.unwrap();
     let known = cluster.at(1).node().await.unwrap().log_size;
     cluster.stop(0);
     cluster.stop(1);
     copy(&backup, &data);
     for i in [1, 2] {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
     for n in 0.. {
-        sign(&cluster.at(2), say(&format!("more {n}"))).await.unwrap();
+        sign(&cluster.at(2), message_params(&format!("more {n}"))).await.unwrap();
         if cluster.at(1).node().await.unwrap().log_size > known + 8 {
             break;
         }
     }
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     wait_until("node 2 finds that it was restored", async || cluster.at(1).node().await.unwrap().recovering).await;
-    assert_eq!(reason(sign(&cluster.at(1), say("from the restored node")).await), Reason::Recovering);
+    assert_eq!(reason(sign(&cluster.at(1), message_params("from the restored node")).await), Reason::Recovering);
     let restored = NodeName::parse("node-2").unwrap();
     wait_until("node 1 fences node 2", async || {
         cluster.at(0).node().await.unwrap().peers.iter().any(|peer| peer.node == restored && peer.fenced)
     })
     .await;
-    sign(&cluster.at(0), say("without it")).await.unwrap();
+    sign(&cluster.at(0), message_params("without it")).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -158,7 +158,7 @@ async fn node_refuses_to_start_with_a_tampered_audit_log() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    sign(&cluster.at(0), say("change this text")).await.unwrap();
+    sign(&cluster.at(0), message_params("change this text")).await.unwrap();
     cluster.stop(0);
     let path = cluster.nodes[0].dir.join("data/tally.db");
     let mut bytes = std::fs::read(&path).unwrap();
@@ -167,8 +167,8 @@ async fn node_refuses_to_start_with_a_tampered_audit_log() {
     assert!(!at.is_empty());
     at.iter().for_each(|i| bytes[*i] ^= 1);
     std::fs::write(&path, bytes).unwrap();
-    let said = cluster.refuses_to_start(0);
-    assert!(said.contains("do not match its signed checkpoint"), "{said}");
+    let output_text = cluster.refuses_to_start(0);
+    assert!(output_text.contains("do not match its signed checkpoint"), "{output_text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -176,12 +176,12 @@ async fn node_with_an_empty_store_is_fenced_by_peers_that_knew_it() {
     let mut cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    peers_know_the_log(&cluster, 2).await;
+    wait_for_peer_checkpoints(&cluster, 2).await;
     cluster.stop(2);
     std::fs::remove_dir_all(cluster.nodes[2].dir.join("data")).unwrap();
     cluster.launch(2, &[]);
-    cluster.serving(2).await;
-    assert_eq!(reason(sign(&cluster.at(2), say("who am I")).await), Reason::Recovering);
+    cluster.wait_serving(2).await;
+    assert_eq!(reason(sign(&cluster.at(2), message_params("who am I")).await), Reason::Recovering);
 }
 
 const ONE_LIMIT: &str = "[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\ncount = 9\nper = \"1h\"\n";
@@ -189,25 +189,25 @@ const ONE_LIMIT: &str = "[[limit]]\nid = \"fast-hour\"\nkey = \"fast\"\ncount = 
 /// ADR 12: a witness rejoins with an empty disk, and casts the vote that completes a limit's quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted_it() {
-    let mut cluster = Cluster::limited(ONE_LIMIT).await;
+    let mut cluster = Cluster::start_with_limits(ONE_LIMIT).await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    sign(&client, say("before")).await.unwrap();
+    sign(&client, message_params("before")).await.unwrap();
     let fences = async |c: tally_client::Client| {
         let peers = c.node().await.map(|n| n.peers).unwrap_or_default();
         peers.iter().any(|p| p.node.as_str() == "node-5" && p.fenced)
     };
-    peers_know_the_log(&cluster, 4).await;
+    wait_for_peer_checkpoints(&cluster, 4).await;
     cluster.stop(4);
     std::fs::remove_dir_all(cluster.nodes[4].dir.join("data")).unwrap();
     cluster.launch(4, &[]);
-    cluster.serving(4).await;
+    cluster.wait_serving(4).await;
     for i in 0..4 {
         wait_until(&format!("node {i} fences the witness"), async || fences(cluster.at(i)).await).await;
     }
     // Without the other witness there are only three whose votes count.
     cluster.kill(3);
-    assert_eq!(reason(sign(&cluster.at(0), say("three of five")).await), Reason::Voters);
+    assert_eq!(reason(sign(&cluster.at(0), message_params("three of five")).await), Reason::Voters);
     for i in [0, 1, 2, 4] {
         cluster.stop(i);
     }
@@ -218,8 +218,8 @@ async fn a_witness_with_an_empty_store_votes_again_once_all_others_have_accepted
     // The witness considers itself fenced until it restarts.
     for i in [0, 1, 2, 4] {
         cluster.launch(i, &[]);
-        cluster.serving(i).await;
+        cluster.wait_serving(i).await;
     }
-    accepted(&cluster, 4, &[0, 1, 2]).await;
-    sign(&cluster.at(0), say("four of five")).await.unwrap();
+    wait_accepted(&cluster, 4, &[0, 1, 2]).await;
+    sign(&cluster.at(0), message_params("four of five")).await.unwrap();
 }

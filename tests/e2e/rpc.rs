@@ -3,7 +3,7 @@
 
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
-use crate::harness::json_rpc::{Caller, call, finish, post_to, provide, whole};
+use crate::harness::json_rpc::{Caller, call, finish, post_to, configure_endpoint, exchange_raw};
 use crate::harness::orders::*;
 use crate::harness::wait::wait_until;
 use crate::harness::watch;
@@ -38,16 +38,16 @@ struct Endpoint {
 impl Endpoint {
     async fn start() -> Self {
         let mut cluster = Cluster::prepare(3);
-        let port = provide(&cluster, 0, 1, ACCOUNTS);
+        let port = configure_endpoint(&cluster, 0, 1, ACCOUNTS);
         (0..3).for_each(|i| cluster.launch(i, &[]));
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         let client = cluster.client("payouts-1");
         let hot = create_hot(&client).await;
         let child = client.derive(&key("hot"), &DerivationPath::parse("m/0/7").unwrap()).await.unwrap().public_key;
-        let said = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
+        let reported = create(&client, "said", Scheme::EcdsaSecp256k1, Purpose::Message).await;
         let spec = in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Message);
         let house = create_hsm(&client, "house", &spec).await.unwrap().secp256k1_compressed().unwrap().to_vec();
-        let addresses = [hot, child, said, house].map(|point| evm_address(&point).unwrap());
+        let addresses = [hot, child, reported, house].map(|point| evm_address(&point).unwrap());
         Self { cluster, port, client, addresses }
     }
 
@@ -102,9 +102,9 @@ fn rlp_item(bytes: &[u8]) -> (&[u8], &[u8]) {
 async fn libraries_sign_with_the_client_identity_of_the_rpc_endpoint() {
     let endpoint = Endpoint::start().await;
     let caller = endpoint.caller("payouts-1");
-    let [hot, child, said, house] = &endpoint.addresses;
+    let [hot, child, reported, house] = &endpoint.addresses;
     // A key that does not exist yet has no address.
-    assert_eq!(caller.call("eth_accounts", json!([])).await.unwrap(), json!([hot, child, said, house]));
+    assert_eq!(caller.call("eth_accounts", json!([])).await.unwrap(), json!([hot, child, reported, house]));
     assert_eq!(caller.call("eth_chainId", json!([])).await.unwrap(), "0x1");
 
     for account in [hot, child] {
@@ -139,12 +139,12 @@ async fn libraries_sign_with_the_client_identity_of_the_rpc_endpoint() {
         let signature = caller.call(method, json!([hot.to_lowercase(), mail])).await.unwrap();
         assert_eq!(signer(&digest, signature.as_str().unwrap()), *hot);
     }
-    for account in [said, house] {
-        said_hello(account, &caller.call("personal_sign", json!(["0x68656c6c6f", account])).await.unwrap());
+    for account in [reported, house] {
+        assert_signed_hello(account, &caller.call("personal_sign", json!(["0x68656c6c6f", account])).await.unwrap());
     }
-    said_hello(said, &caller.call("eth_sign", json!([said, "0x68656c6c6f"])).await.unwrap());
-    refusals(&endpoint, &caller).await;
-    strangers(&endpoint).await;
+    assert_signed_hello(reported, &caller.call("eth_sign", json!([reported, "0x68656c6c6f"])).await.unwrap());
+    check_refusals(&endpoint, &caller).await;
+    check_other_clients_rejected(&endpoint).await;
     http(&endpoint, &caller).await;
     json_rpc(&endpoint, &caller).await;
     idle_connections_and_strangers_take_no_slot(&endpoint, &caller).await;
@@ -152,7 +152,7 @@ async fn libraries_sign_with_the_client_identity_of_the_rpc_endpoint() {
 }
 
 /// The policy applies to the endpoint as to any other client, and denials carry their reason.
-async fn refusals(endpoint: &Endpoint, caller: &Caller) {
+async fn check_refusals(endpoint: &Endpoint, caller: &Caller) {
     let [hot, ..] = &endpoint.addresses;
     let denied = endpoint.transfer(hot, 1_001_000_000);
     let error = caller.call("eth_signTransaction", json!([denied])).await.unwrap_err();
@@ -181,13 +181,13 @@ async fn refusals(endpoint: &Endpoint, caller: &Caller) {
 }
 
 /// Only the configured client's own certificates are accepted.
-async fn strangers(endpoint: &Endpoint) {
+async fn check_other_clients_rejected(endpoint: &Endpoint) {
     let nobody = Caller::new(&endpoint.cluster, endpoint.port, None);
     assert!(nobody.http("POST / HTTP/1.1\r\ncontent-type: application/json", b"{}").await.is_err());
     let node = Caller::new(&endpoint.cluster, endpoint.port, Some(&endpoint.cluster.nodes[1].tls));
     for (stranger, reason) in [(endpoint.caller("payouts-2"), "ACL"), (node, "UNKNOWN_CLIENT")] {
-        let answer = stranger.post("/", &call(7, "eth_accounts", json!([]))).await;
-        assert_eq!((&answer["id"], &answer["error"]["data"]["reason"]), (&Value::Null, &json!(reason)), "{answer}");
+        let response = stranger.post("/", &call(7, "eth_accounts", json!([]))).await;
+        assert_eq!((&response["id"], &response["error"]["data"]["reason"]), (&Value::Null, &json!(reason)), "{response}");
     }
 }
 
@@ -211,21 +211,21 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
     let [hot, ..] = &endpoint.addresses;
     let notification =
         json!({ "jsonrpc": "2.0", "method": "eth_signTransaction", "params": [endpoint.transfer(hot, 1)] });
-    let signed = || watch::number(&endpoint.cluster, 0, "tally_signatures_total{part=\"led\"}");
+    let signed = || watch::metric_value(&endpoint.cluster, 0, "tally_signatures_total{part=\"led\"}");
     let before = signed();
     let several = json!([call(1, "eth_chainId", json!([])), notification, call(2, "eth_sendTransaction", json!([])), 5, { "id": 7 }]);
-    let answers = caller.post("/", &several).await;
-    let told: Vec<_> =
-        answers.as_array().unwrap().iter().map(|a| json!([a["id"], a["result"], a["error"]["code"]])).collect();
+    let responses = caller.post("/", &several).await;
+    let reported: Vec<_> =
+        responses.as_array().unwrap().iter().map(|a| json!([a["id"], a["result"], a["error"]["code"]])).collect();
     assert_eq!(
-        json!(told),
+        json!(reported),
         json!([[1, "0x1", null], [2, null, -32601], [null, null, -32600], [7, null, -32600]]),
-        "{answers}"
+        "{responses}"
     );
     // A notification gets no response, and nothing is signed for it.
     for body in [notification.clone(), json!([notification, notification])] {
-        let answer = caller.http(&post_to("/"), body.to_string().as_bytes()).await.unwrap();
-        assert_eq!(answer, (204, String::new()));
+        let response = caller.http(&post_to("/"), body.to_string().as_bytes()).await.unwrap();
+        assert_eq!(response, (204, String::new()));
     }
     assert_eq!(signed(), before);
     let long = "i".repeat(500);
@@ -237,11 +237,11 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
         (r#"{"jsonrpc":"2.0","id":"a","method":"eth_chainId","params":{}}"#, json!("a"), -32602),
         (r#"{"jsonrpc":"2.0","id":"a","method":"rpc.discover"}"#, json!("a"), -32601),
     ] {
-        let (status, answer) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
-        let answer: Value = serde_json::from_str(&answer).unwrap();
-        assert_eq!((status, &answer["id"], &answer["error"]["code"]), (200, &id, &json!(number)), "{body}: {answer}");
+        let (status, response) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
+        let response: Value = serde_json::from_str(&response).unwrap();
+        assert_eq!((status, &response["id"], &response["error"]["code"]), (200, &id, &json!(number)), "{body}: {response}");
     }
-    let numbers = watch::shown(&endpoint.cluster, 0);
+    let numbers = watch::node_metrics(&endpoint.cluster, 0);
     let counted = |method: &str, outcome: &str| {
         watch::value(&numbers, &format!("tally_calls_total{{method=\"{method}\",outcome=\"{outcome}\"}}"))
     };
@@ -255,13 +255,13 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
 /// Returns the endpoint's response to `eth_chainId`.
 async fn chain(caller: &Caller) -> (u16, Value) {
     let body = call(7, "eth_chainId", json!([])).to_string();
-    let (status, answer) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
-    (status, serde_json::from_str(&answer).unwrap())
+    let (status, response) = caller.http(&post_to("/"), body.as_bytes()).await.unwrap();
+    (status, serde_json::from_str(&response).unwrap())
 }
 
 async fn idle_connections_and_strangers_take_no_slot(endpoint: &Endpoint, caller: &Caller) {
-    let room = crate::overload::idle_max();
-    assert!(room >= IDLE, "the limit of descriptors is too low to show anything: raise `ulimit -Hn`");
+    let budget = crate::overload::idle_max();
+    assert!(budget >= IDLE, "the limit of descriptors is too low to show anything: raise `ulimit -Hn`");
     let idle: Vec<_> = (0..IDLE).map(|_| std::net::TcpStream::connect(("127.0.0.1", endpoint.port)).unwrap()).collect();
     assert_eq!(chain(caller).await.0, 200, "beside idle connections");
     drop(idle);
@@ -275,7 +275,7 @@ async fn idle_connections_and_strangers_take_no_slot(endpoint: &Endpoint, caller
 async fn flood(endpoint: &Endpoint, caller: &Caller) {
     let [.., house] = &endpoint.addresses;
     create_fast(&endpoint.client).await;
-    let counted = || watch::number(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
+    let counted = || watch::metric_value(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
     let body = call(7, "personal_sign", json!(["0x68656c6c6f", house])).to_string();
     let (head, before) = (post_to("/"), counted());
     // The handshakes come first: a body keeps its slot for ten seconds only.
@@ -284,22 +284,22 @@ async fn flood(endpoint: &Endpoint, caller: &Caller) {
     let mut holders = join_all((0..BODIES_MAX).map(|_| caller.begin(body.len()))).await;
     assert_eq!(counted(), before, "each of the bodies has a slot");
 
-    for answer in join_all(flood.into_iter().map(|stream| whole(stream, &head, body.as_bytes()))).await {
-        let (head, body) = parts(&answer.unwrap());
+    for response in join_all(flood.into_iter().map(|stream| exchange_raw(stream, &head, body.as_bytes()))).await {
+        let (head, body) = split_response(&response.unwrap());
         assert!(head.starts_with("HTTP/1.1 429 ") && !head.contains("retry-after"), "{head}");
         let (error, data) = (&body["error"], &body["error"]["data"]);
-        let told = (&body["id"], &error["code"], &data["reason"]);
-        assert_eq!(told, (&Value::Null, &json!(-32005), &json!("OVERLOADED")));
+        let reported = (&body["id"], &error["code"], &data["reason"]);
+        assert_eq!(reported, (&Value::Null, &json!(-32005), &json!("OVERLOADED")));
         assert_eq!((&data["code"], &data["retryAfterMs"]), (&json!("RESOURCE_EXHAUSTED"), &json!(1_000)));
     }
     assert_eq!(counted() - before, f64::from(FLOOD));
-    sign(&endpoint.cluster.at(0), say("during a flood")).await.unwrap();
+    sign(&endpoint.cluster.at(0), message_params("during a flood")).await.unwrap();
 
     // A call that has a slot is answered, and the next call gets its slot at once.
-    let (head, answer) = parts(&finish(holders.pop().unwrap(), body.as_bytes()).await.unwrap());
+    let (head, response) = split_response(&finish(holders.pop().unwrap(), body.as_bytes()).await.unwrap());
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
-    said_hello(house, &answer["result"]);
-    said_hello(house, &caller.call("personal_sign", json!(["0x68656c6c6f", house])).await.unwrap());
+    assert_signed_hello(house, &response["result"]);
+    assert_signed_hello(house, &caller.call("personal_sign", json!(["0x68656c6c6f", house])).await.unwrap());
 
     // Callers that hang up give their slots back, too.
     holders.push(caller.begin(body.len()).await);
@@ -308,13 +308,13 @@ async fn flood(endpoint: &Endpoint, caller: &Caller) {
 }
 
 /// Splits a response into its headers and JSON body.
-fn parts(answer: &str) -> (String, Value) {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    (head.to_owned(), serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {answer}")))
+fn split_response(response: &str) -> (String, Value) {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    (head.to_owned(), serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {response}")))
 }
 
 /// Checks that this address's key signed the published EIP-191 hash of "hello".
-fn said_hello(address: &str, signature: &Value) {
+fn assert_signed_hello(address: &str, signature: &Value) {
     let digest = hex::decode("50b2c43fd39106bafbba0da34fc430e1f91e3c96ea2acee2bc34119f92b37750").unwrap();
     assert_eq!(signer(&digest, signature.as_str().unwrap_or_else(|| panic!("{signature}"))), address);
 }

@@ -5,8 +5,8 @@
 mod program;
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::{create_fast, key, reason, say, sign};
-use tally_client::Order;
+use crate::harness::orders::{create_fast, key, reason, message_params, sign};
+use tally_client::RequestParams;
 use tally_domain::{Action, ExactAction, Purpose, Reason};
 
 #[tokio::test]
@@ -20,12 +20,12 @@ async fn an_unknown_exact_action_is_refused_although_policy_permits_its_category
     let cluster = Cluster::start().await;
     let client = cluster.client("payouts-1");
     create_fast(&client).await;
-    let later = |category| Order::exact(ExactAction::new("later", category), key("fast"), Purpose::Message, Vec::new());
+    let later = |category| RequestParams::exact(ExactAction::new("later", category), key("fast"), Purpose::Message, Vec::new());
     assert_eq!(reason(sign(&client, later(Action::Sign)).await), Reason::Malformed);
     assert_eq!(reason(client.freeze(&client.seal(later(Action::Freeze)).unwrap()).await), Reason::Malformed);
     // A retirement has the same content kind as an exact action.
     assert_eq!(reason(client.retire_key(&client.seal(later(Action::RetireKey)).unwrap()).await), Reason::Malformed);
 
-    sign(&client, say("hello")).await.unwrap();
+    sign(&client, message_params("hello")).await.unwrap();
     assert_eq!(client.key_details(&key("fast")).await.unwrap().exact_purpose, "message");
 }

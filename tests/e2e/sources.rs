@@ -4,14 +4,14 @@ use crate::cancelled::tally_json;
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::{Cluster, VENDOR};
 use crate::harness::orders::*;
-use crate::harness::people::{approves, done, holds};
-use crate::harness::states::clock_passes;
+use crate::harness::people::{submit_approval, wait_for_signature, wait_for_verdicts};
+use crate::harness::states::wait_for_clock;
 use crate::harness::{admins, raw, released, stock};
 use prost::Message as _;
 use serde_json::Value;
-use tally_client::{Client, Order, SealedIntent};
+use tally_client::{Client, RequestParams, SignedIntent};
 use tally_domain::dsse::SigningKey;
-use tally_domain::source::SourceStatement;
+use tally_domain::source::Attestation;
 use tally_domain::{HsmScheme, Intent, Purpose, Reason, Scheme, UnixMillis};
 
 const RULES: &str = r#"
@@ -26,7 +26,7 @@ when { context.sanctions.verdict == "clear" };
 
 const SEED: [u8; 32] = [77; 32];
 
-fn sources() -> String {
+fn providers_toml() -> String {
     let key = SigningKey::ed25519(&SEED).verifying_key();
     format!(
         "[[source]]\nname = \"risk\"\nkeys = [\"{key}\"]\nmodels = [\"demo-1\"]\nmax_score = 100\n\
@@ -34,17 +34,17 @@ fn sources() -> String {
     )
 }
 
-fn scored(client: &Client, order: Order, score: u32, expires_at: Option<UnixMillis>) -> SealedIntent {
-    let mut draft = order.draft(client.profile()).unwrap();
+fn intent_with_score(client: &Client, params: RequestParams, score: u32, expires_at: Option<UnixMillis>) -> SignedIntent {
+    let mut draft = params.draft(client.profile()).unwrap();
     let (subject, expires_at) = (draft.intent().subject_digest(), expires_at.unwrap_or(draft.intent().expires_at));
-    let (source, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
-    let said = SourceStatement { source, subject, model, score: Some(score), verdict: None, expires_at };
-    draft.add_statement(&said.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
+    let (provider, model) = ("risk".parse().unwrap(), "demo-1".parse().unwrap());
+    let reported = Attestation { source: provider, subject, model, score: Some(score), verdict: None, expires_at };
+    draft.add_statement(&reported.sign(&SigningKey::ed25519(&SEED)).encode_to_vec()).unwrap();
     draft.seal(client.profile()).unwrap()
 }
 
-fn pay(name: &str, nonce: u64, whole: u128) -> Order {
-    Order::sign_evm(key(name), "eip155:1", usdc(1, nonce, whole * 1_000_000))
+fn pay(name: &str, nonce: u64, whole: u128) -> RequestParams {
+    RequestParams::sign_evm(key(name), "eip155:1", usdc(1, nonce, whole * 1_000_000))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,18 +53,18 @@ async fn risk_provider_attestation_determines_the_decision_on_every_node() {
     let dir = cluster.dir.path().to_owned();
     std::fs::write(dir.join("policy/bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(dir.join("policy/policy.cedar"), [include_str!("harness/policy.cedar"), RULES].concat()).unwrap();
-    std::fs::write(dir.join("policy/sources.toml"), sources()).unwrap();
+    std::fs::write(dir.join("policy/sources.toml"), providers_toml()).unwrap();
     write_secret(&dir.join("source.key"), format!("ed25519:{}\n", hex::encode(SEED)).as_bytes());
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     create_hot(&client).await;
     create(&client, "cold", Scheme::EcdsaSecp256k1, Purpose::Transaction).await;
     create_hsm(&client, "notary", &in_hsm_of(1, HsmScheme::EcdsaSecp256k1, Purpose::Raw)).await.unwrap();
 
-    commands_ask_sources(&cluster);
-    a_statement_serves_one_request(&cluster).await;
-    persons_see_it_and_it_must_last(&cluster).await;
+    cli_queries_providers(&cluster);
+    an_attestation_serves_one_request(&cluster).await;
+    attestation_is_shown_to_approvers_and_must_stay_valid(&cluster).await;
 
     let path = |name: &str| dir.join(name).display().to_string();
     assert_eq!(tally_json(&cluster, &["audit", "export", "--out", &path("logs")]).0, Some(0));
@@ -74,26 +74,26 @@ async fn risk_provider_attestation_determines_the_decision_on_every_node() {
     assert_eq!(audit["logs"].as_array().unwrap().iter().filter(knows).count(), 2, "each signer has checked it");
 
     // The directory can now serve as a draft, because nodes load it only at startup.
-    std::fs::write(dir.join("policy/sources.toml"), sources().replace("demo-1", "demo-2")).unwrap();
+    std::fs::write(dir.join("policy/sources.toml"), providers_toml().replace("demo-1", "demo-2")).unwrap();
     let (_, replay) = tally_json(&cluster, &["policy", "replay", &path("policy"), "--since", "1h"]);
-    let tightened = |change: &&Value| change["was"] == "permit" && change["now"] == "deny STATEMENT_MISSING";
-    assert!(replay["changes"].as_array().unwrap().iter().any(|change| tightened(&change)), "{replay}");
+    let restricted = |change: &&Value| change["was"] == "permit" && change["now"] == "deny STATEMENT_MISSING";
+    assert!(replay["changes"].as_array().unwrap().iter().any(|change| restricted(&change)), "{replay}");
 }
 
-fn commands_ask_sources(cluster: &Cluster) {
+fn cli_queries_providers(cluster: &Cluster) {
     let path = |name: &str| cluster.dir.path().join(name).display().to_string();
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/examples/python/source.py");
     let python = format!("{} {example} --key {}", stock::python().display(), path("source.key"));
-    let stand_in = |words: &str| {
-        format!("{} source sign {words} --key {}", released::todays("tally").display(), path("source.key"))
+    let stand_in = |args: &str| {
+        format!("{} source sign {args} --key {}", released::current_program("tally").display(), path("source.key"))
     };
-    let ask = |command: &[&str], whole: u128, source: Option<&str>| {
+    let send_request = |command: &[&str], whole: u128, provider: Option<&str>| {
         std::fs::write(path("tx.hex"), hex::encode(usdc(1, 0, whole * 1_000_000))).unwrap();
-        let (file, source) =
-            (path("tx.hex"), source.iter().flat_map(|source| ["--source", source]).collect::<Vec<_>>());
-        tally_json(cluster, &[command, &["hot", "--evm-tx", &file], &source].concat())
+        let (file, provider) =
+            (path("tx.hex"), provider.iter().flat_map(|provider| ["--source", provider]).collect::<Vec<_>>());
+        tally_json(cluster, &[command, &["hot", "--evm-tx", &file], &provider].concat())
     };
-    let sign = |whole, source| ask(&["sign"], whole, source);
+    let sign = |whole, provider| send_request(&["sign"], whole, provider);
     assert_eq!(sign(50, None).0, Some(0), "the forbid does not come to read it");
     assert_eq!(sign(250, Some(&python)).0, Some(0));
     let blocked = format!("{python} --block {VENDOR}");
@@ -104,19 +104,19 @@ fn commands_ask_sources(cluster: &Cluster) {
         );
     }
     let unknown_model = stand_in("risk --model demo-0 --score 1");
-    for (source, why) in [(None, "the request has none"), (Some(&*unknown_model), "does not admit its model `demo-0`")]
+    for (provider, why) in [(None, "the request has none"), (Some(&*unknown_model), "does not admit its model `demo-0`")]
     {
-        let (code, refused) = sign(250, source);
+        let (code, refused) = sign(250, provider);
         assert_eq!([&refused["reason"], &refused["metadata"]["source"]], ["STATEMENT_MISSING", "risk"]);
         assert!(code == Some(3) && refused["metadata"]["condition"].as_str().unwrap().contains(why), "{refused}");
-        let (code, simulated) = ask(&["policy", "simulate"], 250, source);
+        let (code, simulated) = send_request(&["policy", "simulate"], 250, provider);
         assert!(code == Some(3) && simulated.to_string().contains(why), "{simulated}");
     }
-    let (code, simulated) = ask(&["policy", "simulate"], 250, Some(&python));
+    let (code, simulated) = send_request(&["policy", "simulate"], 250, Some(&python));
     assert!(code == Some(0) && simulated.to_string().contains("source risk says: score 25 of 100"), "{simulated}");
     let card = stand_in("risk --model 4000056655665556 --score 1");
-    for source in ["exit 7", "echo approved", "yes", &card] {
-        let (code, failed) = sign(250, Some(source));
+    for provider in ["exit 7", "echo approved", "yes", &card] {
+        let (code, failed) = sign(250, Some(provider));
         assert!(code != Some(0) && failed["request_id"].is_null(), "no node is asked: {failed}");
     }
     let digest = "07".repeat(32);
@@ -133,44 +133,44 @@ fn commands_ask_sources(cluster: &Cluster) {
     );
 }
 
-async fn a_statement_serves_one_request(cluster: &Cluster) {
-    let good = scored(&cluster.at(0), pay("hot", 1, 250), 1, None).intent().clone();
+async fn an_attestation_serves_one_request(cluster: &Cluster) {
+    let good = intent_with_score(&cluster.at(0), pay("hot", 1, 250), 1, None).intent().clone();
     let other = Intent { content: usdc(1, 1, 999_000_000), ..good.clone() };
     let twice = Intent { statements: [good.statements.clone(), good.statements.clone()].concat(), ..good.clone() };
     let mut forged = good;
     forged.request_id.0[0] ^= 1;
-    let claim = SourceStatement {
+    let reservation = Attestation {
         subject: forged.subject_digest(),
-        ..SourceStatement::claimed(&forged.statements[0]).unwrap()
+        ..Attestation::claimed(&forged.statements[0]).unwrap()
     };
-    forged.statements = vec![claim.sign(&cluster.clients["payouts-1"].intent_key())];
+    forged.statements = vec![reservation.sign(&cluster.clients["payouts-1"].intent_key())];
     for (intent, refused) in
         [(other, Reason::StatementMissing), (forged, Reason::StatementMissing), (twice, Reason::Malformed)]
     {
         assert_eq!(
-            raw::typed(raw::sign(raw::as_client(cluster, 0).await, raw::signed(cluster, &intent)).await).1,
+            raw::reason_and_code(raw::sign(raw::as_client(cluster, 0).await, raw::signed(cluster, &intent)).await).1,
             refused
         );
     }
 }
 
-async fn persons_see_it_and_it_must_last(cluster: &Cluster) {
+async fn attestation_is_shown_to_approvers_and_must_stay_valid(cluster: &Cluster) {
     let client = cluster.at(0);
     let soon = admins::now().plus(10_000);
-    let [brief, lasting] = [Some(soon), None].map(|end| scored(&client, pay("cold", 0, 2_500), 55, end));
+    let [brief, lasting] = [Some(soon), None].map(|end| intent_with_score(&client, pay("cold", 0, 2_500), 55, end));
     for intent in [&brief, &lasting] {
         assert_eq!(reason(client.sign(intent).await), Reason::ApprovalsRequired);
     }
     let id = lasting.request_id();
     assert!(
-        holds(cluster, 2, id, 0).await.summary.contains("\nsource risk says: score 55 of 100 (model demo-1, until ")
+        wait_for_verdicts(cluster, 2, id, 0).await.summary.contains("\nsource risk says: score 55 of 100 (model demo-1, until ")
     );
-    for person in ["alice", "dora"] {
-        approves(&client, id, person).await.unwrap();
+    for approver in ["alice", "dora"] {
+        submit_approval(&client, id, approver).await.unwrap();
     }
-    done(cluster, 0, id).await;
-    clock_passes(soon).await;
-    assert_eq!(reason(approves(&client, brief.request_id(), "alice").await), Reason::StatementMissing);
+    wait_for_signature(cluster, 0, id).await;
+    wait_for_clock(soon).await;
+    assert_eq!(reason(submit_approval(&client, brief.request_id(), "alice").await), Reason::StatementMissing);
     let refused = client.sign(&brief).await.unwrap_err();
     assert!(refused.refused().unwrap().metadata["condition"].ends_with(&format!("it expired at {soon}")));
 }

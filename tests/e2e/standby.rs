@@ -1,7 +1,7 @@
 //! A node with two HSMs. KEKs and token domain keys are replicated to the standby, which serves while the primary is
 //! down. Key creation never fails over.
 
-use crate::harness::cards::{self, delete, hybrid, make_domain, nth_card, reveal, search, spec, strict, tokenize};
+use crate::harness::cards::{self, delete, hybrid, create_domain, nth_card, reveal, search, spec, strict, tokenize};
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::orders::*;
 use crate::harness::programs;
@@ -19,9 +19,9 @@ use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, Role};
 use tally_tokenization::{DomainChange, RotatedKey};
 
 /// Adds a standby HSM to the first node, which must be stopped.
-pub fn give_standby(cluster: &Cluster) {
+pub fn add_standby(cluster: &Cluster) {
     let node = &cluster.nodes[0];
-    let other = SoftHsmToken::create(node.token.pin_file.parent().unwrap(), "other").unwrap();
+    let other = SoftHsmToken::create(node.hsm.pin_file.parent().unwrap(), "other").unwrap();
     // The fault-injecting module has the real one loaded, so the standby uses a separate copy of the file.
     let module = node.dir.join("standby.so");
     std::fs::copy(&other.module, &module).unwrap();
@@ -40,14 +40,14 @@ pub fn give_standby(cluster: &Cluster) {
 /// Starts a cluster whose first node has a standby HSM, and a fault-injecting module in front of its primary.
 async fn with_standby() -> (Cluster, Faults) {
     let mut cluster = Cluster::prepare(3);
-    give_standby(&cluster);
-    let module = cluster.nodes[0].token.module.display().to_string();
-    let faults = Faults::between(&cluster, 0);
+    add_standby(&cluster);
+    let module = cluster.nodes[0].hsm.module.display().to_string();
+    let faults = Faults::install(&cluster, 0);
     for i in 0..3 {
         let env = [("P11FAULT_MODULE", module.as_str()), ("P11FAULT_FILE", faults.env())];
         cluster.launch(i, if i == 0 { &env } else { &[] });
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     (cluster, faults)
 }
 
@@ -66,35 +66,35 @@ async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     let well = client.node().await.unwrap().hsm;
     assert!(well.error.is_none() && well.standby.is_some_and(|standby| standby.error.is_none()));
 
-    faults.order("* rv=0x30");
+    faults.set_rules("* rv=0x30");
     let during = wrap(&client, "vault", b"while the primary is lost").await.unwrap();
-    assert_eq!(opened(&client, "vault", &before.blob).await, b"before the primary is lost");
-    assert_eq!(opened(&client, "vault", &during.blob).await, b"while the primary is lost");
+    assert_eq!(unwrap_blob(&client, "vault", &before.blob).await, b"before the primary is lost");
+    assert_eq!(unwrap_blob(&client, "vault", &during.blob).await, b"while the primary is lost");
     assert_eq!(reason(create_kek(&client, "other", 0).await), Reason::Hsm);
     assert_eq!(reason(change(&client, "vault", KekChange::Rotate).await), Reason::Hsm);
     let lost = client.node().await.unwrap().hsm;
     assert!(lost.error.is_some() && lost.standby.is_some_and(|standby| standby.error.is_none()));
-    let numbers = watch::shown(&cluster, 0);
+    let numbers = watch::node_metrics(&cluster, 0);
     let up = ["primary", "standby"].map(|token| watch::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
     assert_eq!(up, [0.0, 1.0]);
 
-    faults.order("");
+    faults.set_rules("");
     wait_until("the primary token is back", async || client.node().await.unwrap().hsm.error.is_none()).await;
-    assert_eq!(opened(&client, "vault", &during.blob).await, b"while the primary is lost");
+    assert_eq!(unwrap_blob(&client, "vault", &during.blob).await, b"while the primary is lost");
     change(&client, "vault", KekChange::Rotate).await.unwrap_or_else(|e| panic!("{e}\n{}", cluster.log_of(0)));
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 /// Connects directly to the standby HSM, independently of the node.
-pub fn standby_alone(cluster: &Cluster) -> RemoteHsm {
+pub fn connect_to_standby(cluster: &Cluster) -> RemoteHsm {
     let node = &cluster.nodes[0];
     RemoteHsm::connect(RemoteConfig {
         program: programs::path("hsmd"),
-        env: BTreeMap::from([(node.token.env.0.to_owned(), node.token.env.1.clone())]),
+        env: BTreeMap::from([(node.hsm.env.0.to_owned(), node.hsm.env.1.clone())]),
         module: node.dir.join("standby.so"),
         token_label: "other".into(),
         token_serial: None,
-        pin: PinSource::File(node.token.pin_file.clone()),
+        pin: PinSource::File(node.hsm.pin_file.clone()),
         workers: 1,
         deadline: Duration::from_secs(10),
         role: Role::Standby,
@@ -120,13 +120,13 @@ async fn standby_hsm_stores_finds_and_reveals_cards_and_shredding_covers_both_hs
     let client = cluster.at(0);
     let domains = [("fast-cards", hybrid()), ("safe-cards", strict())];
     let mut tokens = Vec::new();
-    for (name, keeping) in domains {
-        make_domain(&client, &spec(name, keeping)).await.unwrap();
+    for (name, storage_mode) in domains {
+        create_domain(&client, &spec(name, storage_mode)).await.unwrap();
         tokens.push(tokenize(&client, name, &nth_card(1)).await.unwrap().token);
     }
     let before = index_keys(&cluster);
 
-    faults.order("* rv=0x30");
+    faults.set_rules("* rv=0x30");
     for ((name, _), token) in domains.iter().zip(&tokens) {
         assert_eq!(reveal(&client, name, token).await.unwrap(), nth_card(1));
         assert_eq!(search(&client, name, &nth_card(1)).await.unwrap().tokens, std::slice::from_ref(token));
@@ -134,8 +134,8 @@ async fn standby_hsm_stores_finds_and_reveals_cards_and_shredding_covers_both_hs
         assert_eq!(reveal(&client, name, &meanwhile).await.unwrap(), nth_card(2));
         assert_eq!(reason(cards::change(&client, name, DomainChange::Rotate(RotatedKey::Index)).await), Reason::Hsm);
     }
-    assert_eq!(reason(make_domain(&client, &spec("third", hybrid())).await), Reason::Hsm);
-    faults.order("");
+    assert_eq!(reason(create_domain(&client, &spec("third", hybrid())).await), Reason::Hsm);
+    faults.set_rules("");
     wait_until("the primary token is back", async || client.node().await.unwrap().hsm.error.is_none()).await;
     for (name, _) in domains {
         delete(&client, name, &tokens.remove(0)).await.unwrap();
@@ -144,7 +144,7 @@ async fn standby_hsm_stores_finds_and_reveals_cards_and_shredding_covers_both_hs
         wait_until("the old keys are destroyed", async || done(&client.domain(&key(name)).await.unwrap())).await;
         assert_eq!(search(&client, name, &nth_card(1)).await.unwrap().tokens, []);
     }
-    let standby = standby_alone(&cluster);
+    let standby = connect_to_standby(&cluster);
     let all = index_keys(&cluster);
     assert_eq!((before.len(), all.len()), (2, 4), "each domain has a shredded key and a new one");
     for id in all {
@@ -159,15 +159,15 @@ async fn standby_hsm_stores_finds_and_reveals_cards_and_shredding_covers_both_hs
     let config = cluster.nodes[0].dir.join("node.toml");
     let text = std::fs::read_to_string(&config).unwrap().replace("token_label = \"other\"", "token_label = \"lost\"");
     std::fs::write(&config, text).unwrap();
-    let module = cluster.nodes[0].token.module.display().to_string();
+    let module = cluster.nodes[0].hsm.module.display().to_string();
     cluster.launch(0, &[("P11FAULT_MODULE", module.as_str()), ("P11FAULT_FILE", faults.env())]);
-    cluster.serving(0).await;
-    for (name, keeping) in domains {
-        assert_eq!(reason(make_domain(&client, &spec(&format!("{name}-2"), keeping)).await), Reason::HsmStandby);
+    cluster.wait_serving(0).await;
+    for (name, storage_mode) in domains {
+        assert_eq!(reason(create_domain(&client, &spec(&format!("{name}-2"), storage_mode)).await), Reason::HsmStandby);
         assert_eq!(reason(cards::change(&client, name, DomainChange::Shred).await), Reason::HsmStandby);
         assert_eq!(search(&client, name, &nth_card(2)).await.unwrap().tokens.len(), 1);
     }
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -179,5 +179,5 @@ async fn kek_version_cannot_be_replicated_on_a_node_with_one_hsm() {
     assert_eq!(reason(change(&client, "vault", KekChange::Replicate(first)).await), Reason::KekNotReplicable);
     let unknown = change(&client, "vault", KekChange::Replicate(first.next())).await;
     assert_eq!(reason(unknown), Reason::KekVersionUnknown);
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }

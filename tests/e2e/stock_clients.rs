@@ -3,24 +3,24 @@
 //! where they move an ERC-20 token.
 
 use crate::evm::{MAIL, MAIL_DIGEST};
-use crate::harness::anvil::{Anvil, CHAIN, TOKEN};
+use crate::harness::anvil::{Anvil, CHAIN, ERC20_ADDRESS};
 use crate::harness::cluster::{Cluster, VENDOR};
-use crate::harness::json_rpc::provide;
+use crate::harness::json_rpc::configure_endpoint;
 use crate::harness::orders::*;
 use crate::harness::{raw, stock};
 use serde_json::{Value, json};
 use std::process::{Command, Output};
 use tally_chains::{AccessListItem, EvmFees, EvmFields, evm_unsigned, parse_evm_address};
-use tally_client::{Client, Order, RequestState};
+use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::{HsmScheme, Purpose, RequestId, Scheme};
 
 /// Registers the test chain's assets under the symbols that the rules use.
-fn on_this_chain(cluster: &Cluster) {
+fn register_test_assets(cluster: &Cluster) {
     let path = cluster.dir.path().join("policy/assets.toml");
     let mut assets = std::fs::read_to_string(&path).unwrap();
     assets += &format!(
         "\n[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:{CHAIN}\"\ndecimals = 18\n\
-         \n[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:{CHAIN}\"\ncontract = \"{TOKEN}\"\ndecimals = 6\n"
+         \n[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:{CHAIN}\"\ncontract = \"{ERC20_ADDRESS}\"\ndecimals = 6\n"
     );
     std::fs::write(path, assets).unwrap();
 }
@@ -29,7 +29,7 @@ fn on_this_chain(cluster: &Cluster) {
 fn transfer(command: &mut Command, cluster: &Cluster, nonce: u64, to: &str, micro: u64) -> Output {
     let data = format!("0xa9059cbb{:0>64}{micro:064x}", to.trim_start_matches("0x"));
     let profile = cluster.dir.path().join("payouts-1/profile.toml");
-    command.arg("--profile").arg(profile).args(["--key", "hot", "--to", TOKEN, "--data", &data]);
+    command.arg("--profile").arg(profile).args(["--key", "hot", "--to", ERC20_ADDRESS, "--data", &data]);
     command.args(["--chain", &CHAIN.to_string(), "--nonce", &nonce.to_string()]).output().unwrap()
 }
 
@@ -67,17 +67,17 @@ fn alloy() -> Option<Command> {
 /// A payment by a library that is given the endpoint, as its client.
 fn pay(mut program: Command, cluster: &Cluster, endpoint: &str, anvil: &Anvil, micro: u64) -> Value {
     program.arg(cluster.dir.path().join("payouts-1"));
-    program.args([endpoint, &anvil.url(), TOKEN, VENDOR, &micro.to_string()]);
+    program.args([endpoint, &anvil.url(), ERC20_ADDRESS, VENDOR, &micro.to_string()]);
     let output = program.output().unwrap();
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", stock::said(&output)))
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", stock::output_text(&output)))
 }
 
 /// Covers what the libraries do not send: each transaction type, an ERC-20 allowance, and typed data checked by the
 /// chain's `ecrecover`. Returns the number of transactions and the amount moved.
-async fn every_kind(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u64, u64) {
+async fn check_all_content_types(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u64, u64) {
     let to_vendor = |micro| tally_chains::erc20_transfer_input(parse_evm_address(VENDOR).unwrap(), amount(micro));
     let approve = hex::decode(format!("095ea7b3{:0>64}{:064x}", VENDOR.trim_start_matches("0x"), 5_000_000)).unwrap();
-    let token = parse_evm_address(TOKEN).unwrap();
+    let token = parse_evm_address(ERC20_ADDRESS).unwrap();
     let access_list = || vec![AccessListItem { address: token, storage_keys: vec![[0; 32]] }];
     let price = 30_000_000_000;
     let market = EvmFees::FeeMarket { max_priority_fee_per_gas: 1, max_fee_per_gas: price, access_list: access_list() };
@@ -90,21 +90,21 @@ async fn every_kind(client: &Client, anvil: &Anvil, hot: &str, nonce: u64) -> (u
     for (nonce, (kind, fees, input)) in (nonce..).zip(kinds) {
         let (to, value) = (Some(token), amount(0));
         let fields = EvmFields { chain_id: CHAIN, nonce, fees, gas_limit: 90_000, to, value, input };
-        let order = Order::sign_evm(key("hot"), &format!("eip155:{CHAIN}"), evm_unsigned(&fields));
-        let signed = sign(client, order).await.unwrap();
+        let params = RequestParams::sign_evm(key("hot"), &format!("eip155:{CHAIN}"), evm_unsigned(&fields));
+        let signed = sign(client, params).await.unwrap();
         let receipt = anvil.send(&format!("0x{}", hex::encode(&signed.signed_payload))).await;
         assert_eq!((&receipt["status"], &receipt["type"]), (&"0x1".into(), &kind.into()), "{receipt}");
         assert_eq!(receipt["from"], hot.to_lowercase());
     }
     let of = |address: &str| format!("{:0>64}", address.trim_start_matches("0x").to_lowercase());
     // allowance(hot, vendor)
-    let asked = json!([{ "to": TOKEN, "data": format!("0xdd62ed3e{}{}", of(hot), of(VENDOR)) }, "latest"]);
-    assert_eq!(anvil.ask("eth_call", asked).await, format!("0x{:064x}", 5_000_000));
-    let mail = Order::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec());
+    let requested = json!([{ "to": ERC20_ADDRESS, "data": format!("0xdd62ed3e{}{}", of(hot), of(VENDOR)) }, "latest"]);
+    assert_eq!(anvil.rpc("eth_call", requested).await, format!("0x{:064x}", 5_000_000));
+    let mail = RequestParams::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec());
     let mail = sign(client, mail).await.unwrap();
     let data = format!("0x{MAIL_DIGEST}{:064x}{}", 27 + mail.recovery_id, hex::encode(&mail.signature));
     let ecrecover = json!([{ "to": format!("0x{:040x}", 1), "data": data }, "latest"]);
-    assert_eq!(anvil.ask("eth_call", ecrecover).await, format!("0x{}", of(hot)));
+    assert_eq!(anvil.rpc("eth_call", ecrecover).await, format!("0x{}", of(hot)));
     (4, 6_000_000)
 }
 
@@ -115,12 +115,12 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
     let installing = prepare.map(std::thread::spawn);
     let anvil = Anvil::start().await;
     let mut cluster = Cluster::prepare(3);
-    on_this_chain(&cluster);
-    let port = provide(&cluster, 0, CHAIN, "{ key = \"hot\" }");
+    register_test_assets(&cluster);
+    let port = configure_endpoint(&cluster, 0, CHAIN, "{ key = \"hot\" }");
     let certificates = cluster.dir.path().join("payouts-1");
     std::fs::copy(cluster.dir.path().join("ca.pem"), certificates.join("ca.pem")).unwrap();
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     let hot = tally_chains::evm_address(&create_hot(&client).await).unwrap();
     anvil.fund(&hot, 2_000_000_000).await;
@@ -139,25 +139,25 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
     }
     for (micro, mut program) in [(7_000_000, python()), (11_000_000, typescript())] {
         let output = transfer(&mut program, &cluster, nonce, VENDOR, micro);
-        let said = stock::said(&output);
-        assert!(output.status.success() && said.contains("permitted by rule payouts-small"), "{said}");
+        let printed = stock::output_text(&output);
+        assert!(output.status.success() && printed.contains("permitted by rule payouts-small"), "{printed}");
         let raw = String::from_utf8(output.stdout).unwrap();
         let receipt = anvil.send(raw.trim()).await;
-        assert_eq!((&receipt["status"], &receipt["to"]), (&"0x1".into(), &TOKEN.into()));
+        assert_eq!((&receipt["status"], &receipt["to"]), (&"0x1".into(), &ERC20_ADDRESS.into()));
         assert_eq!(receipt["from"], hot.to_lowercase());
         (nonce, total) = (nonce + 1, total + micro);
     }
-    let (used, moved) = every_kind(&client, &anvil, &hot, nonce).await;
+    let (used, moved) = check_all_content_types(&client, &anvil, &hot, nonce).await;
     (nonce, total) = (nonce + used, total + moved);
     assert_eq!(anvil.balance(VENDOR).await, total);
     assert_eq!(anvil.balance(&hot).await, 2_000_000_000 - total);
 
     // A denial reaches each of them with its reason, and nothing moves.
     for mut program in [python(), typescript()] {
-        let output = transfer(&mut program, &cluster, nonce, TOKEN, 1);
-        let said = stock::said(&output);
-        assert_eq!(output.status.code(), Some(3), "{said}");
-        assert!(said.contains("POLICY_DENIED: ") && said.contains("payouts-small"), "{said}");
+        let output = transfer(&mut program, &cluster, nonce, ERC20_ADDRESS, 1);
+        let printed = stock::output_text(&output);
+        assert_eq!(output.status.code(), Some(3), "{printed}");
+        assert!(printed.contains("POLICY_DENIED: ") && printed.contains("payouts-small"), "{printed}");
     }
     let libraries = [(ethers(), endpoint.clone()), (web3py(), format!("{endpoint}/geth"))];
     let mut refused = Value::Null;
@@ -172,7 +172,7 @@ async fn chain_accepts_transactions_signed_through_stock_clients() {
 }
 
 /// A script in which ethers recovers the signers of `[[kind, content, signature], ...]`.
-const WHO_SIGNED: &str = r#"
+const RECOVER_SCRIPT: &str = r#"
 import { verifyMessage, verifyTypedData } from "ethers";
 const found = JSON.parse(process.argv[1]).map(([kind, content, signature]) => {
   if (kind === "message") return verifyMessage(content, signature);
@@ -192,35 +192,35 @@ async fn ethers_recovers_the_signer_of_messages_and_typed_data() {
     let spec = in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Message);
     let of_hsm = create_hsm(&client, "sealed", &spec).await.unwrap().secp256k1_compressed().unwrap();
 
-    let (mut asked, mut expected) = (Vec::new(), Vec::new());
+    let (mut requested, mut expected) = (Vec::new(), Vec::new());
     let mut add = |kind: &str, content: &str, signature: &[u8], public: &[u8]| {
-        asked.push(json!([kind, content, format!("0x{}", hex::encode(signature))]));
+        requested.push(json!([kind, content, format!("0x{}", hex::encode(signature))]));
         expected.push(Value::String(tally_chains::evm_address(public).unwrap()));
     };
     // Repeat, so that each key is likely to produce both values of v.
     for turn in 0..6 {
         for (name, public) in [("said", &of_shares), ("sealed", &of_hsm)] {
             let text = format!("turn {turn}");
-            let intent = client.seal(Order::sign_personal_message(key(name), text.clone().into())).unwrap();
+            let intent = client.seal(RequestParams::sign_personal_message(key(name), text.clone().into())).unwrap();
             let signed = client.sign(&intent).await.unwrap();
             let whole = signed.ethereum_signature().unwrap();
             add("message", &text, &whole, public);
             // The raw gRPC response and the request lookup also carry the Ethereum signature.
-            let answer = raw::sign(raw::as_client(&cluster, 0).await, raw::envelope_of(&intent)).await.unwrap();
-            assert_eq!(answer.ethereum_signature, whole);
+            let response = raw::sign(raw::as_client(&cluster, 0).await, raw::envelope_of(&intent)).await.unwrap();
+            assert_eq!(response.ethereum_signature, whole);
             let RequestState::Completed(Some(known)) = client.request(intent.request_id()).await.unwrap().state else {
                 panic!("it is signed")
             };
             assert_eq!(known.ethereum_signature(), Some(whole));
         }
     }
-    let mail = sign(&client, Order::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec())).await.unwrap();
+    let mail = sign(&client, RequestParams::sign_typed_data(key("hot"), "eip155:1", MAIL.as_bytes().to_vec())).await.unwrap();
     add("typed data", MAIL, &mail.ethereum_signature().unwrap(), &hot);
 
     let mut node = Command::new("node");
-    node.current_dir(installing.join().unwrap()).args(["--input-type=module", "-e", WHO_SIGNED, "--"]);
-    let output = node.arg(Value::Array(asked).to_string()).output().unwrap();
+    node.current_dir(installing.join().unwrap()).args(["--input-type=module", "-e", RECOVER_SCRIPT, "--"]);
+    let output = node.arg(Value::Array(requested).to_string()).output().unwrap();
     let found: Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", stock::said(&output)));
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", stock::output_text(&output)));
     assert_eq!(found, Value::Array(expected));
 }

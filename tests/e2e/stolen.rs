@@ -5,7 +5,7 @@ use crate::harness::admins::{self, *};
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::people::until;
+use crate::harness::people::poll_request;
 use crate::harness::programs;
 use crate::streams::Watcher;
 use serde_json::Value;
@@ -14,17 +14,17 @@ use tally_domain::Reason;
 
 /// An admin's working directory. `policy/` holds the files of the active bundle, and `active.bundle` is its signed
 /// form.
-struct Desk<'a>(&'a Cluster);
+struct AdminDir<'a>(&'a Cluster);
 
-impl Desk<'_> {
-    fn of<'a>(cluster: &'a Cluster, first: &Signed) -> Desk<'a> {
+impl AdminDir<'_> {
+    fn of<'a>(cluster: &'a Cluster, first: &TestBundle) -> AdminDir<'a> {
         let dir = cluster.dir.path();
         std::fs::copy(dir.join("first.bundle"), dir.join("active.bundle")).unwrap();
         std::fs::write(dir.join("policy/roster.toml"), &first.files["roster.toml"]).unwrap();
         for (name, seed) in [("alice.key", ALICE), ("carol.key", CAROL)] {
             write_secret(&dir.join(name), format!("ed25519:{}\n", hex::encode([seed; 32])).as_bytes());
         }
-        Desk(cluster)
+        AdminDir(cluster)
     }
 
     fn tally(&self, args: &str) -> Value {
@@ -61,52 +61,52 @@ pub fn entry_of(roster: &str, client: &str) -> String {
 }
 
 /// The changes of a diff as `item: words`.
-fn words(diff: &Value) -> Vec<String> {
+fn diff_lines(diff: &Value) -> Vec<String> {
     let text = |change: &Value, field: &str| change[field].as_str().unwrap().to_owned();
     let changes = diff["changes"].as_array().unwrap().iter();
     changes.map(|change| format!("{}: {}", text(change, "item"), text(change, "words"))).collect()
 }
 
-async fn active(cluster: &Cluster, version: u64) {
+async fn wait_active(cluster: &Cluster, version: u64) {
     for i in 0..3 {
         let has_it = async |c: tally_client::Client| (c.policy().await.unwrap().version == version).then_some(());
-        until(cluster, i, &format!("activates version {version}"), has_it).await;
+        poll_request(cluster, i, &format!("activates version {version}"), has_it).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stolen_client_or_auditor_credentials_are_revoked_immediately() {
     let (cluster, first) = admins::start().await;
-    let desk = Desk::of(&cluster, &first);
+    let admin_dir = AdminDir::of(&cluster, &first);
     create_fast(&cluster.at(0)).await;
     // Adding an auditor is time-locked, because an auditor can read all logs.
-    let (_, proposed) = desk.change(2, "roster.toml", "groups = []", "groups = [\"auditors\"]");
+    let (_, proposed) = admin_dir.change(2, "roster.toml", "groups = []", "groups = [\"auditors\"]");
     assert_eq!(proposed["state"], "waiting", "{proposed}");
-    active(&cluster, 2).await;
-    let thief = cluster.as_at("reader", 1);
+    wait_active(&cluster, 2).await;
+    let thief = cluster.client_at("reader", 1);
     let size = thief.checkpoint().await.unwrap().size;
     thief.read_log(size, |_| ()).await.unwrap();
     let watcher = Watcher::start(&thief, "").await;
 
     // The client loses access to the audit logs on its open connection, but keeps ordinary tenant access.
-    let (diff, proposed) = desk.change(3, "roster.toml", "groups = [\"auditors\"]", "groups = []");
-    assert_eq!(words(&diff), ["reader: the client leaves group auditors"]);
+    let (diff, proposed) = admin_dir.change(3, "roster.toml", "groups = [\"auditors\"]", "groups = []");
+    assert_eq!(diff_lines(&diff), ["reader: the client leaves group auditors"]);
     assert_eq!((&diff["at_once"], &proposed["state"]), (&true.into(), &"active".into()), "{proposed}");
-    active(&cluster, 3).await;
+    wait_active(&cluster, 3).await;
     assert_eq!(reason(thief.checkpoint().await), Reason::Acl);
     assert_eq!(reason(thief.read_log(size, |_| ()).await), Reason::Acl);
-    let seen = cluster.at(1).seal(say("still watched")).unwrap();
+    let seen = cluster.at(1).seal(message_params("still watched")).unwrap();
     cluster.at(1).sign(&seen).await.unwrap();
-    watcher.until(|told| told.iter().any(|request| request.request_id == seen.request_id())).await;
+    watcher.until(|reported| reported.iter().any(|request| request.request_id == seen.request_id())).await;
 
     // Removing the client ends its watch stream, and its calls are rejected.
     let roster = std::fs::read_to_string(cluster.dir.path().join("policy/roster.toml")).unwrap();
     let entry = entry_of(&roster, "reader");
-    let (diff, proposed) = desk.change(4, "roster.toml", &entry, "");
-    assert_eq!(words(&diff), ["reader: the client is removed (tenant acme, groups none)"]);
+    let (diff, proposed) = admin_dir.change(4, "roster.toml", &entry, "");
+    assert_eq!(diff_lines(&diff), ["reader: the client is removed (tenant acme, groups none)"]);
     assert_eq!((&diff["at_once"], &proposed["state"]), (&true.into(), &"active".into()), "{proposed}");
-    assert_eq!(reason(watcher.ended().await), Reason::UnknownClient);
-    active(&cluster, 4).await;
+    assert_eq!(reason(watcher.wait_closed().await), Reason::UnknownClient);
+    wait_active(&cluster, 4).await;
     assert_eq!(reason(thief.policy().await), Reason::UnknownClient);
 
     // A client that may freeze and veto loses its other rights immediately. Its full removal is time-locked, and it
@@ -114,23 +114,23 @@ async fn stolen_client_or_auditor_credentials_are_revoked_immediately() {
     let stop = "@id(\"stop-payouts-2\")\nforbid (principal == Client::\"payouts-2\", action, resource)\n\
                 unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };\n\n@id(\"raw\")";
     let stolen = cluster.client("payouts-2");
-    sign(&stolen, say("before")).await.unwrap();
-    let (_, proposed) = desk.change(5, "policy.cedar", "@id(\"raw\")", stop);
+    sign(&stolen, message_params("before")).await.unwrap();
+    let (_, proposed) = admin_dir.change(5, "policy.cedar", "@id(\"raw\")", stop);
     assert_eq!(proposed["state"], "active", "{proposed}");
-    active(&cluster, 5).await;
-    assert_eq!(reason(sign(&stolen, say("after")).await), Reason::PolicyDenied);
+    wait_active(&cluster, 5).await;
+    assert_eq!(reason(sign(&stolen, message_params("after")).await), Reason::PolicyDenied);
     let roster = std::fs::read_to_string(cluster.dir.path().join("policy/roster.toml")).unwrap();
     let entry = entry_of(&roster, "payouts-2");
     let keys = entry.lines().find(|line| line.starts_with("tls_spki_sha256")).unwrap();
-    let (diff, proposed) = desk.change(6, "roster.toml", keys, "tls_spki_sha256 = []");
+    let (diff, proposed) = admin_dir.change(6, "roster.toml", keys, "tls_spki_sha256 = []");
     assert_eq!((&diff["at_once"], &proposed["state"]), (&false.into(), &"waiting".into()), "{proposed}");
     assert_eq!(diff["split"]["stop"][0]["client"], "payouts-2");
     let name = stolen.policy_history().await.unwrap().into_iter().find(|p| p.name.version == 6).unwrap().name;
-    let veto = stolen.seal(tally_client::Order::veto_policy(name).unwrap()).unwrap();
+    let veto = stolen.seal(tally_client::RequestParams::veto_policy(name).unwrap()).unwrap();
     assert_eq!(reason(stolen.veto(&veto).await), Reason::PolicyDenied);
-    active(&cluster, 6).await;
+    wait_active(&cluster, 6).await;
     assert_eq!(reason(stolen.policy().await), Reason::UnknownClient);
     // The audit logs record all of this and pass verification.
-    desk.tally("audit export --out logs");
-    desk.tally("audit verify logs --bundle first.bundle");
+    admin_dir.tally("audit export --out logs");
+    admin_dir.tally("audit verify logs --bundle first.bundle");
 }

@@ -2,9 +2,9 @@
 //! killed at random. The total signed must never exceed the limit. Afterwards, the unreserved budget must still be
 //! usable.
 
-use crate::harness::cluster::{Cluster, Makeup, TENANT};
+use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
 use crate::harness::orders::*;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use crate::presignatures::permit_refresh;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tally_audit::event::{Event, What};
-use tally_client::{Client, LimitInfo, Order, RequestState, together};
+use tally_audit::event::{Event, EventBody};
+use tally_client::{Client, LimitInfo, RequestParams, RequestState, together};
 use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{Interval, KeyName, KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 use tokio::sync::RwLock;
@@ -29,26 +29,26 @@ const LIMIT_PER_SECOND: u128 = 60;
 
 /// The demand on the hot key, as a multiple of the limit. The demand on the cold key is under a third of the limit, so
 /// its bucket has budget left even with the maximum of three reservations per request.
-const TIMES: u128 = 10;
+const DEMAND_FACTOR: u128 = 10;
 
 /// A caller's timeout for one request.
-const PATIENCE: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The largest [`Calm::overtime_factor`]. Callers ask for up to 64 USDC, and the policy permits up to 1,000.
+/// The largest [`StopCondition::overtime_factor`]. Callers ask for up to 64 USDC, and the policy permits up to 1,000.
 const OVERTIME_FACTOR_MAX: u64 = 15;
 
 const MICRO: u128 = 1_000_000;
 
 /// The key and amount of each request, in whole USDC.
-type Asked = Mutex<BTreeMap<RequestId, (KeyName, u128)>>;
+type RequestAmounts = Mutex<BTreeMap<RequestId, (KeyName, u128)>>;
 
 /// How many times more than `TIMES` is asked before the storm gives up waiting for the limit to refuse a request.
-const GIVE_UP: u128 = 20;
+const GIVE_UP_FACTOR: u128 = 20;
 
 /// The condition that ends the storm: its time is up, enough was requested, and the limit has denied a request. Time
 /// alone is not enough, because a busy machine is slow.
-struct Calm {
-    asked: Asked,
+struct StopCondition {
+    requested: RequestAmounts,
     hot: KeyName,
     enough: u128,
     until: Instant,
@@ -61,14 +61,14 @@ struct Calm {
     calls: RwLock<()>,
 }
 
-impl Calm {
-    fn has_come(&self) -> bool {
+impl StopCondition {
+    fn is_met(&self) -> bool {
         if Instant::now() < self.until {
             return false;
         }
-        let asked = sum(&self.asked.lock().unwrap(), &self.hot);
-        let is_reached = self.refused.load(Ordering::Relaxed) > 0 || asked >= GIVE_UP * self.enough;
-        is_reached && asked >= self.enough
+        let requested = sum(&self.requested.lock().unwrap(), &self.hot);
+        let is_reached = self.refused.load(Ordering::Relaxed) > 0 || requested >= GIVE_UP_FACTOR * self.enough;
+        is_reached && requested >= self.enough
     }
 
     /// The amount of a request, in whole USDC.
@@ -77,19 +77,19 @@ impl Calm {
         u128::from((5 + number * 37 % 60) * factor)
     }
 
-    /// Records a request, unless the total requested with its key would exceed `most`.
-    fn ask(&self, request: RequestId, name: &KeyName, whole: u128, most: u128) -> bool {
-        let mut asked = self.asked.lock().unwrap();
-        let fits = sum(&asked, name) + whole <= most;
+    /// Records a request, unless the total requested with its key would exceed `max_total`.
+    fn record_request(&self, request: RequestId, name: &KeyName, whole: u128, max_total: u128) -> bool {
+        let mut requested = self.requested.lock().unwrap();
+        let fits = sum(&requested, name) + whole <= max_total;
         if fits {
-            asked.insert(request, (name.clone(), whole));
+            requested.insert(request, (name.clone(), whole));
         }
         fits
     }
 }
 
-fn sum(asked: &BTreeMap<RequestId, (KeyName, u128)>, key: &KeyName) -> u128 {
-    asked.values().filter(|(name, _)| name == key).map(|(_, whole)| whole).sum()
+fn sum(requested: &BTreeMap<RequestId, (KeyName, u128)>, key: &KeyName) -> u128 {
+    requested.values().filter(|(name, _)| name == key).map(|(_, whole)| whole).sum()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -101,12 +101,12 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
     let text = format!(
         "[[limit]]\nid = \"key-usdc-day\"\nasset = \"USDC\"\nmax = \"{limit}\"\nper = \"24h\"\nby = [\"key\"]\n"
     );
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(&text) });
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(&text) });
     permit_refresh(&cluster);
-    cluster.presign();
+    cluster.enable_presignatures();
     cluster.production_timings();
     (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.client("payouts-1");
     let (hot, cold) = (key("hot"), key("cold"));
     for name in [&hot, &cold] {
@@ -115,14 +115,14 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
             threshold: Threshold::new(2, 3).unwrap(),
             purpose: Purpose::Transaction,
         };
-        client.create_key(&client.seal(Order::create_key(name.clone(), spec)).unwrap()).await.unwrap();
+        client.create_key(&client.seal(RequestParams::create_key(name.clone(), spec)).unwrap()).await.unwrap();
     }
 
     let until = Instant::now() + Duration::from_secs(seconds);
-    let calm = Arc::new(Calm {
-        asked: Asked::default(),
+    let stop_condition = Arc::new(StopCondition {
+        requested: RequestAmounts::default(),
         hot: hot.clone(),
-        enough: TIMES * limit,
+        enough: DEMAND_FACTOR * limit,
         until,
         overtime_factor: (seconds / SECONDS).clamp(1, OVERTIME_FACTOR_MAX),
         refused: AtomicU64::new(0),
@@ -132,48 +132,48 @@ async fn request_storm_stays_within_the_limit_and_leaves_the_remaining_budget_us
     let numbers = Arc::new(AtomicU64::new(0));
     for caller in 0..CALLERS {
         let client = cluster.client("payouts-1").rotated(usize::try_from(caller % 3).unwrap());
-        let (name, most) = if caller % 8 == 0 { (cold.clone(), limit * 3 / 10) } else { (hot.clone(), u128::MAX) };
-        let (calm, numbers) = (calm.clone(), numbers.clone());
-        callers.spawn(async move { call(&client, &name, most, &numbers, &calm).await });
+        let (name, max_total) = if caller % 8 == 0 { (cold.clone(), limit * 3 / 10) } else { (hot.clone(), u128::MAX) };
+        let (stop_condition, numbers) = (stop_condition.clone(), numbers.clone());
+        callers.spawn(async move { call(&client, &name, max_total, &numbers, &stop_condition).await });
     }
-    rage(&mut cluster, StdRng::seed_from_u64(seed), &calm).await;
+    inject_faults(&mut cluster, StdRng::seed_from_u64(seed), &stop_condition).await;
     callers.join_all().await;
-    let asked = calm.asked.lock().unwrap().clone();
-    assert!(calm.refused.load(Ordering::Relaxed) > 0, "the limit was never reached");
+    let requested = stop_condition.requested.lock().unwrap().clone();
+    assert!(stop_condition.refused.load(Ordering::Relaxed) > 0, "the limit was never reached");
 
     for name in [&hot, &cold] {
-        let signed = signed(&cluster, &asked, name).await;
+        let signed = signed_total(&cluster, &requested, name).await;
         assert!(signed > 0 && signed <= limit, "{signed} of {limit} signed with {name}");
-        println!("{name}: {signed} of {limit} signed, {} requests", asked.len());
+        println!("{name}: {signed} of {limit} signed, {} requests", requested.len());
     }
-    let rest = take_the_rest(&cluster, &cold).await;
+    let rest = exhaust_budget(&cluster, &cold).await;
     println!("cold: {rest:?} of what was left");
-    let released = released(&cluster, &asked).await;
+    let released = released_totals(&cluster, &requested).await;
     assert!(released[&hot] <= limit, "{released:?}");
     assert!(released[&cold] + rest.iter().sum::<u128>() / MICRO <= limit, "{released:?} and {rest:?}");
 }
 
-/// Sends requests one at a time until the storm ends or `most` has been requested with this key.
-async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, calm: &Calm) {
-    while !calm.has_come() {
+/// Sends requests one at a time until the storm ends or `max_total` has been requested with this key.
+async fn call(client: &Client, name: &KeyName, max_total: u128, numbers: &AtomicU64, stop_condition: &StopCondition) {
+    while !stop_condition.is_met() {
         let number = numbers.fetch_add(1, Ordering::Relaxed);
-        let whole = calm.amount(name, number);
-        let intent = client.seal(Order::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
-        if !calm.ask(intent.request_id(), name, whole, most) {
+        let whole = stop_condition.amount(name, number);
+        let intent = client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, number, whole * MICRO))).unwrap();
+        if !stop_condition.record_request(intent.request_id(), name, whole, max_total) {
             break;
         }
         loop {
-            let _calling = calm.calls.read().await;
-            match tokio::time::timeout(PATIENCE, client.sign(&intent)).await {
+            let _calling = stop_condition.calls.read().await;
+            match tokio::time::timeout(REQUEST_TIMEOUT, client.sign(&intent)).await {
                 Ok(Ok(_)) => break,
                 Ok(Err(e)) if e.refused().is_some_and(|r| r.reason == Reason::VelocityLimit) => {
-                    calm.refused.fetch_add(1, Ordering::Relaxed);
+                    stop_condition.refused.fetch_add(1, Ordering::Relaxed);
                     break;
                 }
                 // The node is unreachable or overloaded, or the outcome is unknown. The cold key retries the same
                 // request. The hot key has enough demand without retries, and the test collects the outcomes at the
                 // end.
-                _ if most == u128::MAX || calm.has_come() => break,
+                _ if max_total == u128::MAX || stop_condition.is_met() => break,
                 _ => {}
             }
         }
@@ -185,28 +185,28 @@ async fn call(client: &Client, name: &KeyName, most: u128, numbers: &AtomicU64, 
 ///
 /// Each kill of a signer may interrupt checks, and a long storm would reach the bound on those. So the keys are refreshed
 /// just before it, as an operator would have to.
-async fn rage(cluster: &mut Cluster, mut rng: StdRng, calm: &Calm) {
+async fn inject_faults(cluster: &mut Cluster, mut rng: StdRng, stop_condition: &StopCondition) {
     let mut kills = [0; 5];
-    while !calm.has_come() {
+    while !stop_condition.is_met() {
         let victims: BTreeSet<usize> = (0..rng.random_range(1..=3)).map(|_| rng.random_range(0..5)).collect();
         let pause = Duration::from_millis(rng.random_range(100..1_200));
         if rng.random_bool(0.6) {
-            victims.iter().for_each(|i| cluster.freeze(*i, true));
+            victims.iter().for_each(|i| cluster.set_paused(*i, true));
             tokio::time::sleep(pause).await;
-            victims.iter().for_each(|i| cluster.freeze(*i, false));
+            victims.iter().for_each(|i| cluster.set_paused(*i, false));
         } else {
             victims.iter().for_each(|i| cluster.kill(*i));
             tokio::time::sleep(pause).await;
             for i in victims {
                 cluster.launch(i, &[]);
-                cluster.serving(i).await;
+                cluster.wait_serving(i).await;
                 kills[i] += 1;
             }
             if kills[..3].contains(&(INTERRUPTIONS_MAX - 1)) {
                 // A refresh runs at low priority, and the callers overload the machine on purpose.
-                let _paused = calm.calls.write().await;
-                cluster.printed(0, "tally key refresh hot");
-                cluster.printed(0, "tally key refresh cold");
+                let _paused = stop_condition.calls.write().await;
+                cluster.run_text(0, "tally key refresh hot");
+                cluster.run_text(0, "tally key refresh cold");
                 kills = [0; 5];
             }
         }
@@ -215,38 +215,38 @@ async fn rage(cluster: &mut Cluster, mut rng: StdRng, calm: &Calm) {
 }
 
 /// The total signed with a key, according to the nodes' results.
-async fn signed(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)>, name: &KeyName) -> u128 {
+async fn signed_total(cluster: &Cluster, requested: &BTreeMap<RequestId, (KeyName, u128)>, name: &KeyName) -> u128 {
     let mut done = BTreeSet::new();
     for i in 0..3 {
         let client = cluster.at(i);
         let mut page = None;
         loop {
-            let answer = client.requests(200, page.as_deref()).await.unwrap();
-            let completed = answer.requests.iter().filter(|r| matches!(r.state, RequestState::Completed(_)));
+            let response = client.requests(200, page.as_deref()).await.unwrap();
+            let completed = response.requests.iter().filter(|r| matches!(r.state, RequestState::Completed(_)));
             done.extend(completed.map(|r| r.request_id));
-            page = answer.next;
+            page = response.next;
             if page.is_none() {
                 break;
             }
         }
     }
-    done.iter().filter_map(|id| asked.get(id)).filter(|(n, _)| n == name).map(|(_, whole)| whole).sum()
+    done.iter().filter_map(|id| requested.get(id)).filter(|(n, _)| n == name).map(|(_, whole)| whole).sum()
 }
 
 /// The total per key for which any node released a partial signature, according to the audit logs. It is an upper bound
 /// on the amount signed.
-async fn released(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)>) -> BTreeMap<KeyName, u128> {
+async fn released_totals(cluster: &Cluster, requested: &BTreeMap<RequestId, (KeyName, u128)>) -> BTreeMap<KeyName, u128> {
     let mut requests = BTreeSet::new();
-    for log in logs_of(cluster).await {
-        for leaf in &log.entries {
-            if let What::Released { tenant, request_id, .. } = Event::from_leaf(leaf).unwrap().what {
+    for log in export_logs(cluster).await {
+        for entry in &log.entries {
+            if let EventBody::Released { tenant, request_id, .. } = Event::from_entry(entry).unwrap().body {
                 assert_eq!(tenant.as_str(), TENANT);
                 requests.insert(request_id);
             }
         }
     }
     let mut sums = BTreeMap::from([(key("hot"), 0), (key("cold"), 0)]);
-    for (name, whole) in requests.iter().filter_map(|id| asked.get(id)) {
+    for (name, whole) in requests.iter().filter_map(|id| requested.get(id)) {
         *sums.get_mut(name).unwrap() += whole;
     }
     sums
@@ -254,7 +254,7 @@ async fn released(cluster: &Cluster, asked: &BTreeMap<RequestId, (KeyName, u128)
 
 /// Requests all unreserved budget of a key's limit bucket. Uses as few requests as the policy and the number of ranges
 /// per reservation allow. Returns the amounts signed, in millionths.
-async fn take_the_rest(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
+async fn exhaust_budget(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
     let client = cluster.client("payouts-1");
     let mut taken = Vec::new();
     for nonce in 1_000_000.. {
@@ -263,7 +263,7 @@ async fn take_the_rest(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
         if micro == 0 {
             break;
         }
-        let intent = client.seal(Order::sign_evm(name.clone(), "eip155:1", usdc(1, nonce, micro))).unwrap();
+        let intent = client.seal(RequestParams::sign_evm(name.clone(), "eip155:1", usdc(1, nonce, micro))).unwrap();
         client.sign(&intent).await.expect("what nobody has taken can be had");
         taken.push(micro);
         assert!(taken.len() < 100, "the line never ends");
@@ -273,11 +273,11 @@ async fn take_the_rest(cluster: &Cluster, name: &KeyName) -> Vec<u128> {
 }
 
 async fn limit_of(cluster: &Cluster) -> LimitInfo {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for i in 0..cluster.nodes.len() {
-        answers.push(cluster.at(i).limits().await.unwrap());
+        responses.push(cluster.at(i).limits().await.unwrap());
     }
-    together(&answers).remove(0)
+    together(&responses).remove(0)
 }
 
 /// The sizes of the ranges that no node has reserved, largest first.
@@ -286,9 +286,9 @@ fn gaps(limit: &LimitInfo, name: &KeyName) -> Vec<u128> {
     assert!(!line.more);
     let mut free_from = 0;
     let mut gaps = Vec::new();
-    for (piece, _) in &line.taken {
-        gaps.extend(Interval::new(free_from, piece.from()).map(Interval::units));
-        free_from = piece.to();
+    for (range, _) in &line.taken {
+        gaps.extend(Interval::new(free_from, range.from()).map(Interval::units));
+        free_from = range.to();
     }
     gaps.extend(Interval::new(free_from, limit.max).map(Interval::units));
     gaps.sort_unstable_by(|a, b| b.cmp(a));

@@ -4,15 +4,15 @@
 
 mod asks;
 
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
-use crate::harness::vault::verified;
+use crate::harness::vault::verify_audit_logs;
 use crate::harness::{admins, raw};
-use Gets::{Answer, NotThere, Nothing, Refusal, Theirs};
-use asks::{Of, things};
+use Expected::{ClusterData, NotFound, NoAcmeData, Refusal, AcmeData};
+use asks::{Objects, create_objects};
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_client::{Client, Order, RequestState};
+use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::dsse::SigningKey;
 use tally_domain::{HsmScheme, Purpose, Reason, RequestId};
 use tally_proto::v1;
@@ -31,64 +31,64 @@ const MARKER: RequestId = RequestId([0xee; 16]);
 
 /// The expected response when a caller asks about acme's objects. Each object has `acme` in or next to its name.
 #[derive(Debug, Clone, Copy)]
-enum Gets {
+enum Expected {
     /// A response that names acme's objects.
-    Theirs,
+    AcmeData,
     /// A successful response without any of acme's objects.
-    Nothing,
+    NoAcmeData,
     /// A response about the cluster, which everyone may see.
-    Answer,
+    ClusterData,
     /// This error, whichever object is requested.
     Refusal(Reason),
     /// This error, identical to the response for a nonexistent object.
-    NotThere(Reason),
+    NotFound(Reason),
 }
 
-const NO_RULE: Gets = Refusal(Reason::PolicyDenied);
-const NO_KEY: Gets = NotThere(Reason::KeyNotFound);
-const NO_DOMAIN: Gets = NotThere(Reason::DomainNotFound);
-const NO_REQUEST: Gets = NotThere(Reason::RequestNotFound);
-const NO_NODE: Gets = Refusal(Reason::UnknownNode);
+const NO_RULE: Expected = Refusal(Reason::PolicyDenied);
+const NO_KEY: Expected = NotFound(Reason::KeyNotFound);
+const NO_DOMAIN: Expected = NotFound(Reason::DomainNotFound);
+const NO_REQUEST: Expected = NotFound(Reason::RequestNotFound);
+const NO_NODE: Expected = Refusal(Reason::UnknownNode);
 /// Tenants share one key namespace. Only a client that may create keys learns that a name is taken.
-const TAKEN: Gets = Refusal(Reason::KeyExists);
-const NO_NAME: Gets = NotThere(Reason::PolicyDenied);
+const NAME_TAKEN: Expected = Refusal(Reason::KeyExists);
+const NO_NAME: Expected = NotFound(Reason::PolicyDenied);
 
 /// Each method, with the expected response for another tenant's client, a same-tenant client in no group, and another
 /// tenant's auditor.
-const TABLE: [(&str, [Gets; 3]); 90] = [
+const TABLE: [(&str, [Expected; 3]); 90] = [
     ("SigningService/Sign", [NO_KEY, NO_RULE, NO_KEY]),
     ("SigningService/BatchSign", [NO_KEY, NO_RULE, NO_KEY]),
-    ("SigningService/GetRequest", [NO_REQUEST, Theirs, NO_REQUEST]),
-    ("SigningService/ListRequests", [Nothing, Theirs, Nothing]),
-    ("SigningService/CancelRequest", [NO_KEY, Theirs, NO_KEY]),
-    ("SigningService/WatchRequests", [Nothing, Theirs, Nothing]),
+    ("SigningService/GetRequest", [NO_REQUEST, AcmeData, NO_REQUEST]),
+    ("SigningService/ListRequests", [NoAcmeData, AcmeData, NoAcmeData]),
+    ("SigningService/CancelRequest", [NO_KEY, AcmeData, NO_KEY]),
+    ("SigningService/WatchRequests", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ContentService/PutContent", [Refusal(Reason::Oversized); 3]),
-    ("ApprovalService/ListPending", [Nothing, Theirs, Nothing]),
-    ("ApprovalService/GetSummary", [NO_REQUEST, Theirs, NO_REQUEST]),
-    ("ApprovalService/SubmitApproval", [NO_REQUEST, Theirs, NO_REQUEST]),
-    ("ActivityService/SearchRequests", [Nothing, Theirs, Nothing]),
-    ("ActivityService/ExportRequests", [Nothing, Theirs, Nothing]),
-    ("ActivityService/GetReport", [Nothing, Theirs, Nothing]),
+    ("ApprovalService/ListPending", [NoAcmeData, AcmeData, NoAcmeData]),
+    ("ApprovalService/GetSummary", [NO_REQUEST, AcmeData, NO_REQUEST]),
+    ("ApprovalService/SubmitApproval", [NO_REQUEST, AcmeData, NO_REQUEST]),
+    ("ActivityService/SearchRequests", [NoAcmeData, AcmeData, NoAcmeData]),
+    ("ActivityService/ExportRequests", [NoAcmeData, AcmeData, NoAcmeData]),
+    ("ActivityService/GetReport", [NoAcmeData, AcmeData, NoAcmeData]),
     ("ActivityService/ReportOutcome", [NO_REQUEST; 3]),
-    ("KeyService/CreateKey", [TAKEN, NO_NAME, NO_NAME]),
+    ("KeyService/CreateKey", [NAME_TAKEN, NO_NAME, NO_NAME]),
     ("KeyService/ChangeShares", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyService/RetireKey", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyService/DestroyKey", [NO_KEY, Refusal(Reason::KeyNotRetired), NO_KEY]),
-    ("KeyService/GetKey", [NO_KEY, Theirs, Theirs]),
-    ("KeyService/ListKeys", [Nothing, Theirs, Theirs]),
-    ("KeyService/DeriveKey", [NO_KEY, Answer, Answer]),
+    ("KeyService/GetKey", [NO_KEY, AcmeData, AcmeData]),
+    ("KeyService/ListKeys", [NoAcmeData, AcmeData, AcmeData]),
+    ("KeyService/DeriveKey", [NO_KEY, ClusterData, ClusterData]),
     ("KeyWrapService/GenerateDataKey", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyWrapService/Wrap", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyWrapService/Unwrap", [NO_KEY, NO_RULE, NO_KEY]),
     ("KeyWrapService/Rewrap", [NO_KEY, NO_RULE, NO_KEY]),
-    ("KeyWrapService/CreateKek", [TAKEN, NO_NAME, NO_NAME]),
+    ("KeyWrapService/CreateKek", [NAME_TAKEN, NO_NAME, NO_NAME]),
     ("KeyWrapService/ChangeKek", [NO_KEY, NO_RULE, NO_KEY]),
-    ("KeyWrapService/GetKek", [NO_KEY, Theirs, Theirs]),
-    ("KeyWrapService/ListKeks", [Nothing, Theirs, Theirs]),
-    ("TokenService/CreateDomain", [TAKEN, NO_NAME, NO_NAME]),
+    ("KeyWrapService/GetKek", [NO_KEY, AcmeData, AcmeData]),
+    ("KeyWrapService/ListKeks", [NoAcmeData, AcmeData, AcmeData]),
+    ("TokenService/CreateDomain", [NAME_TAKEN, NO_NAME, NO_NAME]),
     ("TokenService/ChangeDomain", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
-    ("TokenService/GetDomain", [NO_DOMAIN, Theirs, Theirs]),
-    ("TokenService/ListDomains", [Nothing, Theirs, Theirs]),
+    ("TokenService/GetDomain", [NO_DOMAIN, AcmeData, AcmeData]),
+    ("TokenService/ListDomains", [NoAcmeData, AcmeData, AcmeData]),
     ("TokenService/Tokenize", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/Reveal", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("TokenService/Search", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
@@ -100,22 +100,22 @@ const TABLE: [(&str, [Gets; 3]); 90] = [
     ("TokenService/BatchReveal", [NO_DOMAIN, NO_RULE, NO_DOMAIN]),
     ("FreezeService/Freeze", [NO_KEY, NO_RULE, NO_KEY]),
     ("FreezeService/Unfreeze", [NO_KEY, NO_RULE, NO_KEY]),
-    ("FreezeService/ListFreezes", [Nothing, Theirs, Theirs]),
-    ("PolicyService/GetActive", [Answer, Answer, Answer]),
+    ("FreezeService/ListFreezes", [NoAcmeData, AcmeData, AcmeData]),
+    ("PolicyService/GetActive", [ClusterData, ClusterData, ClusterData]),
     ("PolicyService/Propose", [Refusal(Reason::BundleInvalid); 3]),
     ("PolicyService/Activate", [Refusal(Reason::BundleNotFound); 3]),
     ("PolicyService/Veto", [Refusal(Reason::BundleNotFound), NO_RULE, NO_RULE]),
-    ("PolicyService/History", [Answer, Answer, Answer]),
+    ("PolicyService/History", [ClusterData, ClusterData, ClusterData]),
     ("PolicyService/Simulate", [NO_KEY, NO_RULE, NO_KEY]),
-    ("PolicyService/Explain", [NO_REQUEST, Answer, NO_REQUEST]),
+    ("PolicyService/Explain", [NO_REQUEST, ClusterData, NO_REQUEST]),
     ("PolicyService/Replay", [Refusal(Reason::Acl), Refusal(Reason::Acl), Refusal(Reason::BundleInvalid)]),
-    ("LimitService/GetLimits", [Nothing, Theirs, Theirs]),
-    ("AuditService/ReadEntries", [Refusal(Reason::Acl), Refusal(Reason::Acl), Theirs]),
-    ("AuditService/GetCheckpoint", [Refusal(Reason::Acl), Refusal(Reason::Acl), Answer]),
-    ("AuditService/ReadEvents", [Refusal(Reason::Acl), Refusal(Reason::Acl), Theirs]),
-    ("NodeService/GetStatus", [Nothing, Theirs, Theirs]),
-    ("NodeService/ListPeers", [Answer, Answer, Answer]),
-    ("NodeService/GetBackups", [Answer, Answer, Answer]),
+    ("LimitService/GetLimits", [NoAcmeData, AcmeData, AcmeData]),
+    ("AuditService/ReadEntries", [Refusal(Reason::Acl), Refusal(Reason::Acl), AcmeData]),
+    ("AuditService/GetCheckpoint", [Refusal(Reason::Acl), Refusal(Reason::Acl), ClusterData]),
+    ("AuditService/ReadEvents", [Refusal(Reason::Acl), Refusal(Reason::Acl), AcmeData]),
+    ("NodeService/GetStatus", [NoAcmeData, AcmeData, AcmeData]),
+    ("NodeService/ListPeers", [ClusterData, ClusterData, ClusterData]),
+    ("NodeService/GetBackups", [ClusterData, ClusterData, ClusterData]),
     ("ReplicaService/CommitSteps", [NO_NODE; 3]),
     ("PeerService/Greet", [NO_NODE; 3]),
     ("PeerService/ProposeSign", [NO_NODE; 3]),
@@ -174,7 +174,7 @@ struct Caller {
 }
 
 impl Caller {
-    async fn of(cluster: &Cluster, id: &str) -> Self {
+    async fn objects(cluster: &Cluster, id: &str) -> Self {
         let mut channels = Vec::new();
         for node in 0..cluster.nodes.len() {
             channels.push(raw::connect(cluster, node, &cluster.clients[id].tls).await.unwrap());
@@ -183,21 +183,21 @@ impl Caller {
     }
 
     /// Returns the response or the full error as text, and the raw response bytes.
-    async fn hears(&self, node: usize, method: &str, message: Vec<u8>, gets: Gets) -> (String, Vec<u8>) {
-        let is_enough = |answer: &[u8]| match gets {
-            Theirs => names_acme(answer),
-            _ => method.ends_with("WatchRequests") && answer.windows(MARKER.0.len()).any(|part| part == MARKER.0),
+    async fn response_to(&self, node: usize, method: &str, message: Vec<u8>, gets: Expected) -> (String, Vec<u8>) {
+        let is_enough = |response: &[u8]| match gets {
+            AcmeData => mentions_acme(response),
+            _ => method.ends_with("WatchRequests") && response.windows(MARKER.0.len()).any(|part| part == MARKER.0),
         };
-        match raw::ask(&self.channels[node], &format!("/tally.v1.{method}"), message, is_enough).await {
-            Ok(answer) if method.ends_with("BatchSign") => {
-                let mut signed = v1::BatchSignResponse::decode(answer.as_slice()).unwrap();
+        match raw::call_method(&self.channels[node], &format!("/tally.v1.{method}"), message, is_enough).await {
+            Ok(response) if method.ends_with("BatchSign") => {
+                let mut signed = v1::BatchSignResponse::decode(response.as_slice()).unwrap();
                 if let Some(Outcome::Failure(failure)) = &mut signed.outcome {
                     // The metadata is unordered.
                     failure.metadata.sort_by(|a, b| a.name.cmp(&b.name));
                 }
-                (format!("answer {signed:?}"), answer)
+                (format!("answer {signed:?}"), response)
             }
-            Ok(answer) => (format!("answer {}", answer.escape_ascii()), answer),
+            Ok(response) => (format!("answer {}", response.escape_ascii()), response),
             Err(status) => {
                 let info = status.get_details_error_info().unwrap_or_else(|| panic!("{method}: {status:?}"));
                 let facts: BTreeMap<_, _> = info.metadata.into_iter().collect();
@@ -207,33 +207,33 @@ impl Caller {
     }
 
     /// Checks the responses about acme's objects against the table. Returns the mismatches.
-    async fn gets(&self, node: usize, method: &str, gets: Gets, (theirs, none): (&Of, &Of)) -> Vec<String> {
+    async fn check_responses(&self, node: usize, method: &str, gets: Expected, (theirs, none): (&Objects, &Objects)) -> Vec<String> {
         let mut wrong = Vec::new();
-        for (nth, message) in self.asks(method, theirs).into_iter().enumerate() {
-            let (said, answer) = self.hears(node, method, message, gets).await;
+        for (nth, message) in self.requests_for(method, theirs).into_iter().enumerate() {
+            let (reported, response) = self.response_to(node, method, message, gets).await;
             let fits = match gets {
-                Theirs => names_acme(&answer),
-                Nothing => said.starts_with("answer") && !names_acme(&answer),
-                Answer => said.starts_with("answer"),
-                Refusal(reason) => said.contains(reason.as_str()),
-                NotThere(reason) => {
-                    let of_none = self.asks(method, none).swap_remove(nth);
+                AcmeData => mentions_acme(&response),
+                NoAcmeData => reported.starts_with("answer") && !mentions_acme(&response),
+                ClusterData => reported.starts_with("answer"),
+                Refusal(reason) => reported.contains(reason.as_str()),
+                NotFound(reason) => {
+                    let of_none = self.requests_for(method, none).swap_remove(nth);
                     // A witness returns `NOT_A_SIGNER` for every key.
-                    let says = said.contains(reason.as_str()) || node == WITNESS && said.contains("NOT_A_SIGNER");
-                    says && said == self.hears(node, method, of_none, gets).await.0
+                    let expected_text = reported.contains(reason.as_str()) || node == WITNESS && reported.contains("NOT_A_SIGNER");
+                    expected_text && reported == self.response_to(node, method, of_none, gets).await.0
                 }
             };
             if !fits {
-                let who = &self.client.profile().client;
-                wrong.push(format!("{method} ({nth}) by {who} at node {node} must get {gets:?}: {said}"));
+                let caller = &self.client.profile().client;
+                wrong.push(format!("{method} ({nth}) by {caller} at node {node} must get {gets:?}: {reported}"));
             }
         }
         wrong
     }
 }
 
-fn names_acme(answer: &[u8]) -> bool {
-    answer.windows(4).any(|part| part == b"acme")
+fn mentions_acme(response: &[u8]) -> bool {
+    response.windows(4).any(|part| part == b"acme")
 }
 
 /// Every gRPC method in the proto descriptors.
@@ -249,61 +249,61 @@ fn methods() -> Vec<String> {
 
 /// Two signers and a witness; `payouts-2` may do with its tenant's things what `payouts-1` may with acme's.
 async fn cluster() -> Cluster {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 2, witnesses: 1, limits: Some(LIMITS) });
-    cluster.of_tenant("payouts-2", "other", r#"["payouts", "operators"]"#);
-    cluster.of_tenant("audit-2", "other", r#"["auditors"]"#);
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 2, witnesses: 1, limits: Some(LIMITS) });
+    cluster.set_client_tenant("payouts-2", "other", r#"["payouts", "operators"]"#);
+    cluster.set_client_tenant("audit-2", "other", r#"["auditors"]"#);
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     cluster
 }
 
-fn pays(key_name: &str, whole: u128) -> Order {
-    Order::sign_evm(key(key_name), "eip155:1", usdc(1, 0, whole * 1_000_000))
+fn payment(key_name: &str, whole: u128) -> RequestParams {
+    RequestParams::sign_evm(key(key_name), "eip155:1", usdc(1, 0, whole * 1_000_000))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_method_enforces_tenant_isolation() {
-    let told: Vec<_> = TABLE.iter().map(|(method, _)| (*method).to_owned()).collect();
-    assert_eq!(methods().iter().find(|method| !told.contains(method)), None, "who may call it?");
+    let reported: Vec<_> = TABLE.iter().map(|(method, _)| (*method).to_owned()).collect();
+    assert_eq!(methods().iter().find(|method| !reported.contains(method)), None, "who may call it?");
     let cluster = cluster().await;
     let owner = cluster.client("payouts-1");
-    let of = things(&owner).await;
-    let none = of.nothing();
-    let marker = sign(&cluster.as_at("payouts-2", 0), say("marker").request_id(MARKER)).await;
+    let of = create_objects(&owner).await;
+    let none = of.nonexistent();
+    let marker = sign(&cluster.client_at("payouts-2", 0), message_params("marker").request_id(MARKER)).await;
     assert_eq!(reason(marker), Reason::KeyNotFound);
     let callers = [
-        Caller::of(&cluster, "payouts-2").await,
-        Caller::of(&cluster, "reader").await,
-        Caller::of(&cluster, "audit-2").await,
+        Caller::objects(&cluster, "payouts-2").await,
+        Caller::objects(&cluster, "reader").await,
+        Caller::objects(&cluster, "audit-2").await,
     ];
     let mut wrong = Vec::new();
     // Run the list methods first. Later, each caller has its own denied requests, which name acme's objects.
-    let (lists, others): (Vec<_>, Vec<_>) = TABLE.into_iter().partition(|(_, row)| matches!(row[0], Nothing));
+    let (lists, others): (Vec<_>, Vec<_>) = TABLE.into_iter().partition(|(_, row)| matches!(row[0], NoAcmeData));
     for (method, row) in lists.into_iter().chain(others) {
         for (caller, gets) in callers.iter().zip(row) {
-            wrong.extend(caller.gets(0, method, gets, (&of, &none)).await);
+            wrong.extend(caller.check_responses(0, method, gets, (&of, &none)).await);
         }
         // The object must also look nonexistent on a node other than its home node, and on the witness.
-        if let NotThere(_) = row[0] {
+        if let NotFound(_) = row[0] {
             for node in [1, WITNESS] {
-                wrong.extend(callers[0].gets(node, method, row[0], (&of, &none)).await);
+                wrong.extend(callers[0].check_responses(node, method, row[0], (&of, &none)).await);
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let [stranger, reader, auditor] = callers.each_ref().map(|caller| &caller.client);
-    signatures_of_messages_are_for_who_asked(&owner, reader, of.request).await;
-    what_others_have_taken_is_not_measured(&cluster, stranger, reader, auditor).await;
+    only_the_requester_sees_message_signatures(&owner, reader, of.request).await;
+    limit_usage_of_other_tenants_is_hidden(&cluster, stranger, reader, auditor).await;
     let serial = async |client: &Client| client.node().await.unwrap().hsm.serial;
     assert_eq!(serial(stranger).await, "");
     assert_ne!(serial(auditor).await, "");
-    verified(&cluster).await;
+    verify_audit_logs(&cluster).await;
 }
 
-async fn signatures_of_messages_are_for_who_asked(owner: &Client, reader: &Client, token: RequestId) {
-    let paid = owner.seal(pays("acme-pay", 250)).unwrap();
+async fn only_the_requester_sees_message_signatures(owner: &Client, reader: &Client, token: RequestId) {
+    let paid = owner.seal(payment("acme-pay", 250)).unwrap();
     owner.sign(&paid).await.unwrap();
     let signature = async |client: &Client, id| match client.request(id).await.unwrap().state {
         RequestState::Completed(signed) => signed.is_some(),
@@ -318,7 +318,7 @@ async fn signatures_of_messages_are_for_who_asked(owner: &Client, reader: &Clien
 }
 
 /// acme has used 250 of the vendor's daily limit of 1,000.
-async fn what_others_have_taken_is_not_measured(
+async fn limit_usage_of_other_tenants_is_hidden(
     cluster: &Cluster,
     stranger: &Client,
     reader: &Client,
@@ -341,24 +341,24 @@ async fn what_others_have_taken_is_not_measured(
             if name == file { text.replacen(from, to, 1) } else { text }
         };
         let files = names.iter().map(|name| ((*name).to_owned(), text(name).into_bytes())).collect();
-        Some(tally_policy::SignedBundle::pack(&files, None, admins::valid(60_000)).unwrap().to_bytes())
+        Some(tally_policy::SignedBundle::pack(&files, None, admins::validity(60_000)).unwrap().to_bytes())
     };
     let for_all_keys = packed("limits.toml", "key = \"acme-pay\"\n", "");
     let for_all_clients = packed("policy.cedar", "principal in Group::\"payouts\"", "principal");
-    let much = stranger.seal(pays("other-pay", 800)).unwrap();
+    let much = stranger.seal(payment("other-pay", 800)).unwrap();
     for draft in [None, for_all_keys.clone()] {
-        let told = stranger.simulate(&much, draft.clone()).await.unwrap();
-        assert_eq!((told.verdict.as_str(), &told.reason), ("permit", &None), "{told:?}");
-        assert!(told.uncounted.contains(&"all-vendors-day".to_owned()), "{told:?}");
-        let told = auditor.simulate(&much, draft).await.unwrap();
-        assert_eq!((told.reason.as_deref(), told.uncounted.len()), (Some("VELOCITY_LIMIT"), 0), "{told:?}");
+        let reported = stranger.simulate(&much, draft.clone()).await.unwrap();
+        assert_eq!((reported.verdict.as_str(), &reported.reason), ("permit", &None), "{reported:?}");
+        assert!(reported.uncounted.contains(&"all-vendors-day".to_owned()), "{reported:?}");
+        let reported = auditor.simulate(&much, draft).await.unwrap();
+        assert_eq!((reported.reason.as_deref(), reported.uncounted.len()), (Some("VELOCITY_LIMIT"), 0), "{reported:?}");
     }
     // A tenant's own limit buckets are counted for any of its clients.
-    let own = reader.seal(pays("acme-pay", 800)).unwrap();
-    let told = reader.simulate(&own, for_all_clients).await.unwrap();
-    assert_eq!((told.reason.as_deref(), told.uncounted), (Some("VELOCITY_LIMIT"), vec!["all-vendors-day".to_owned()]));
+    let own = reader.seal(payment("acme-pay", 800)).unwrap();
+    let reported = reader.simulate(&own, for_all_clients).await.unwrap();
+    assert_eq!((reported.reason.as_deref(), reported.uncounted), (Some("VELOCITY_LIMIT"), vec!["all-vendors-day".to_owned()]));
     for call in [Call::RevealMany { rows_max: 9, form: Form::Full }, Call::TokenizeMany { rows_max: 1, import: None }] {
-        let asked = stranger.seal(Order::tokens(key("acme-cards"), "refund", call)).unwrap();
-        assert_eq!(stranger.simulate(&asked, None).await.unwrap().reason.as_deref(), Some("TOKEN_DOMAIN_NOT_FOUND"));
+        let requested = stranger.seal(RequestParams::tokens(key("acme-cards"), "refund", call)).unwrap();
+        assert_eq!(stranger.simulate(&requested, None).await.unwrap().reason.as_deref(), Some("TOKEN_DOMAIN_NOT_FOUND"));
     }
 }

@@ -1,10 +1,10 @@
 //! Bitcoin and Solana interoperability against a real cluster. BDK builds and combines PSBTs, and Bitcoin Core's
 //! interpreter validates the transactions. Solana's runtime (LiteSVM) executes transactions built by its own library.
 
-use crate::harness::cluster::{Cluster, Makeup};
+use crate::harness::cluster::{Cluster, ClusterSpec};
 use crate::harness::orders::*;
 use crate::harness::{people, released, stock};
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with_flags};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
@@ -42,8 +42,8 @@ network = "solana"
 sponsors = ["J2xccRtuG43drESLYznHhLhQkLTdfepcKYbiQ9BsJVaf"]
 "#;
 
-async fn started() -> Cluster {
-    let mut cluster = Cluster::prepare_as(Makeup { signers: 3, witnesses: 0, limits: Some(LIMITS) });
+async fn start_cluster() -> Cluster {
+    let mut cluster = Cluster::prepare_with(ClusterSpec { signers: 3, witnesses: 0, limits: Some(LIMITS) });
     let dir = cluster.dir.path();
     for (file, text) in [
         ("bundle.toml", "version = 1\nedition = 2\n"),
@@ -54,13 +54,13 @@ async fn started() -> Cluster {
     ] {
         std::fs::write(dir.join("policy").join(file), text).unwrap();
     }
-    for person in ["alice", "bob"] {
-        let file = dir.join(format!("{person}.key"));
-        std::fs::write(&file, format!("ed25519:{}\n", hex::encode(people::seed_of(person)))).unwrap();
+    for approver in ["alice", "bob"] {
+        let file = dir.join(format!("{approver}.key"));
+        std::fs::write(&file, format!("ed25519:{}\n", hex::encode(people::seed_of(approver)))).unwrap();
         std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o400)).unwrap();
     }
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     cluster
 }
 
@@ -68,25 +68,25 @@ async fn started() -> Cluster {
 fn run(cluster: &Cluster, script: &str) -> String {
     let mut python = Command::new(stock::wallets());
     python.arg("-B").arg(format!("{}/wallets/{script}", env!("CARGO_MANIFEST_DIR")));
-    python.arg(released::todays("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
+    python.arg(released::current_program("tally")).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let output = python.current_dir(cluster.dir.path()).output().unwrap();
-    assert!(output.status.success(), "{script}: {}", stock::said(&output));
+    assert!(output.status.success(), "{script}: {}", stock::output_text(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Validates one output line of the Bitcoin test script: a final transaction, with the script and amount of each coin
 /// it spends.
 fn is_valid_by_consensus(line: &str) -> bool {
-    let told: Value = serde_json::from_str(line).unwrap();
+    let reported: Value = serde_json::from_str(line).unwrap();
     let bytes = |value: &Value| hex::decode(value.as_str().unwrap()).unwrap();
     let spent: Vec<_> =
-        told["spent"].as_array().unwrap().iter().map(|coin| (bytes(&coin[0]), coin[1].as_u64().unwrap())).collect();
+        reported["spent"].as_array().unwrap().iter().map(|coin| (bytes(&coin[0]), coin[1].as_u64().unwrap())).collect();
     let utxo = |(script, value): &(Vec<u8>, u64)| Utxo {
         script_pubkey: script.as_ptr(),
         script_pubkey_len: script.len() as u32,
         value: *value as i64,
     };
-    let (utxos, transaction): (Vec<_>, _) = (spent.iter().map(utxo).collect(), bytes(&told["transaction"]));
+    let (utxos, transaction): (Vec<_>, _) = (spent.iter().map(utxo).collect(), bytes(&reported["transaction"]));
     spent.iter().enumerate().all(|(index, (script, value))| {
         verify_with_flags(script, *value, &transaction, Some(&utxos), index, VERIFY_ALL_PRE_TAPROOT | VERIFY_TAPROOT)
             .is_ok()
@@ -95,7 +95,7 @@ fn is_valid_by_consensus(line: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_from_other_wallets_are_signed_and_accepted_by_their_chains() {
-    let cluster = started().await;
+    let cluster = start_cluster().await;
     let client = cluster.client("payouts-1");
     for (name, scheme) in [("ecdsa", Scheme::EcdsaSecp256k1), ("taproot", Scheme::Taproot), ("solana", Scheme::Ed25519)]
     {
@@ -109,14 +109,14 @@ async fn transactions_from_other_wallets_are_signed_and_accepted_by_their_chains
     run(&cluster, "with_litesvm.py");
 
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let reports = verify_together(bundle.roster(), &logs_of(&cluster).await).unwrap();
+    let reports = verify_together(bundle.roster(), &export_logs(&cluster).await).unwrap();
     let permits = || reports.iter().flat_map(|report| &report.permits);
-    for said in [
+    for reported in [
         "0.003 BTC to bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4",
         "5 sat/vB",
         "stay with the key, at m/1/0",
         "250 USDC",
     ] {
-        assert!(permits().any(|permit| permit.summary.contains(said)), "no log has {said}");
+        assert!(permits().any(|permit| permit.summary.contains(reported)), "no log has {reported}");
     }
 }

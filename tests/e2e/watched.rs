@@ -16,17 +16,17 @@ async fn each_node_exports_metrics_and_a_request_has_one_trace_across_nodes() {
     let began = now();
     let (collector, endpoint) = Collector::start().await;
     let mut cluster = Cluster::prepare(3);
-    (0..3).for_each(|i| watch(&cluster, i, &endpoint));
+    (0..3).for_each(|i| enable_traces(&cluster, i, &endpoint));
     // Sink metrics exist only if a sink is configured.
     let receiver = Receiver::start(None).await;
     sinks::configure(&cluster, 0, &receiver.webhook("ledger", ""));
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let ports: Vec<u16> = (0..3).map(|i| port(&cluster, i)).collect();
     let client = cluster.at(0);
     create_fast(&client).await;
     create_hot(&client).await;
-    sign(&client, say("watched")).await.unwrap();
+    sign(&client, message_params("watched")).await.unwrap();
     sign(&client, pay(0, 250)).await.unwrap();
     assert_eq!(reason(sign(&client, pay(1, 5_000)).await), Reason::PolicyDenied);
 
@@ -47,7 +47,7 @@ async fn each_node_exports_metrics_and_a_request_has_one_trace_across_nodes() {
     assert!(value(&first, "tally_hsm_calls_total{operation=\"sign_identity\",outcome=\"ok\"}") > 0.0);
     assert_eq!(value(&first, "tally_blame_total{peer=\"node-2\"}"), 0.0);
     assert!(value(&first, "tally_peer_clock_offset_seconds{peer=\"node-3\"}").abs() < 60.0);
-    what_numbers_are_true(&cluster, &first, began).await;
+    check_metric_values(&cluster, &first, began).await;
     let took = |port| value(&metrics(port), "tally_signatures_total{part=\"took\"}");
     wait_until("the partners have both results", async || took(ports[1]) + took(ports[2]) >= 2.0).await;
     assert_eq!(took(ports[1]) + took(ports[2]), 2.0);
@@ -61,7 +61,7 @@ async fn each_node_exports_metrics_and_a_request_has_one_trace_across_nodes() {
     let rebound = http(ports[0], "GET /metrics HTTP/1.1\r\nhost: evil.example\r\n\r\n");
     assert!(rebound.starts_with("HTTP/1.1 421") && !rebound.contains("tally_"), "{rebound}");
 
-    whole_traces(&collector).await;
+    wait_for_complete_traces(&collector).await;
     let log = cluster.log_of(0);
     assert!(!log.contains("stage{") && !log.contains("rpc{"), "{log}");
 
@@ -70,32 +70,32 @@ async fn each_node_exports_metrics_and_a_request_has_one_trace_across_nodes() {
     cluster.stop(0);
     let first_run = began.0..=now().0;
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     let after = last_signatures(&cluster).await;
     assert_eq!(after.iter().map(|(key, _)| key).collect::<Vec<_>>(), ["fast", "hot"]);
     // The times may differ: the log has the time of the write, and memory has that of the response.
     assert_eq!(before.len(), after.len());
     assert!(after.iter().chain(&before).all(|(_, at)| first_run.contains(&at.unwrap())), "{before:?} {after:?}");
     let latest = after.iter().map(|(_, at)| at.unwrap()).max().unwrap();
-    let shown = number(&cluster, 0, "tally_last_signature_timestamp_seconds");
-    assert!((shown - latest as f64 / 1_000.0).abs() < 0.01, "{shown} {latest}");
-    assert_eq!(number(&cluster, 0, "tally_signatures_total{part=\"led\"}"), 0.0);
+    let displayed = metric_value(&cluster, 0, "tally_last_signature_timestamp_seconds");
+    assert!((displayed - latest as f64 / 1_000.0).abs() < 0.01, "{displayed} {latest}");
+    assert_eq!(metric_value(&cluster, 0, "tally_signatures_total{part=\"led\"}"), 0.0);
     a_lost_share_is_seen_by_all(&mut cluster).await;
 }
 
 /// Waits for two requests, each with its own trace, in which two nodes go through the stages and deliver to each other.
-async fn whole_traces(collector: &Collector) {
+async fn wait_for_complete_traces(collector: &Collector) {
     wait_until("the collector has both traces", async || {
-        let seen = collector.seen();
-        let led: Vec<_> = seen.iter().filter(|s| s.span.name == "sign" && s.node == "node-1").collect();
-        let nodes_of = |led: &&&Seen| {
-            let same = seen.iter().filter(|s| s.span.trace_id == led.span.trace_id);
+        let collected = collector.spans();
+        let led: Vec<_> = collected.iter().filter(|s| s.span.name == "sign" && s.node == "node-1").collect();
+        let nodes_of = |led: &&&NodeSpan| {
+            let same = collected.iter().filter(|s| s.span.trace_id == led.span.trace_id);
             let joined = same.filter(|s| s.span.name == "join_sign" && s.text("request") == led.text("request"));
             joined.map(|s| s.node.clone()).collect::<BTreeSet<_>>()
         };
         let whole: Vec<_> = led.iter().filter(|led| !nodes_of(led).is_empty()).collect();
-        let stages = |led: &Seen| {
-            let same = seen.iter().filter(|s| s.span.trace_id == led.span.trace_id && s.span.name == "stage");
+        let stages = |led: &NodeSpan| {
+            let same = collected.iter().filter(|s| s.span.trace_id == led.span.trace_id && s.span.name == "stage");
             same.filter_map(|s| Some((s.node.clone(), s.text("stage")?.to_owned()))).collect::<BTreeSet<_>>()
         };
         whole.len() == 2
@@ -117,13 +117,13 @@ async fn last_signatures(cluster: &Cluster) -> Vec<(String, Option<u64>)> {
 }
 
 /// Cross-checks metrics against independently known values.
-async fn what_numbers_are_true(cluster: &Cluster, numbers: &str, began: UnixMillis) {
-    let told = cluster.at(0).node().await.unwrap();
+async fn check_metric_values(cluster: &Cluster, numbers: &str, began: UnixMillis) {
+    let reported = cluster.at(0).node().await.unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64();
     let last = value(numbers, "tally_last_signature_timestamp_seconds");
     let started = value(numbers, "tally_started_timestamp_seconds");
     assert!(began.0 as f64 / 1_000.0 <= started && started < last && last <= now, "{started} {last} {now}");
-    let one = ["tally_bundle_version", &format!("tally_build_info{{version=\"{}\"}}", told.version)];
+    let one = ["tally_bundle_version", &format!("tally_build_info{{version=\"{}\"}}", reported.version)];
     assert_eq!(one.map(|series| value(numbers, series)), [1.0; 2]);
     for nothing in [
         "tally_calls_queued",
@@ -149,8 +149,8 @@ async fn what_numbers_are_true(cluster: &Cluster, numbers: &str, began: UnixMill
         "tally_hsm_call_seconds_count{operation=\"sign_identity\"}",
     ];
     assert!(some.iter().all(|series| value(numbers, series) >= 1.0), "{numbers}");
-    let leaves = value(numbers, "tally_log_leaves");
-    assert!(leaves > 10.0 && leaves <= told.log_size as f64, "{leaves}");
+    let entries = value(numbers, "tally_log_leaves");
+    assert!(entries > 10.0 && entries <= reported.log_size as f64, "{entries}");
     let peers = ["node-2", "node-3"].map(|peer| value(numbers, &format!("tally_peer_reachable{{peer=\"{peer}\"}}")));
     assert_eq!(peers, [1.0; 2]);
 }

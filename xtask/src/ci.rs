@@ -127,7 +127,7 @@ pub(crate) fn target_dir(root: &Path) -> PathBuf {
 }
 
 /// Runs a command under a headline, and prints its time.
-pub(crate) fn gate(root: &Path, headline: &str, command: &mut Command) -> anyhow::Result<()> {
+pub(crate) fn run_step(root: &Path, headline: &str, command: &mut Command) -> anyhow::Result<()> {
     println!("\n==> {headline}");
     let start = Instant::now();
     execute(root, command).with_context(|| format!("\n==> {headline} FAILED after {:.1?}", start.elapsed()))?;
@@ -137,14 +137,14 @@ pub(crate) fn gate(root: &Path, headline: &str, command: &mut Command) -> anyhow
 
 /// Runs a command in `root`. The error shows the command line.
 pub(crate) fn execute(root: &Path, command: &mut Command) -> anyhow::Result<()> {
-    let status = command.current_dir(root).status().with_context(|| format!("cannot start: {}", shown(command)))?;
+    let status = command.current_dir(root).status().with_context(|| format!("cannot start: {}", command_line(command)))?;
     if !status.success() {
-        bail!("the command was: {}", shown(command));
+        bail!("the command was: {}", command_line(command));
     }
     Ok(())
 }
 
-fn shown(command: &Command) -> String {
+fn command_line(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ")
 }

@@ -38,12 +38,12 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 /// Generates and writes what differs; removes what is no longer generated.
 pub fn write(root: &Path) -> anyhow::Result<()> {
-    let (wanted, found) = (generate(root)?, committed(root)?);
+    let (generated, found) = (generate(root)?, committed(root)?);
     let directory = root.join(GENERATED_DIR);
     fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    for name in different(&wanted, &found) {
+    for name in differing_names(&generated, &found) {
         let path = directory.join(name);
-        match wanted.get(name) {
+        match generated.get(name) {
             Some(content) => fs::write(&path, content),
             None => fs::remove_file(&path),
         }
@@ -55,8 +55,8 @@ pub fn write(root: &Path) -> anyhow::Result<()> {
 
 /// Fails if [`write`] would change anything.
 pub fn check(root: &Path) -> anyhow::Result<()> {
-    let (wanted, found) = (generate(root)?, committed(root)?);
-    let names = different(&wanted, &found);
+    let (generated, found) = (generate(root)?, committed(root)?);
+    let names = differing_names(&generated, &found);
     ensure!(
         names.is_empty(),
         "{GENERATED_DIR}: out of date with the .proto files: {}; run `cargo xtask codegen` and commit the result",
@@ -120,10 +120,10 @@ fn read_dir(directory: &Path) -> anyhow::Result<Files> {
 }
 
 /// Names that are in one of the two only, or in both with different contents.
-fn different<'a>(wanted: &'a Files, found: &'a Files) -> Vec<&'a str> {
-    let mut names: Vec<&str> = wanted.keys().chain(found.keys()).map(String::as_str).collect();
+fn differing_names<'a>(generated: &'a Files, found: &'a Files) -> Vec<&'a str> {
+    let mut names: Vec<&str> = generated.keys().chain(found.keys()).map(String::as_str).collect();
     names.sort_unstable();
     names.dedup();
-    names.retain(|name| wanted.get(*name) != found.get(*name));
+    names.retain(|name| generated.get(*name) != found.get(*name));
     names
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{gate, linting_cargo, target_dir};
+use crate::ci::{run_step, linting_cargo, target_dir};
 
 /// Enables LLVM's `SanitizerCoverage` through stable options of rustc: edge counters, their address table, and tracing
 /// of comparisons. Stable Rust has no sanitizers, and the project has very little `unsafe` code for them to check.
@@ -24,7 +24,7 @@ const TIMEOUT_S: u32 = 20;
 /// directory.
 pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<()> {
     let host = host()?;
-    let home = target_dir(root).join("fuzz");
+    let fuzz_dir = target_dir(root).join("fuzz");
     let mut build = Command::new("cargo");
     build.args([
         "build",
@@ -39,15 +39,15 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
         "fuzz",
     ]);
     // Naming the target keeps the instrumentation out of build scripts, which nothing links the counters for.
-    build.args(["--target", &host, "--target-dir"]).arg(&home).env("RUSTFLAGS", INSTRUMENTED);
-    gate(root, "build, instrumented", &mut build)?;
-    let program = home.join(&host).join("fuzz/guided");
+    build.args(["--target", &host, "--target-dir"]).arg(&fuzz_dir).env("RUSTFLAGS", INSTRUMENTED);
+    run_step(root, "build, instrumented", &mut build)?;
+    let program = fuzz_dir.join(&host).join("fuzz/guided");
     let targets = match target {
         Some(target) => vec![target.to_owned()],
         None => names(root)?,
     };
     for target in targets {
-        let (corpus, artifacts) = (home.join("corpus").join(&target), home.join("artifacts").join(&target));
+        let (corpus, artifacts) = (fuzz_dir.join("corpus").join(&target), fuzz_dir.join("artifacts").join(&target));
         for directory in [&corpus, &artifacts] {
             std::fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
         }
@@ -56,7 +56,7 @@ pub fn run(root: &Path, target: Option<&str>, time: Duration) -> anyhow::Result<
         fuzz.arg(format!("-artifact_prefix={}/", artifacts.display())).arg("-print_final_stats=1");
         fuzz.arg(format!("-max_total_time={}", time.as_secs()));
         fuzz.arg(format!("-max_len={LENGTH_MAX}")).arg(format!("-timeout={TIMEOUT_S}"));
-        gate(root, &format!("fuzz {target}"), &mut fuzz)?;
+        run_step(root, &format!("fuzz {target}"), &mut fuzz)?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{gate, linting_cargo, target_dir};
+use crate::ci::{run_step, linting_cargo, target_dir};
 use crate::{cache, fuzz, speed};
 
 /// How long the long storm lasts.
@@ -57,7 +57,7 @@ pub fn next_in_turn(root: &Path) -> anyhow::Result<()> {
 pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
     if part != Some(Long::Speed) {
         let build = ["build", "--locked", "--workspace", "--examples", "--bins"];
-        gate(root, "programs", linting_cargo().args(build))?;
+        run_step(root, "programs", linting_cargo().args(build))?;
     }
     LONG.into_iter().chain([Long::Speed]).filter(|one| part.is_none_or(|part| part == *one)).try_for_each(|one| {
         match one {
@@ -65,7 +65,7 @@ pub fn run(root: &Path, part: Option<Long>) -> anyhow::Result<()> {
             Long::Storm => storm(root),
             Long::Import => import(root),
             Long::Rosters => rosters(root),
-            Long::Hsm => gate(root, "second module", Command::new("make").arg("test-hsm")),
+            Long::Hsm => run_step(root, "second module", Command::new("make").arg("test-hsm")),
             Long::Speed => speed::run(root),
             Long::Fuzz => fuzz::run(root, None, FUZZ_OF_ONE),
         }
@@ -85,25 +85,25 @@ fn clients(root: &Path) -> anyhow::Result<()> {
     let target = target_dir(root).join("alloy");
     let mut build = Command::new("cargo");
     build.args(["build", "--locked", "--manifest-path", "tests/alloy-client/Cargo.toml", "--target-dir"]).arg(&target);
-    gate(root, "alloy", &mut build)?;
+    run_step(root, "alloy", &mut build)?;
     let mut test = end_to_end(root, "stock_clients::");
-    gate(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
+    run_step(root, "clients", test.env("TALLY_ALLOY_CLIENT", target.join("debug/alloy-client")))
 }
 
 fn storm(root: &Path) -> anyhow::Result<()> {
     let mut storm = end_to_end(root, "storm::");
-    gate(root, "storm", storm.env("TALLY_STORM_SECONDS", STORM_SECONDS))
+    run_step(root, "storm", storm.env("TALLY_STORM_SECONDS", STORM_SECONDS))
 }
 
 fn import(root: &Path) -> anyhow::Result<()> {
     let mut import = end_to_end(root, "cards_import::");
-    gate(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))
+    run_step(root, "import", import.env("TALLY_IMPORT_LINES", IMPORT_LINES))
 }
 
 fn rosters(root: &Path) -> anyhow::Result<()> {
     let mut search = Command::new("cargo");
     search.args(["test", "--locked", "--config", "profile.dev.package.tally-signer.opt-level=3", "--workspace"]);
     search.args(["--test", "claims", "roster_change::", "--", "--nocapture"]);
-    gate(root, "rosters", search.env("TALLY_SEARCH_ALL", "1"))?;
-    gate(root, "new shares", end_to_end(root, "new_shares::").env("TALLY_ALL_KILLS", "1"))
+    run_step(root, "rosters", search.env("TALLY_SEARCH_ALL", "1"))?;
+    run_step(root, "new shares", end_to_end(root, "new_shares::").env("TALLY_ALL_KILLS", "1"))
 }

@@ -7,11 +7,11 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use crate::ci::{gate, linting_cargo};
+use crate::ci::{run_step, linting_cargo};
 use crate::released;
 
 /// Files that are copied from the release: the path in the repository, and the path in the release's folder.
-const KEPT: [(&str, &str); 4] = [
+const COPIED: [(&str, &str); 4] = [
     ("proto/src/generated/tally.bin", "tally.bin"),
     ("libs/store-replica/src/tables.sql", "tables.sql"),
     ("tests/e2e/harness/policy.cedar", "policy/policy.cedar"),
@@ -32,11 +32,11 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
     let version = env!("CARGO_PKG_VERSION");
     add_folder(root, version, &git(root, &["rev-parse", "HEAD"])?)?;
     released::programs(root)?;
-    gate(root, "current programs", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
+    run_step(root, "current programs", linting_cargo().args(["build", "--locked", "--workspace", "--all-targets"]))?;
     for arguments in RECORDERS {
         // With the whole workspace cargo selects the same features as in the gate, and compiles nothing again.
         let mut test = linting_cargo();
-        gate(root, "record", test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"))?;
+        run_step(root, "record", test.args(["test", "--locked", "--workspace"]).args(arguments).env("TALLY_RECORD", "1"))?;
     }
     println!("tests/compat/{version} is written; add what is new to its {}, and commit it", EDITED.join(" and "));
     Ok(())
@@ -53,8 +53,8 @@ fn add_folder(root: &Path, version: &str, commit: &str) -> anyhow::Result<()> {
     let previous = released.join(versions.lines().next_back().context("tests/compat/versions is empty")?);
     let folder = released.join(version);
     fs::create_dir_all(folder.join("policy")).with_context(|| format!("cannot create {}", folder.display()))?;
-    let kept = KEPT.map(|(from, to)| (root.join(from), to));
-    for (from, to) in kept.into_iter().chain(EDITED.map(|name| (previous.join(name), name))) {
+    let copied = COPIED.map(|(from, to)| (root.join(from), to));
+    for (from, to) in copied.into_iter().chain(EDITED.map(|name| (previous.join(name), name))) {
         fs::copy(&from, folder.join(to)).with_context(|| format!("cannot copy {}", from.display()))?;
     }
     fs::write(list, format!("{}\n{version}\n", versions.trim_end())).context("cannot write tests/compat/versions")?;
@@ -82,14 +82,14 @@ mod tests {
         let versions = fs::read_to_string(root.join("tests/compat/versions")).unwrap();
         assert_eq!(folders, versions.lines().map(str::to_owned).collect());
         assert!(folders.contains("0.1.0"));
-        KEPT.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
+        COPIED.iter().for_each(|(from, _)| assert!(root.join(from).is_file(), "{from}"));
     }
 
     #[test]
     fn a_release_is_added_after_the_previous_one_and_only_once() {
         let dir = tempfile::tempdir().unwrap();
         let (root, edited) = (dir.path(), EDITED.map(|name| format!("tests/compat/1.0.0/{name}")));
-        for file in KEPT.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
+        for file in COPIED.iter().map(|(from, _)| *from).chain(edited.iter().map(String::as_str)) {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), file).unwrap();
         }
@@ -100,6 +100,6 @@ mod tests {
         let again = add_folder(root, "1.1.0", "second\n").unwrap_err();
         assert!(again.to_string().contains("recorded already"), "{again}");
         assert_eq!([read("versions"), read("commit")], ["1.0.0\n1.1.0\n", "first\n"]);
-        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["tests/compat/1.0.0/node.toml", KEPT[0].0]);
+        assert_eq!([read("1.1.0/node.toml"), read("1.1.0/tally.bin")], ["tests/compat/1.0.0/node.toml", COPIED[0].0]);
     }
 }

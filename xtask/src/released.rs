@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context as _, bail, ensure};
 
 use crate::cache;
-use crate::ci::{gate, target_dir};
+use crate::ci::{run_step, target_dir};
 
 /// The commit of the last release, below the root of the workspace. Tests read it too.
 const COMMIT_FILE: &str = "tests/compat/commit";
@@ -32,17 +32,17 @@ pub fn commit(root: &Path) -> anyhow::Result<String> {
 /// Puts the programs where the tests look for them, and returns that directory. They are built unless the cache has them.
 pub fn programs(root: &Path) -> anyhow::Result<PathBuf> {
     let commit = commit(root)?;
-    let home = target_dir(root).join("released").join(&commit);
+    let programs_dir = target_dir(root).join("released").join(&commit);
     let cached = cache::directory(root).join("released").join(&commit);
-    if !has_programs(&home) {
+    if !has_programs(&programs_dir) {
         if has_programs(&cached) {
-            copy_programs(&cached, &home)?;
+            copy_programs(&cached, &programs_dir)?;
         } else {
-            build_programs(root, &commit, &home)?;
-            copy_programs(&home, &cached)?;
+            build_programs(root, &commit, &programs_dir)?;
+            copy_programs(&programs_dir, &cached)?;
         }
     }
-    Ok(home)
+    Ok(programs_dir)
 }
 
 fn has_programs(directory: &Path) -> bool {
@@ -60,32 +60,32 @@ fn copy_programs(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn build_programs(root: &Path, commit: &str, home: &Path) -> anyhow::Result<()> {
+fn build_programs(root: &Path, commit: &str, programs_dir: &Path) -> anyhow::Result<()> {
     let target = target_dir(root);
-    fs::create_dir_all(home).with_context(|| format!("cannot create {}", home.display()))?;
-    let tree = home.join("tree");
+    fs::create_dir_all(programs_dir).with_context(|| format!("cannot create {}", programs_dir.display()))?;
+    let tree = programs_dir.join("tree");
     check_out(root, commit, &tree)?;
     copy_profiles(root, &tree)?;
-    let usual = target.join("debug");
+    let debug_dir = target.join("debug");
     // Today's programs have the same names. They are moved aside, and moved back whether or not the build succeeds.
-    let aside = home.join("today");
-    fs::create_dir_all(&aside)?;
-    exchange(&usual, &aside)?;
+    let stash_dir = programs_dir.join("today");
+    fs::create_dir_all(&stash_dir)?;
+    move_programs(&debug_dir, &stash_dir)?;
     let built = build(&tree, &target);
-    let kept = built.and_then(|()| exchange(&usual, home));
-    exchange(&aside, &usual)?;
-    kept?;
-    for directory in [tree, aside] {
+    let moved = built.and_then(|()| move_programs(&debug_dir, programs_dir));
+    move_programs(&stash_dir, &debug_dir)?;
+    moved?;
+    for directory in [tree, stash_dir] {
         fs::remove_dir_all(&directory).with_context(|| format!("cannot remove {}", directory.display()))?;
     }
-    ensure!(has_programs(home), "cargo left no programs in {}", usual.display());
+    ensure!(has_programs(programs_dir), "cargo left no programs in {}", debug_dir.display());
     Ok(())
 }
 
 /// Makes optimised builds of the release and of the current code, and returns their two directories.
 pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
     let (commit, target) = (commit(root)?, target_dir(root));
-    let home = target.join("released").join(&commit).join("optimised");
+    let programs_dir = target.join("released").join(&commit).join("optimised");
     let cargo = || {
         let mut cargo = Command::new("cargo");
         cargo.args(["build", "--locked", "--release"]);
@@ -94,24 +94,24 @@ pub fn optimised(root: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
         cargo.arg("--target-dir").arg(&target);
         cargo
     };
-    if !has_programs(&home) {
+    if !has_programs(&programs_dir) {
         // Not below this checkout, whose `.cargo/config.toml` would apply.
         let folder = tempfile::tempdir()?;
         let tree = folder.path().join("tree");
         check_out(root, &commit, &tree)?;
-        gate(&tree, "optimised programs of the release", apart(&mut cargo()))?;
-        fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
-        exchange(&target.join("release"), &home)?;
+        run_step(&tree, "optimised programs of the release", isolate_build(&mut cargo()))?;
+        fs::create_dir_all(&programs_dir).with_context(|| format!("cannot create {}", programs_dir.display()))?;
+        move_programs(&target.join("release"), &programs_dir)?;
     }
-    gate(root, "optimised current programs", &mut cargo())?;
-    Ok((home, target.join("release")))
+    run_step(root, "optimised current programs", &mut cargo())?;
+    Ok((programs_dir, target.join("release")))
 }
 
 /// The files of a commit, without touching the checkout.
 fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
-    let known =
+    let lookup =
         Command::new("git").args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).current_dir(root).output();
-    if !known.context("cannot start git")?.status.success() {
+    if !lookup.context("cannot start git")?.status.success() {
         bail!(
             "the release {commit} is not in this repository's history, and tests need its programs; \
              a shallow clone gets it by: git fetch --unshallow"
@@ -123,8 +123,8 @@ fn check_out(root: &Path, commit: &str, tree: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(tree)?;
     let archive = tree.with_extension("tar");
     let mut pack = Command::new("git");
-    gate(root, "files of the release", pack.args(["archive", "--output"]).arg(&archive).arg(commit))?;
-    gate(root, "unpack them", Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(tree))?;
+    run_step(root, "files of the release", pack.args(["archive", "--output"]).arg(&archive).arg(commit))?;
+    run_step(root, "unpack them", Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(tree))?;
     fs::remove_file(&archive).with_context(|| format!("cannot remove {}", archive.display()))
 }
 
@@ -133,9 +133,9 @@ fn copy_profiles(root: &Path, tree: &Path) -> anyhow::Result<()> {
     /// The profiles begin at this line, and are the last tables of a manifest.
     const FIRST: &str = "\n[profile.dev]\n";
     let manifest = tree.join("Cargo.toml");
-    let (today, released) = (fs::read_to_string(root.join("Cargo.toml"))?, fs::read_to_string(&manifest)?);
+    let (current, released) = (fs::read_to_string(root.join("Cargo.toml"))?, fs::read_to_string(&manifest)?);
     let ((_, profiles), (rest, _)) =
-        today.split_once(FIRST).zip(released.split_once(FIRST)).context("a Cargo.toml has no [profile.dev]")?;
+        current.split_once(FIRST).zip(released.split_once(FIRST)).context("a Cargo.toml has no [profile.dev]")?;
     fs::write(&manifest, [rest, FIRST, profiles].concat())
         .with_context(|| format!("cannot write {}", manifest.display()))
 }
@@ -149,18 +149,18 @@ fn build(tree: &Path, target: &Path) -> anyhow::Result<()> {
         cargo.args(["--bin", program]);
     }
     cargo.env("CARGO_INCREMENTAL", "0");
-    gate(tree, "programs of the release", apart(&mut cargo))
+    run_step(tree, "programs of the release", isolate_build(&mut cargo))
 }
 
 /// Keeps the release's build output apart from the current code's. Cargo names a crate's files by its path and profile,
 /// and treats older sources as up to date, so it could link the release with the current crates. The name of a wrapper
 /// is part of the file names too (The Cargo Book, `build.rustc-workspace-wrapper`), and `env` changes nothing else.
-fn apart(cargo: &mut Command) -> &mut Command {
+fn isolate_build(cargo: &mut Command) -> &mut Command {
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "env")
 }
 
 /// Moves the programs that are in one directory to another.
-fn exchange(from: &Path, to: &Path) -> anyhow::Result<()> {
+fn move_programs(from: &Path, to: &Path) -> anyhow::Result<()> {
     for program in PROGRAMS {
         let (from, to) = (from.join(program), to.join(program));
         if from.is_file() {

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::ensure;
 
 use crate::cache;
-use crate::ci::gate;
+use crate::ci::run_step;
 
 /// A program that has the same name on crates.io and on conda-forge.
 pub(crate) struct Tool {
@@ -25,22 +25,22 @@ impl Tool {
     /// seconds. Otherwise it is compiled, which takes minutes.
     pub(crate) fn install(&self, root: &Path) -> anyhow::Result<PathBuf> {
         let Self { name, version, features } = self;
-        let home = cache::directory(root).join("tools").join(format!("{name}-{version}"));
-        let program = home.join("bin").join(name);
+        let install_dir = cache::directory(root).join("tools").join(format!("{name}-{version}"));
+        let program = install_dir.join("bin").join(name);
         if program.is_file() {
             return Ok(program);
         }
         let mut download = Command::new("micromamba");
         download.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-        download.arg(&home).arg(format!("{name}={version}"));
-        if gate(root, &format!("download {name}"), &mut download).is_err() {
+        download.arg(&install_dir).arg(format!("{name}={version}"));
+        if run_step(root, &format!("download {name}"), &mut download).is_err() {
             println!("micromamba is missing or has failed, so {name} is compiled instead");
             let mut compile = Command::new("cargo");
             compile.args(["install", "--quiet", "--locked", "--no-default-features", "--no-track", "--root"]);
-            compile.arg(&home).arg(format!("{name}@{version}")).args(["--features", features]);
+            compile.arg(&install_dir).arg(format!("{name}@{version}")).args(["--features", features]);
             // These tools compute little, so only the time to compile them matters.
             compile.env("CARGO_PROFILE_RELEASE_LTO", "off").env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");
-            gate(root, &format!("compile {name}"), compile.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))?;
+            run_step(root, &format!("compile {name}"), compile.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16"))?;
         }
         ensure!(program.is_file(), "the installation left no {}", program.display());
         Ok(program)

@@ -39,9 +39,9 @@ impl Fixture {
     }
 
     /// `path:line: [rule]` of each finding.
-    fn places(&self) -> Vec<String> {
-        let shown = |finding: String| finding[..=finding.find(']').unwrap()].to_owned();
-        self.report().findings.iter().map(|f| shown(f.to_string())).collect()
+    fn locations(&self) -> Vec<String> {
+        let location = |finding: String| finding[..=finding.find(']').unwrap()].to_owned();
+        self.report().findings.iter().map(|f| location(f.to_string())).collect()
     }
 }
 
@@ -49,36 +49,36 @@ impl Fixture {
 fn pure_source(source: &str) -> Vec<String> {
     let fixture = Fixture::new(&[("policy", "")]);
     fixture.file("policy/src/rules.rs", source);
-    fixture.places()
+    fixture.locations()
 }
 
 fn dependency(name: &str, dependencies: &str) -> Vec<String> {
-    Fixture::new(&[(name, dependencies), ("domain", "")]).places()
+    Fixture::new(&[(name, dependencies), ("domain", "")]).locations()
 }
 
 #[test]
 fn a_listed_dependency_is_allowed_and_its_reverse_is_not() {
     let good = Fixture::new(&[("policy", "[dependencies]\ntally-domain = { path = \"../domain\" }\n"), ("domain", "")]);
-    assert!(good.places().is_empty());
+    assert!(good.locations().is_empty());
     let bad = Fixture::new(&[
         ("domain", "[dependencies]\nserde = \"1\"\ntally-policy = { path = \"../policy\" }\n"),
         ("policy", ""),
     ]);
-    assert_eq!(bad.places(), ["domain/Cargo.toml:7: [layers]"]);
+    assert_eq!(bad.locations(), ["domain/Cargo.toml:7: [layers]"]);
 }
 
 #[test]
 fn a_dev_dependency_may_point_anywhere_and_a_build_dependency_may_not() {
     let section = |kind| format!("[{kind}]\ntally-store = {{ path = \"../store\" }}\ntokio = \"1\"\n");
     let dev = Fixture::new(&[("signer", &section("dev-dependencies")), ("store", "")]);
-    assert!(dev.places().is_empty());
+    assert!(dev.locations().is_empty());
     let build = Fixture::new(&[("signer", &section("build-dependencies")), ("store", "")]);
-    assert_eq!(build.places(), ["signer/Cargo.toml:6: [layers]", "signer/Cargo.toml:7: [layers]"]);
+    assert_eq!(build.locations(), ["signer/Cargo.toml:6: [layers]", "signer/Cargo.toml:7: [layers]"]);
 }
 
 #[test]
 fn a_crate_without_a_row_in_the_table_is_refused() {
-    assert_eq!(Fixture::new(&[("cellar", "")]).places(), ["cellar/Cargo.toml:1: [layers]"]);
+    assert_eq!(Fixture::new(&[("cellar", "")]).locations(), ["cellar/Cargo.toml:1: [layers]"]);
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn tests_and_edge_crates_may_use_impure_apis() {
     for path in ["policy/tests/a.rs", "policy/src/rules/tests.rs", "policy/src/tests/b.rs", "store/src/files.rs"] {
         fixture.file(path, "use std::fs;\n");
     }
-    assert!(fixture.places().is_empty());
+    assert!(fixture.locations().is_empty());
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn a_file_over_600_lines_fails_and_one_over_400_is_reported() {
     assert!(report.findings.is_empty());
     assert!(report.summary.contains("over 400 lines: store/src/long.rs 600;"), "{}", report.summary);
     fixture.file("store/src/long.rs", &"// x\n".repeat(601));
-    assert_eq!(fixture.places(), ["store/src/long.rs:1: [size]"]);
+    assert_eq!(fixture.locations(), ["store/src/long.rs:1: [size]"]);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_function_over_100_lines_fails_and_one_over_70_is_reported() {
         assert!(report.summary.ends_with(summary), "{}", report.summary);
     }
     fixture.file("store/src/a.rs", &function(101));
-    assert_eq!(fixture.places(), ["store/src/a.rs:2: [size]"]);
+    assert_eq!(fixture.locations(), ["store/src/a.rs:2: [size]"]);
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn unfinished_code_markers_and_ignored_tests_are_refused() {
 fn a_module_is_not_called_mod() {
     let fixture = Fixture::new(&[("store", "")]);
     fixture.file("store/src/rows/mod.rs", "");
-    assert_eq!(fixture.places(), ["store/src/rows/mod.rs:1: [habits]"]);
+    assert_eq!(fixture.locations(), ["store/src/rows/mod.rs:1: [habits]"]);
 }
 
 #[test]
@@ -272,10 +272,10 @@ fn every_crate_root_needs_a_doc_comment() {
             ["", "pub fn f() {}\n", "// plain\n", "mod a {\n//! inner\n}\n", "#![allow(x)]\nfn f() {}\n"]
         {
             fixture.file(root, undocumented);
-            assert_eq!(fixture.places(), [format!("{root}:1: [habits]")], "{undocumented}");
+            assert_eq!(fixture.locations(), [format!("{root}:1: [habits]")], "{undocumented}");
         }
         fixture.file(root, &format!("#![forbid(unsafe_code)]\n{DOCS}pub fn f() {{}}\n"));
-        assert!(fixture.places().is_empty());
+        assert!(fixture.locations().is_empty());
     }
 }
 
@@ -291,7 +291,7 @@ fn node_module_may_use_only_lower_layers() {
     let node = |path: &str, source: &str| {
         let fixture = Fixture::new(&[("node", "")]);
         fixture.file(&format!("node/src/{path}"), source);
-        fixture.places()
+        fixture.locations()
     };
     assert_eq!(node("sign/lead.rs", "use crate::request::open;\n"), [""; 0]);
     assert_eq!(node("request/open.rs", "\nuse crate::sign::lead;\n"), ["node/src/request/open.rs:2: [folders]"]);
@@ -305,12 +305,12 @@ fn node_module_may_use_only_lower_layers() {
 fn the_store_runs_statements_in_one_place() {
     let fixture = Fixture::new(&[("store", "")]);
     let source = "fn f(c: &Connection) {\n    c.execute(\"DELETE FROM log\", []);\n}\n";
-    for door in ["store/src/sql.rs", "store/src/migrate.rs", "store/tests/a.rs"] {
-        fixture.file(door, source);
+    for allowed in ["store/src/sql.rs", "store/src/migrate.rs", "store/tests/a.rs"] {
+        fixture.file(allowed, source);
     }
-    assert_eq!(fixture.places(), [""; 0]);
+    assert_eq!(fixture.locations(), [""; 0]);
     fixture.file("store/src/vault/keys.rs", source);
-    assert_eq!(fixture.places(), ["store/src/vault/keys.rs:2: [statements]"]);
+    assert_eq!(fixture.locations(), ["store/src/vault/keys.rs:2: [statements]"]);
 }
 
 #[test]
@@ -319,13 +319,13 @@ fn a_document_names_only_paths_that_exist() {
         let fixture = Fixture::new(&[("store", ""), ("policy", "")]);
         fixture.file("docs/adr/0009-limits-are-lines.md", "");
         fixture.file("docs/map.md", &format!("# Map\n\n{text}\n"));
-        fixture.places().len()
+        fixture.locations().len()
     };
-    let there =
+    let existing =
         ["`store/src/lib.rs`", "`store/src`", "`store/{src/lib.rs,Cargo.toml}`", "`store/*.toml`", "`docs/adr/0009`"];
     let no_path =
         ["store/src/gone.rs", "`m/0/7`", "`/metrics`", "`target/debug/tally`", "`policy/limits.toml`", "`a`/`b`"];
-    for text in there.into_iter().chain(no_path) {
+    for text in existing.into_iter().chain(no_path) {
         assert_eq!(named(text), 0, "{text}");
     }
     for text in ["`store/src/gone.rs`", "`policy/gone.rs`", "`store/{src,gone}`", "`store/*.txt`", "`docs/adr/0010`"] {
@@ -333,7 +333,7 @@ fn a_document_names_only_paths_that_exist() {
     }
     let fixture = Fixture::new(&[("store", "")]);
     fixture.file("README.md", "\n`store/gone`\n");
-    assert_eq!(fixture.places(), ["README.md:2: [documents]"]);
+    assert_eq!(fixture.locations(), ["README.md:2: [documents]"]);
 }
 
 #[test]
@@ -342,9 +342,9 @@ fn code_cites_only_requirements_that_have_a_row() {
     fixture.file("docs/internals/requirements.md", "| S-3.4 | One digest. |\n");
     fixture
         .file("store/src/a.rs", "// (S-3.4).\nfn s_3_4_one_digest() {}\n// TLS-1.3, S-G4, \u{a7} S-x.1\nfn s_1() {}\n");
-    assert_eq!(fixture.places(), [""; 0]);
+    assert_eq!(fixture.locations(), [""; 0]);
     fixture.file("store/src/a.rs", "/* a\n * S-3.40: b */\nfn s_9_1_nothing() {}\n");
-    assert_eq!(fixture.places(), ["store/src/a.rs:2: [documents]", "store/src/a.rs:3: [documents]"]);
+    assert_eq!(fixture.locations(), ["store/src/a.rs:2: [documents]", "store/src/a.rs:3: [documents]"]);
 }
 
 #[test]
@@ -369,5 +369,5 @@ fn new_public_sdk_type_must_be_extensible() {
     fixture.file("tests/compat/sdk/types.rs", "use tally_client::{Old};\nuse tally_domain::OfDomain;\n");
     fixture.file("client/src/answer.rs", &[allowed, closed].concat().join("\n"));
     let lines = (1..=closed.len()).map(|line| format!("client/src/answer.rs:{}: [sdk]", allowed.len() + line));
-    assert_eq!(fixture.places(), lines.collect::<Vec<_>>());
+    assert_eq!(fixture.locations(), lines.collect::<Vec<_>>());
 }

@@ -3,8 +3,8 @@
 mod chain;
 pub mod export;
 
-use crate::bundle::OfBundle;
-use crate::output::{Progress, Shown, Usage, field};
+use crate::bundle::BundleApprovers;
+use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
 use crate::words::utc;
 use crate::{input, policy};
@@ -14,7 +14,7 @@ use tally_audit::export::{CHECKPOINT_FILE, ENTRIES_FILE, parse_entries};
 use tally_audit::merkle;
 use tally_audit::note::NOTE_MAX_BYTES;
 use tally_audit::verify::{
-    ApprovalLine, Approvers, Basis, ExportedLog, Problem, RefusalLine, Report, verify_partial, verify_together,
+    ApprovalLine, BundleRules, TrustedInputs, ExportedLog, Problem, RefusalLine, Report, verify_partial, verify_together,
 };
 use tally_client::Exit;
 use tally_domain::approval::Verdict;
@@ -66,49 +66,49 @@ pub enum Audit {
 
 impl Audit {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Export { out } => {
                 let progress = Progress::start("exporting", None);
                 let logs = export::export(&profile.client()?, &out).await?;
                 drop(progress);
-                Ok(export::shown(&logs))
+                Ok(export::render(&logs))
             }
             Self::Verify { dir, bundle, partial, verbose, root } => {
-                if let Some(finding) = root.as_ref().map(|root| other_root(&dir, root)).transpose()?.flatten() {
-                    return Ok(bad(&[finding]));
+                if let Some(finding) = root.as_ref().map(|root| root_mismatch(&dir, root)).transpose()?.flatten() {
+                    return Ok(render_findings(&[finding]));
                 }
-                let shown = verified(&dir, &bundle, if partial { Extent::Partial } else { Extent::All }, verbose)?;
-                Ok(if root.is_some() { shown.and_if_done("the root hash in the report matches the audit log") } else { shown })
+                let output = run_verify(&dir, &bundle, if partial { Coverage::Partial } else { Coverage::All }, verbose)?;
+                Ok(if root.is_some() { output.append_if_success("the root hash in the report matches the audit log") } else { output })
             }
         }
     }
 }
 
 /// Runs `tally audit verify`.
-fn verified(dir: &Path, bundle: &Path, extent: Extent, verbose: bool) -> anyhow::Result<Shown> {
-    Ok(match verify(dir, &policy::any(bundle)?, extent)? {
-        Ok(reports) => good(&reports, verbose),
-        Err(findings) => bad(&findings),
+fn run_verify(dir: &Path, bundle: &Path, coverage: Coverage, verbose: bool) -> anyhow::Result<CommandOutput> {
+    Ok(match verify(dir, &policy::load(bundle)?, coverage)? {
+        Ok(reports) => render_verified(&reports, verbose),
+        Err(findings) => render_findings(&findings),
     })
 }
 
 /// Returns a finding if the first entries of a node's log do not have the root that a report states.
-fn other_root(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
+fn root_mismatch(dir: &Path, given: &str) -> anyhow::Result<Option<String>> {
     let parts = <[&str; 3]>::try_from(given.split(':').collect::<Vec<_>>()).ok();
     let read =
         parts.and_then(|[node, size, root]| Some((NodeName::parse(node).ok()?, size.parse::<usize>().ok()?, root)));
     let (node, size, root) =
-        read.ok_or_else(|| Usage("--root must be NODE:LEAVES:ROOT, as printed at the end of a report".into()))?;
+        read.ok_or_else(|| UsageError("--root must be NODE:LEAVES:ROOT, as printed at the end of a report".into()))?;
     let entries = parse_entries(&input::file(&dir.join(node.as_str()).join(ENTRIES_FILE), LOG_MAX_BYTES)?)?;
     let hashes = entries.get(..size).map(|first| first.iter().map(|leaf| merkle::leaf_hash(leaf)).collect::<Vec<_>>());
-    let is_it = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));
-    Ok((!is_it).then(|| format!("log of {node}: its first {size} entries do not match the root hash in the report")))
+    let root_matches = hashes.is_some_and(|hashes| merkle::root(&hashes).to_string().eq_ignore_ascii_case(root));
+    Ok((!root_matches).then(|| format!("log of {node}: its first {size} entries do not match the root hash in the report")))
 }
 
 /// The logs that verification requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Extent {
+pub enum Coverage {
     /// The logs of all nodes in the roster.
     All,
     /// Any subset of the logs.
@@ -116,14 +116,14 @@ pub enum Extent {
 }
 
 /// Verifies all logs in a directory, and returns their reports or their faults.
-pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
-    let (mut logs, mut damaged, mut unread) = (Vec::new(), Vec::new(), Vec::new());
-    let entries = std::fs::read_dir(dir).map_err(|e| Usage(format!("cannot read {}: {e}", dir.display())))?;
+pub fn verify(dir: &Path, first: &policy::LoadedBundle, coverage: Coverage) -> anyhow::Result<Result<Vec<Report>, Vec<String>>> {
+    let (mut logs, mut damaged, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+    let entries = std::fs::read_dir(dir).map_err(|e| UsageError(format!("cannot read {}: {e}", dir.display())))?;
     let mut dirs: Vec<_> = entries.flatten().map(|e| e.path()).filter(|path| path.is_dir()).collect();
     dirs.sort();
     for dir in dirs {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        let node = NodeName::parse(name.split('@').next().unwrap_or_default()).map_err(|e| Usage(e.to_string()))?;
+        let node = NodeName::parse(name.split('@').next().unwrap_or_default()).map_err(|e| UsageError(e.to_string()))?;
         let checkpoint = input::file(&dir.join(CHECKPOINT_FILE), NOTE_MAX_BYTES as u64)?;
         match parse_entries(&input::file(&dir.join(ENTRIES_FILE), LOG_MAX_BYTES)?) {
             Ok(entries) => {
@@ -132,20 +132,20 @@ pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Resul
             }
             Err(error) => {
                 damaged.push(format!("log of {node}: {error}"));
-                unread.push(node);
+                unreadable.push(node);
             }
         }
     }
     if logs.is_empty() && damaged.is_empty() {
-        return Err(Usage(format!("{} holds no exported log", dir.display())).into());
+        return Err(UsageError(format!("{} holds no exported log", dir.display())).into());
     }
-    let (bundles, opened) = chain::of(first, &logs);
-    let persons: Vec<_> = std::iter::once(&first.bundle).chain(&opened).map(OfBundle).collect();
-    let persons: Vec<&dyn Approvers> = persons.iter().map(|p| p as &dyn Approvers).collect();
-    let basis = Basis::from(first.bundle.roster()).under(&bundles).with_approvers(&persons);
-    let outcome = match extent {
-        Extent::All => verify_together(basis, &logs),
-        Extent::Partial => verify_partial(basis, &logs),
+    let (bundles, opened) = chain::verify_chain(first, &logs);
+    let approvers: Vec<_> = std::iter::once(&first.bundle).chain(&opened).map(BundleApprovers).collect();
+    let approvers: Vec<&dyn BundleRules> = approvers.iter().map(|p| p as &dyn BundleRules).collect();
+    let basis = TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles).with_rules(&approvers);
+    let outcome = match coverage {
+        Coverage::All => verify_together(basis, &logs),
+        Coverage::Partial => verify_partial(basis, &logs),
     };
     let findings = match outcome {
         Ok(reports) if damaged.is_empty() => return Ok(Ok(reports)),
@@ -153,20 +153,20 @@ pub fn verify(dir: &Path, first: &policy::Read, extent: Extent) -> anyhow::Resul
         Err(findings) => findings,
     };
     // A log that cannot be read is not missing.
-    let found = findings.iter().filter(|f| f.problem != Problem::LogMissing || !unread.contains(&f.node));
+    let found = findings.iter().filter(|f| f.problem != Problem::LogMissing || !unreadable.contains(&f.node));
     Ok(Err(damaged.into_iter().chain(found.map(ToString::to_string)).collect()))
 }
 
 /// `3 permits, 1 refusal ...` of one log.
 pub fn counts(report: &Report) -> String {
-    let waiting = waiting(report);
+    let pending_count = pending_count(report);
     format!(
-        "{} entries, {} intents, {} permits, {} refusals, {waiting} pending approval, {} releases, \
+        "{} entries, {} intents, {} permits, {} refusals, {pending_count} pending approval, {} releases, \
          {} signatures, {} keys, {} wraps, {} cards",
         report.entries,
         report.intents,
         report.permits.len(),
-        report.refusals.len() - waiting,
+        report.refusals.len() - pending_count,
         report.releases,
         report.signatures,
         report.keys,
@@ -176,46 +176,46 @@ pub fn counts(report: &Report) -> String {
 }
 
 /// Whether the request was only held for approval. The log records this and a denial as the same kind of decision.
-fn waits(refusal: &RefusalLine) -> bool {
-    refusal.reason == Reason::ApprovalsRequired.as_str()
+fn is_pending_approval(refusal_line: &RefusalLine) -> bool {
+    refusal_line.reason == Reason::ApprovalsRequired.as_str()
 }
 
-fn waiting(report: &Report) -> usize {
-    report.refusals.iter().filter(|refusal| waits(refusal)).count()
+fn pending_count(report: &Report) -> usize {
+    report.refusals.iter().filter(|refusal_line| is_pending_approval(refusal_line)).count()
 }
 
 /// A refusal in one line.
-pub fn refusal(r: &RefusalLine) -> String {
+pub fn refusal_line(r: &RefusalLine) -> String {
     let parts = [r.reason.as_str(), r.rule.as_str(), r.condition.as_str(), r.summary.as_str()];
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     format!("{} {}", r.request_id, parts.join(", "))
 }
 
-fn good(reports: &[Report], verbose: bool) -> Shown {
+fn render_verified(reports: &[Report], verbose: bool) -> CommandOutput {
     let mut lines = Vec::new();
     for report in reports {
         let former = if report.former { " (former machine)" } else { "" };
         lines.push(format!("{}{former}: verified, {}", report.node, counts(report)));
-        for end in &report.key_ends {
+        for retirement in &report.retirements {
             lines.push(field(
-                end.state.as_str(),
-                format!("{} at {}, request {}", end.key, utc(end.time), end.request_id),
+                retirement.state.as_str(),
+                format!("{} at {}, request {}", retirement.key, utc(retirement.time), retirement.request_id),
             ));
         }
         if verbose {
             lines.push(field("root", report.root));
             for p in &report.permits {
                 lines.push(field("permit", format!("{} by {}: {}", p.request_id, p.rule, p.summary)));
-                lines.extend(p.statements.iter().map(|said| field("", said)));
+                lines.extend(p.attestations.iter().map(|attestation| field("", attestation)));
             }
             lines.extend(
-                report.refusals.iter().map(|r| field(if waits(r) { "waiting" } else { "refusal" }, refusal(r))),
+                report.refusals.iter().map(|r| field(if is_pending_approval(r) { "waiting" } else { "refusal" }, refusal_line(r))),
             );
             for ApprovalLine { approval, key, reason } in &report.approvals {
                 let why = if reason.is_empty() { String::new() } else { format!(": {reason:?}") };
                 lines.push(field(
-                    said(approval),
-                    format!("{} by {} with {key}{why}", approval.request_id, approval.person),
+                    verdict_name(approval),
+                    format!("{} by {} with {key}{why}", approval.request_id, approval.approver),
                 ));
             }
             lines.extend(report.warnings.iter().map(|w| field("warning", w)));
@@ -223,40 +223,40 @@ fn good(reports: &[Report], verbose: bool) -> Shown {
             lines.push(field("warnings", format!("{}; see them with --verbose", report.warnings.len())));
         }
     }
-    Shown::done(lines.join("\n"), json!({ "verified": true, "logs": reports.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(lines.join("\n"), json!({ "verified": true, "logs": reports.iter().map(to_json).collect::<Vec<_>>() }))
 }
 
-fn bad(findings: &[String]) -> Shown {
+fn render_findings(findings: &[String]) -> CommandOutput {
     let text = format!("NOT VERIFIED: {} finding(s)\n{}", findings.len(), findings.join("\n"));
-    Shown::with_exit(Exit::Other, text, json!({ "verified": false, "findings": findings }))
+    CommandOutput::with_exit(Exit::Other, text, json!({ "verified": false, "findings": findings }))
 }
 
-fn said(approval: &Approval) -> &'static str {
+fn verdict_name(approval: &Approval) -> &'static str {
     if approval.verdict == Verdict::Approve { "approved" } else { "rejected" }
 }
 
 fn to_json(report: &Report) -> Value {
     let approvals = report.approvals.iter().map(|ApprovalLine { approval, key, reason }| {
         json!({
-            "tenant": approval.tenant, "request_id": approval.request_id.to_string(), "person": approval.person,
-            "verdict": said(approval), "key": key, "reason": reason,
+            "tenant": approval.tenant, "request_id": approval.request_id.to_string(), "person": approval.approver,
+            "verdict": verdict_name(approval), "key": key, "reason": reason,
         })
     });
     let permits = report.permits.iter().map(|p| {
         json!({
-            "leaf": p.leaf, "tenant": p.tenant.as_str(), "request_id": p.request_id.to_string(), "rule": p.rule,
-            "summary": p.summary, "statements": p.statements,
+            "leaf": p.entry_index, "tenant": p.tenant.as_str(), "request_id": p.request_id.to_string(), "rule": p.rule,
+            "summary": p.summary, "statements": p.attestations,
         })
     });
-    let key_ends = report.key_ends.iter().map(|end| {
+    let retirements = report.retirements.iter().map(|retirement| {
         json!({
-            "leaf": end.leaf, "time": utc(end.time), "key": end.key.as_str(), "state": end.state.as_str(),
-            "request_id": end.request_id.to_string(),
+            "leaf": retirement.entry_index, "time": utc(retirement.time), "key": retirement.key.as_str(), "state": retirement.state.as_str(),
+            "request_id": retirement.request_id.to_string(),
         })
     });
     let refusals = report.refusals.iter().map(|r| {
         json!({
-            "leaf": r.leaf, "tenant": r.tenant.as_str(), "request_id": r.request_id.to_string(), "reason": r.reason,
+            "leaf": r.entry_index, "tenant": r.tenant.as_str(), "request_id": r.request_id.to_string(), "reason": r.reason,
             "rule": r.rule, "condition": r.condition, "summary": r.summary,
         })
     });
@@ -264,9 +264,9 @@ fn to_json(report: &Report) -> Value {
         "node": report.node.as_str(), "entries": report.entries, "root": report.root.to_string(),
         "former": report.former, "approvals": approvals.collect::<Vec<_>>(),
         "intents": report.intents, "permits": permits.collect::<Vec<_>>(), "refusals": refusals.collect::<Vec<_>>(),
-        "waiting_for_persons": waiting(report),
+        "waiting_for_persons": pending_count(report),
         "releases": report.releases, "signatures": report.signatures, "keys": report.keys,
-        "key_ends": key_ends.collect::<Vec<_>>(),
+        "key_ends": retirements.collect::<Vec<_>>(),
         "wraps": report.wraps,
         "cards": report.tokens,
         "warnings": report.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -281,7 +281,7 @@ mod tests {
     #[test]
     fn requests_pending_approval_are_counted_separately_from_denials() {
         let refused = |reason: Reason| RefusalLine {
-            leaf: 1,
+            entry_index: 1,
             tenant: Tenant::parse("acme").unwrap(),
             request_id: RequestId([7; 16]),
             reason: reason.as_str().into(),
@@ -296,7 +296,7 @@ mod tests {
             root: Digest([0; 32]),
             intents: 3,
             permits: Vec::new(),
-            key_ends: Vec::new(),
+            retirements: Vec::new(),
             refusals: [Reason::ApprovalsRequired, Reason::PolicyDenied, Reason::ApprovalsRequired].map(refused).into(),
             approvals: Vec::new(),
             releases: 0,

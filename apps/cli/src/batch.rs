@@ -2,15 +2,15 @@
 
 mod kept;
 
-use crate::output::{Out, Shown, Usage, facts, refusal_json, sentence};
+use crate::output::{Printer, CommandOutput, UsageError, metadata_lines, refusal_json, error_chain};
 use crate::profile::ProfileArg;
 use crate::{evm_tx, foreign, input};
 use anyhow::Context as _;
-use kept::Kept;
+use kept::BatchStore;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tally_client::{Client, ClientError, Exit, Order, SealedIntent, Signed};
+use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent, Signed};
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId, text};
 
 /// Maximum number of transactions in a batch. That is half an hour of signing for one key, and less than an intent's
@@ -40,9 +40,9 @@ pub struct Batch {
 
 impl Batch {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
-        let file = input::read_most(&self.file, FILE_MAX_BYTES)?;
-        let (lines, orders, senders) = self.orders(&file)?;
+    pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
+        let file = input::read_limited(&self.file, FILE_MAX_BYTES)?;
+        let (lines, requests, senders) = self.requests(&file)?;
         let client = profile.client()?;
         for (from, line) in senders {
             let checked = evm_tx::check_sender(&client, &self.key, &self.path, from).await;
@@ -50,56 +50,56 @@ impl Batch {
         }
         let command = [self.key.as_str().as_bytes(), self.path.to_string().as_bytes(), self.note.as_bytes(), &file]
             .map(<[u8]>::to_vec);
-        let kept = Kept::of(profile.path()?, &command.each_ref().map(Vec::as_slice));
-        let (intents, again) = kept.seal(client.profile(), &orders)?;
-        if again {
+        let store = BatchStore::for_command(profile.path()?, &command.each_ref().map(Vec::as_slice));
+        let (intents, resumed) = store.load_or_sign(client.profile(), &requests)?;
+        if resumed {
             out.note(
                 "resuming an interrupted batch with the same requests; nothing is signed twice",
             );
         }
-        let mut told = Outcomes::of(lines.into_iter().zip(intents.iter().map(SealedIntent::request_id)), out);
+        let mut outcomes = Outcomes::new(lines.into_iter().zip(intents.iter().map(SignedIntent::request_id)), out);
         let work = async {
-            let expired = sign(&client, &intents, again, &mut told).await;
+            let expired = sign(&client, &intents, resumed, &mut outcomes).await;
             // These intents expired without a result, and no node accepts them any more.
-            let anew: Vec<_> = expired.iter().filter_map(|at| orders.get(*at).cloned()).collect();
-            let anew = anew.into_iter().map(|order| client.seal(order)).collect::<Result<Vec<_>, _>>()?;
-            told.replace(&expired, &anew);
-            let places = &expired;
+            let renewed: Vec<_> = expired.iter().filter_map(|at| requests.get(*at).cloned()).collect();
+            let renewed = renewed.into_iter().map(|params| client.seal(params)).collect::<Result<Vec<_>, _>>()?;
+            outcomes.replace(&expired, &renewed);
+            let indices = &expired;
             let each = |nth: usize, outcome| {
-                if let (Some(at), Some(intent)) = (places.get(nth), anew.get(nth)) {
-                    told.take(*at, verified(intent, outcome));
+                if let (Some(at), Some(intent)) = (indices.get(nth), renewed.get(nth)) {
+                    outcomes.record(*at, verify_outcome(intent, outcome));
                 }
             };
-            client.batch_sign_each(&anew, each).await;
+            client.batch_sign_each(&renewed, each).await;
             Ok::<_, ClientError>(())
         };
         let interrupted = tokio::select! {
             biased;
             done = work => { done?; false }
-            () = stopped() => true,
+            () = shutdown_signal() => true,
         };
-        if !interrupted && !told.is_open() {
-            kept.forget();
+        if !interrupted && !outcomes.has_retryable() {
+            store.remove();
         }
-        told.end(interrupted)
+        outcomes.finish(interrupted)
     }
 
     /// Parses the file into line numbers, request parameters, and the first line on which each sender appears.
-    fn orders(&self, file: &[u8]) -> Result<(Vec<usize>, Vec<Order>, Senders), Usage> {
-        let text = text::read(file).map_err(|e| Usage(format!("the transactions are neither JSON nor hex: {e}")))?;
+    fn requests(&self, file: &[u8]) -> Result<(Vec<usize>, Vec<RequestParams>, Senders), UsageError> {
+        let text = text::read(file).map_err(|e| UsageError(format!("the transactions are neither JSON nor hex: {e}")))?;
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        let (mut lines, mut orders, mut senders) = (Vec::new(), Vec::new(), Senders::new());
+        let (mut lines, mut requests, mut senders) = (Vec::new(), Vec::new(), Senders::new());
         for (line, item) in items(&text) {
-            let payload = evm_tx::parse(item.as_bytes()).map_err(|e| Usage(format!("line {line}: {e}")))?;
-            let order = Order::sign_evm(self.key.clone(), &payload.chain, payload.bytes);
+            let payload = evm_tx::parse(item.as_bytes()).map_err(|e| UsageError(format!("line {line}: {e}")))?;
+            let params = RequestParams::sign_evm(self.key.clone(), &payload.chain, payload.bytes);
             lines.push(line);
-            orders.push(order.path(self.path.clone()).note(&self.note));
+            requests.push(params.path(self.path.clone()).note(&self.note));
             senders.entry(payload.from).or_insert(line);
         }
-        if orders.is_empty() || orders.len() > BATCH_MAX {
-            return Err(Usage(format!("a batch has 1 to {BATCH_MAX} transactions; the file has {}", orders.len())));
+        if requests.is_empty() || requests.len() > BATCH_MAX {
+            return Err(UsageError(format!("a batch has 1 to {BATCH_MAX} transactions; the file has {}", requests.len())));
         }
-        Ok((lines, orders, senders))
+        Ok((lines, requests, senders))
     }
 }
 
@@ -111,14 +111,14 @@ type Senders = BTreeMap<Option<[u8; 20]>, usize>;
 fn items(text: &str) -> Vec<(usize, &str)> {
     let (mut items, mut line, mut rest) = (Vec::new(), 1, text);
     while let Some(first) = rest.chars().next() {
-        let is_between = first.is_whitespace() || matches!(first, '[' | ']' | ',');
+        let is_separator = first.is_whitespace() || matches!(first, '[' | ']' | ',');
         let length = match first {
-            _ if is_between => first.len_utf8(),
+            _ if is_separator => first.len_utf8(),
             '{' => input::object_length(rest).unwrap_or(rest.len()),
             _ => rest.find(['\n', ',', ']']).unwrap_or(rest.len()),
         };
         let (item, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
-        if !is_between {
+        if !is_separator {
             let hex = item.trim_end();
             items.push((line, hex.strip_prefix('"').and_then(|hex| hex.strip_suffix('"')).unwrap_or(hex)));
         }
@@ -129,12 +129,12 @@ fn items(text: &str) -> Vec<(usize, &str)> {
 }
 
 /// Submits all intents. For a resumed batch, returns the indices of expired intents, which must be requested again.
-async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut Outcomes) -> Vec<usize> {
+async fn sign(client: &Client, intents: &[SignedIntent], resumed: bool, outcomes: &mut Outcomes) -> Vec<usize> {
     let mut expired = Vec::new();
-    let is_over = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
+    let is_expired = |e: &ClientError| e.refused().is_some_and(|refused| refused.reason == Reason::Expired);
     let each = |at: usize, outcome: Result<Signed, ClientError>| match intents.get(at) {
-        Some(_) if again && outcome.as_ref().is_err_and(is_over) => expired.push(at),
-        Some(intent) => told.take(at, verified(intent, outcome)),
+        Some(_) if resumed && outcome.as_ref().is_err_and(is_expired) => expired.push(at),
+        Some(intent) => outcomes.record(at, verify_outcome(intent, outcome)),
         None => {}
     };
     client.batch_sign_each(intents, each).await;
@@ -143,18 +143,18 @@ async fn sign(client: &Client, intents: &[SealedIntent], again: bool, told: &mut
 
 /// The reason that one transaction was not signed. The others are unaffected.
 #[derive(Debug)]
-enum Unsigned {
+enum SignFailure {
     /// The call failed.
     Call(ClientError),
     /// The response is not a valid signature for the request.
-    Wrong(String),
+    InvalidSignature(String),
 }
 
-impl Unsigned {
+impl SignFailure {
     fn exit(&self) -> Exit {
         match self {
             Self::Call(error) => error.exit(),
-            Self::Wrong(_) => Exit::Other,
+            Self::InvalidSignature(_) => Exit::Other,
         }
     }
 
@@ -162,17 +162,17 @@ impl Unsigned {
     fn text(&self) -> String {
         match self {
             Self::Call(error) => {
-                let facts = error.refused().map(facts).unwrap_or_default();
+                let facts = error.refused().map(metadata_lines).unwrap_or_default();
                 std::iter::once(error.to_string()).chain(facts).collect::<Vec<_>>().join("\n")
             }
-            Self::Wrong(error) => error.clone(),
+            Self::InvalidSignature(error) => error.clone(),
         }
     }
 
     fn to_json(&self) -> Value {
         let (error, refused) = match self {
             Self::Call(error) => (error.to_string(), error.refused()),
-            Self::Wrong(error) => (error.clone(), None),
+            Self::InvalidSignature(error) => (error.clone(), None),
         };
         let mut document = refused.map_or_else(|| json!({ "reason": null }), refusal_json);
         insert(&mut document, "error", error.into());
@@ -180,23 +180,23 @@ impl Unsigned {
     }
 }
 
-type Outcome = Result<Signed, Unsigned>;
+type Outcome = Result<Signed, SignFailure>;
 
 /// Verifies the result with a library that the nodes do not use for signing. Only then does it count as signed.
-fn verified(intent: &SealedIntent, outcome: Result<Signed, ClientError>) -> Outcome {
-    let signed = outcome.map_err(Unsigned::Call)?;
+fn verify_outcome(intent: &SignedIntent, outcome: Result<Signed, ClientError>) -> Outcome {
+    let signed = outcome.map_err(SignFailure::Call)?;
     match foreign::verify(intent.intent(), &signed) {
         Ok(_) => Ok(signed),
-        Err(error) => Err(Unsigned::Wrong(sentence(&error))),
+        Err(error) => Err(SignFailure::InvalidSignature(error_chain(&error))),
     }
 }
 
 /// Completes on SIGTERM or Ctrl-C.
-async fn stopped() {
+async fn shutdown_signal() {
     use tokio::signal::unix::{SignalKind, signal};
     let terminated = async {
         match signal(SignalKind::terminate()) {
-            Ok(mut told) => drop(told.recv().await),
+            Ok(mut sigterm) => drop(sigterm.recv().await),
             Err(_) => std::future::pending().await,
         }
     };
@@ -208,7 +208,7 @@ async fn stopped() {
 
 /// The outcome of each line. Text output prints it immediately, and JSON output keeps the order of the lines.
 struct Outcomes {
-    out: Out,
+    out: Printer,
     lines: Vec<Line>,
     /// Lines whose outcome is in the document.
     printed: usize,
@@ -222,7 +222,7 @@ struct Line {
 }
 
 impl Outcomes {
-    fn of(lines: impl Iterator<Item = (usize, RequestId)>, out: Out) -> Self {
+    fn new(lines: impl Iterator<Item = (usize, RequestId)>, out: Printer) -> Self {
         Self {
             out,
             lines: lines.map(|(number, request)| Line { number, request, outcome: None }).collect(),
@@ -231,22 +231,22 @@ impl Outcomes {
     }
 
     /// Assigns new request IDs to these lines.
-    fn replace(&mut self, places: &[usize], intents: &[SealedIntent]) {
-        for (at, intent) in places.iter().zip(intents) {
+    fn replace(&mut self, indices: &[usize], intents: &[SignedIntent]) {
+        for (at, intent) in indices.iter().zip(intents) {
             self.lines.get_mut(*at).into_iter().for_each(|line| line.request = intent.request_id());
         }
     }
 
     /// Whether a line may still be signed if it is asked for again.
-    fn is_open(&self) -> bool {
-        let open = |unsigned: &Unsigned| matches!(unsigned, Unsigned::Call(error) if error.is_transient());
+    fn has_retryable(&self) -> bool {
+        let open = |failure: &SignFailure| matches!(failure, SignFailure::Call(error) if error.is_transient());
         self.lines.iter().any(|line| line.outcome.as_ref().is_none_or(|outcome| outcome.as_ref().is_err_and(open)))
     }
 
-    fn take(&mut self, at: usize, outcome: Outcome) {
+    fn record(&mut self, at: usize, outcome: Outcome) {
         let Some(line) = self.lines.get_mut(at) else { return };
         line.outcome = Some(outcome);
-        self.out.say(&line.text());
+        self.out.print_line(&line.text());
         self.print(false);
     }
 
@@ -261,7 +261,7 @@ impl Outcomes {
         }
     }
 
-    fn end(mut self, interrupted: bool) -> anyhow::Result<Shown> {
+    fn finish(mut self, interrupted: bool) -> anyhow::Result<CommandOutput> {
         self.print(true);
         let signed = self.lines.iter().filter(|line| matches!(line.outcome, Some(Ok(_)))).count();
         let end = format!("], \"interrupted\": {interrupted}, \"signed\": {signed} }}");
@@ -273,14 +273,14 @@ impl Outcomes {
                 "; interrupted with no response for lines {open}: run the same command again to resume"
             ));
         }
-        Ok(Shown::with_exit(self.exit(), text, Value::Null))
+        Ok(CommandOutput::with_exit(self.exit(), text, Value::Null))
     }
 
     /// Returns the exit code of the first line that was not signed.
     fn exit(&self) -> Exit {
         let of = |line: &Line| match &line.outcome {
             Some(Ok(_)) => None,
-            Some(Err(unsigned)) => Some(unsigned.exit()),
+            Some(Err(failure)) => Some(failure.exit()),
             None => Some(Exit::Unavailable),
         };
         self.lines.iter().find_map(of).unwrap_or(Exit::Done)
@@ -290,14 +290,14 @@ impl Outcomes {
 impl Line {
     fn text(&self) -> String {
         let signed = |signed: &Signed| format!("0x{}", hex::encode(&signed.signed_payload));
-        let outcome = self.outcome.as_ref().map(|outcome| outcome.as_ref().map_or_else(Unsigned::text, signed));
+        let outcome = self.outcome.as_ref().map(|outcome| outcome.as_ref().map_or_else(SignFailure::text, signed));
         format!("line {}  {}  {}", self.number, self.request, outcome.unwrap_or_default())
     }
 
     fn to_json(&self) -> Value {
         let mut document = match &self.outcome {
             Some(Ok(signed)) => crate::sign::to_json(signed),
-            Some(Err(unsigned)) => unsigned.to_json(),
+            Some(Err(failure)) => failure.to_json(),
             None => json!({ "reason": null, "error": "interrupted before a response arrived; check the result with `tally request show`" }),
         };
         insert(&mut document, "line", self.number.into());
@@ -343,9 +343,9 @@ mod tests {
             path: DerivationPath::default(),
             note: String::new(),
         };
-        let (lines, orders, _) = batch.orders(format!("{HEX}\n\n  0x{HEX}\n").as_bytes()).unwrap();
-        assert_eq!((lines, &orders[0]), (vec![1, 3], &orders[1]), "blank lines count");
-        assert!(batch.orders(format!("{HEX}\n{{}}").as_bytes()).unwrap_err().to_string().starts_with("line 2: "));
+        let (lines, requests, _) = batch.requests(format!("{HEX}\n\n  0x{HEX}\n").as_bytes()).unwrap();
+        assert_eq!((lines, &requests[0]), (vec![1, 3], &requests[1]), "blank lines count");
+        assert!(batch.requests(format!("{HEX}\n{{}}").as_bytes()).unwrap_err().to_string().starts_with("line 2: "));
         let json = r#"{
             "chainId": 1, "nonce": 7, "maxPriorityFeePerGas": 1000000000, "maxFeePerGas": 20000000000, "gas": 21000,
             "to": "0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "value": "1000000000000000000"
@@ -359,13 +359,13 @@ mod tests {
             (format!("[{json},\n{json}\n]\n").into_bytes(), [1, 5]),
             (format!("{json}\r\n{}", json.replace('\n', " ")).into_bytes(), [1, 5]),
         ] {
-            let (read, all, _) = batch.orders(&file).unwrap();
+            let (read, all, _) = batch.requests(&file).unwrap();
             assert_eq!(read, lines);
-            assert!(all.iter().all(|order| *order == orders[0]), "{lines:?}");
+            assert!(all.iter().all(|params| *params == requests[0]), "{lines:?}");
         }
-        assert!(batch.orders(b"02\xfc").unwrap_err().to_string().contains("save the file as UTF-8"));
+        assert!(batch.requests(b"02\xfc").unwrap_err().to_string().contains("save the file as UTF-8"));
         for empty in ["", "\n\n", "[]"] {
-            assert!(batch.orders(empty.as_bytes()).unwrap_err().to_string().contains("1 to 10000"));
+            assert!(batch.requests(empty.as_bytes()).unwrap_err().to_string().contains("1 to 10000"));
         }
     }
 
@@ -378,27 +378,27 @@ mod tests {
             metadata: [("limit".to_owned(), "hot-day".to_owned()), ("rule".to_owned(), "payouts".to_owned())].into(),
             retry_after: None,
         };
-        let outcome = Err(Unsigned::Call(ClientError::Refused(Box::new(refused))));
+        let outcome = Err(SignFailure::Call(ClientError::Refused(Box::new(refused))));
         let line = Line { number: 3, request: RequestId([7; 16]), outcome: Some(outcome) };
         let text = line.text();
         assert!(text.starts_with(&format!("line 3  {}  VELOCITY_LIMIT: ", RequestId([7; 16]))), "{text}");
         assert!(text.ends_with("\n  rule             payouts\n  limit            hot-day"), "{text}");
-        let told = line.to_json();
-        assert_eq!((&told["line"], &told["metadata"]["limit"]), (&json!(3), &json!("hot-day")));
-        let wrong = Line { outcome: Some(Err(Unsigned::Wrong("no signature".into()))), ..line };
+        let outcomes = line.to_json();
+        assert_eq!((&outcomes["line"], &outcomes["metadata"]["limit"]), (&json!(3), &json!("hot-day")));
+        let wrong = Line { outcome: Some(Err(SignFailure::InvalidSignature("no signature".into()))), ..line };
         assert_eq!(wrong.to_json()["error"], "no signature");
     }
 
     #[test]
     fn an_interrupted_batch_says_which_lines_have_no_answer() {
         let lines = [1, 2, 4, 5, 6, 9].map(|number| (number, RequestId([number as u8; 16])));
-        let mut told = Outcomes::of(lines.into_iter(), Out::new(false));
-        assert_eq!(told.exit(), Exit::Unavailable);
-        told.take(1, Err(Unsigned::Wrong("no signature".into())));
-        let shown = format!("{:?}", told.end(true).unwrap());
+        let mut outcomes = Outcomes::new(lines.into_iter(), Printer::new(false));
+        assert_eq!(outcomes.exit(), Exit::Unavailable);
+        outcomes.record(1, Err(SignFailure::InvalidSignature("no signature".into())));
+        let output = format!("{:?}", outcomes.finish(true).unwrap());
         assert!(
-            shown.contains("0 of 6 signed; interrupted with no response for lines 1, 4-6, 9: run the same command"),
-            "{shown}"
+            output.contains("0 of 6 signed; interrupted with no response for lines 1, 4-6, 9: run the same command"),
+            "{output}"
         );
     }
 }

@@ -10,19 +10,19 @@ mod wrap;
 use crate::dev::files::VENDOR;
 use crate::dev::samples::{self, Change};
 use crate::key::wallet;
-use crate::output::{Progress, Shown, Usage, field};
-use load::{Load, Outcome, run};
+use crate::output::{Progress, CommandOutput, UsageError, field};
+use load::{Load, Measurement, run};
 use serde_json::{Value, json};
 use stages::Stages;
 use std::sync::Arc;
 use tally_chains::{Eip1559, eip1559_unsigned, parse_evm_address};
-use tally_client::{Client, ClientError, Exit, Order};
+use tally_client::{Client, ClientError, Exit, RequestParams};
 use tally_domain::facts::Amount;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose};
 
 /// The fraction of the run that measures the baseline.
-const FLOOR_SHARE: f64 = 0.2;
+const BASELINE_FRACTION: f64 = 0.2;
 
 /// Maximum number of workers, which is the limit on concurrent streams per connection to a node.
 const CONCURRENCY_MAX: u16 = 100;
@@ -78,7 +78,7 @@ pub struct Sign {
 
 impl Bench {
     /// Runs the command.
-    pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Sign(sign) => sign.run(client).await,
             Self::Wrap(wrap) => wrap.run(client).await,
@@ -88,18 +88,18 @@ impl Bench {
 }
 
 impl Sign {
-    async fn run(self, client: &Client) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let key = client.key(&self.key).await?;
-        let of_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
+        let signs_transactions = self.evm || self.transfers.is_some() || self.inputs.is_some();
         let (fits, hint) = match key.purpose {
-            Purpose::Transaction => (of_transactions, "pass --evm, --transfers or --inputs"),
+            Purpose::Transaction => (signs_transactions, "pass --evm, --transfers or --inputs"),
             Purpose::Raw => (self.digests.is_some(), "give --digests"),
-            _ => (!of_transactions && self.digests.is_none(), "omit --evm, --transfers, --inputs and --digests"),
+            _ => (!signs_transactions && self.digests.is_none(), "omit --evm, --transfers, --inputs and --digests"),
         };
         if !fits {
-            return Err(Usage(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
+            return Err(UsageError(format!("key {} has the purpose {}: {hint}", key.name, key.purpose)).into());
         }
-        let load = Load { calls: self.count, ..Load::of(self.seconds, self.concurrency) };
+        let load = Load { calls: self.count, ..Load::new(self.seconds, self.concurrency) };
         // One PSBT for all requests: building it takes a good part of the time that signing does.
         let build = |coins: u8| {
             samples::psbt(&wallet(&key, &DerivationPath::default())?, 0, coins.into(), [1_000; 2], Change::Own)
@@ -108,36 +108,36 @@ impl Sign {
             .inputs
             .map(build)
             .transpose()?
-            .map(|psbt| Order::sign_psbt(key.name.clone(), key.network_of(Network::Bitcoin), psbt));
+            .map(|psbt| RequestParams::sign_psbt(key.name.clone(), key.network_of(Network::Bitcoin), psbt));
         let sign = Arc::new(self);
-        let orders = Arc::clone(&sign);
-        let before = Stages::of(client).await;
-        let (floor, signing) = measured(client, load, move |c: Client, number| {
-            let order = psbt.clone().unwrap_or_else(|| orders.order(number));
-            async move { c.sign(&c.seal(order)?).await.map(|_| ()) }
+        let builder = Arc::clone(&sign);
+        let before = Stages::fetch(client).await;
+        let (baseline, signing) = measured(client, load, move |c: Client, number| {
+            let params = psbt.clone().unwrap_or_else(|| builder.params(number));
+            async move { c.sign(&c.seal(params)?).await.map(|_| ()) }
         })
         .await;
-        let stages = Stages::of(client).await.since(&before);
-        Ok(sign.shown(&floor, &signing, &stages))
+        let stages = Stages::fetch(client).await.since(&before);
+        Ok(sign.render(&baseline, &signing, &stages))
     }
 
     /// Builds a unique request.
-    fn order(&self, number: u64) -> Order {
+    fn params(&self, number: u64) -> RequestParams {
         if let Some(count) = self.transfers {
             // With the time in it, no log has the file from an earlier run.
             let unique = u128::from(crate::policy::now().0) << 64 | u128::from(number);
-            return Order::sign_payment(self.key.clone(), payroll::file(unique, count).into_bytes());
+            return RequestParams::sign_payment(self.key.clone(), payroll::file(unique, count).into_bytes());
         }
         if let Some(count) = self.digests {
             let digests = (0..count).map(|index| Digest::of(format!("bench {number} {index}").as_bytes()));
             let list = digests.map(|digest| RawDigest { digest, path: DerivationPath::default(), merkle_root: None });
-            return Order::sign_raw_list(self.key.clone(), &list.collect::<Vec<_>>());
+            return RequestParams::sign_raw_list(self.key.clone(), &list.collect::<Vec<_>>());
         }
         if !self.evm {
             // Text, which is all that some policies permit.
             let mut message = format!("{number:016x}").repeat(usize::from(self.message_bytes).div_ceil(16));
             message.truncate(usize::from(self.message_bytes));
-            return Order::sign_message(self.key.clone(), message.into_bytes());
+            return RequestParams::sign_message(self.key.clone(), message.into_bytes());
         }
         let payload = eip1559_unsigned(&Eip1559 {
             chain_id: 1,
@@ -149,66 +149,66 @@ impl Sign {
             value: Amount([0; 32]),
             input: Vec::new(),
         });
-        Order::sign_evm(self.key.clone(), "eip155:1", payload)
+        RequestParams::sign_evm(self.key.clone(), "eip155:1", payload)
     }
 
-    fn shown(&self, floor: &Outcome, signing: &Outcome, stages: &Stages) -> Shown {
-        let what = self.digests.map_or("signatures".into(), |count| format!("lists of {count} signatures"));
-        let what = self.inputs.map_or(what, |count| format!("PSBTs of {count} inputs"));
-        let did = format!("{} {what} with {} by {} workers", signing.done(), self.key, self.concurrency);
+    fn render(&self, baseline: &Measurement, signing: &Measurement, stages: &Stages) -> CommandOutput {
+        let unit = self.digests.map_or("signatures".into(), |count| format!("lists of {count} signatures"));
+        let unit = self.inputs.map_or(unit, |count| format!("PSBTs of {count} inputs"));
+        let headline = format!("{} {unit} with {} by {} workers", signing.successes(), self.key, self.concurrency);
         let json = json!({
             "key": self.key.as_str(), "concurrency": self.concurrency, "evm": self.evm,
             "transfers": self.transfers, "digests": self.digests, "inputs": self.inputs,
-            "signing": signing.to_json(), "floor": floor.to_json(), "p50_to_floor": to_floor(floor, signing),
+            "signing": signing.to_json(), "floor": baseline.to_json(), "p50_to_floor": ratio_to_baseline(baseline, signing),
             "stages": stages.to_json(),
         });
-        shown_with(did, floor, signing, stages.lines(), json)
+        render_with(headline, baseline, signing, stages.lines(), json)
     }
 }
 
 /// Measures the baseline for part of the time, and then `call`.
-async fn measured<F, Answer>(client: &Client, load: Load, call: F) -> (Outcome, Outcome)
+async fn measured<F, Answer>(client: &Client, load: Load, call: F) -> (Measurement, Measurement)
 where
     F: Fn(Client, u64) -> Answer + Send + Sync + 'static,
     Answer: Future<Output = Result<(), ClientError>> + Send,
 {
     let progress = Progress::start("measuring", Some(load.time));
-    let time = load.time.mul_f64(FLOOR_SHARE);
-    let floor = run(client, Load { time, ..load }, async |c, _| c.healthy().await.map(|_| ())).await;
+    let time = load.time.mul_f64(BASELINE_FRACTION);
+    let baseline = run(client, Load { time, ..load }, async |c, _| c.healthy().await.map(|_| ())).await;
     let outcome = run(client, Load { time: load.time - time, ..load }, call).await;
     drop(progress);
-    (floor, outcome)
+    (baseline, outcome)
 }
 
-fn to_floor(floor: &Outcome, measured: &Outcome) -> f64 {
-    measured.quantile_ms(0.5) / floor.quantile_ms(0.5).max(f64::MIN_POSITIVE)
+fn ratio_to_baseline(baseline: &Measurement, measured: &Measurement) -> f64 {
+    measured.quantile_ms(0.5) / baseline.quantile_ms(0.5).max(f64::MIN_POSITIVE)
 }
 
-fn shown(did: String, floor: &Outcome, measured: &Outcome, json: Value) -> Shown {
-    shown_with(did, floor, measured, Vec::new(), json)
+fn render(headline: String, baseline: &Measurement, measured: &Measurement, json: Value) -> CommandOutput {
+    render_with(headline, baseline, measured, Vec::new(), json)
 }
 
-fn shown_with(did: String, floor: &Outcome, measured: &Outcome, more: Vec<String>, json: Value) -> Shown {
+fn render_with(headline: String, baseline: &Measurement, measured: &Measurement, more: Vec<String>, json: Value) -> CommandOutput {
     let mut lines = vec![
-        did,
+        headline,
         field("rate", format!("{:.1} per second", measured.rate())),
         field("p50 p90 p99", quantiles(measured)),
-        field("baseline", format!("{} (bare mTLS call, {:.0} per second)", quantiles(floor), floor.rate())),
-        field("p50 / baseline", format!("{:.1} times", to_floor(floor, measured))),
+        field("baseline", format!("{} (bare mTLS call, {:.0} per second)", quantiles(baseline), baseline.rate())),
+        field("p50 / baseline", format!("{:.1} times", ratio_to_baseline(baseline, measured))),
     ];
     lines.extend(more);
     lines.extend(measured.errors.iter().map(|(reason, count)| field("errors", format!("{count} {reason}"))));
-    let exit = if measured.done() == 0 { Exit::Other } else { Exit::Done };
-    Shown::with_exit(exit, lines.join("\n"), json)
+    let exit = if measured.successes() == 0 { Exit::Other } else { Exit::Done };
+    CommandOutput::with_exit(exit, lines.join("\n"), json)
 }
 
-fn quantiles(outcome: &Outcome) -> String {
+fn quantiles(outcome: &Measurement) -> String {
     let [a, b, c] = [0.5, 0.9, 0.99].map(|q| outcome.quantile_ms(q));
     format!("{a:.2} {b:.2} {c:.2} ms")
 }
 
 /// Returns the label under which an error is counted.
-fn word(error: &ClientError) -> String {
+fn error_label(error: &ClientError) -> String {
     match error.refused() {
         Some(refused) => refused.reason.as_str().into(),
         None => match error {

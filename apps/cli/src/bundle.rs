@@ -1,14 +1,14 @@
 //! A policy bundle from its directory. Files are made plain UTF-8 here, so that nodes of every version read the same bytes.
 
 use crate::disk::{self, Mode};
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::Context as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
-use tally_audit::verify::Approvers;
-use tally_domain::passkey::PersonKey;
+use tally_audit::verify::BundleRules;
+use tally_domain::passkey::ApproverKey;
 use tally_domain::text::NotText;
-use tally_domain::{ClientId, Digest, Intent, PersonName, UnixMillis};
+use tally_domain::{ClientId, Digest, Intent, ApproverName, UnixMillis};
 use tally_policy::{BUNDLE_MAX_BYTES, Bundle, FILES_MAX};
 
 /// All files of a directory, by their paths in it.
@@ -19,7 +19,7 @@ pub fn files(dir: &Path) -> anyhow::Result<BTreeMap<String, Vec<u8>>> {
 }
 
 /// Loads files of a directory as a bundle.
-pub fn of(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Bundle> {
+pub fn load(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<Bundle> {
     Bundle::load(files).map_err(|e| anyhow::anyhow!("{}/{e}", dir.display()))
 }
 
@@ -40,23 +40,23 @@ pub fn create(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<(
 /// Reads every file, keyed by its path in the bundle's directory. Stray files are included, so that loading the bundle
 /// reports them.
 fn read(dir: &Path, prefix: &str, files: &mut BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
-    let entries = std::fs::read_dir(dir).map_err(|e| Usage(format!("cannot read {}: {e}", dir.display())))?;
+    let entries = std::fs::read_dir(dir).map_err(|e| UsageError(format!("cannot read {}: {e}", dir.display())))?;
     for entry in entries {
         let entry = entry.with_context(|| format!("cannot read {}", dir.display()))?;
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         if name == ".git" {
             let advice = "a bundle needs a directory of its own: move its files into a subdirectory";
-            return Err(Usage(format!("{} is a repository, and {advice}", dir.display())).into());
+            return Err(UsageError(format!("{} is a repository, and {advice}", dir.display())).into());
         }
         if entry.path().is_dir() {
             read(&entry.path(), &format!("{name}/"), files)?;
             continue;
         }
         if files.len() > FILES_MAX {
-            return Err(Usage(format!("{} holds too many files for a bundle", dir.display())).into());
+            return Err(UsageError(format!("{} holds too many files for a bundle", dir.display())).into());
         }
         let content = crate::input::file(&entry.path(), BUNDLE_MAX_BYTES as u64)?;
-        let content = plain(&name, content).map_err(|e| Usage(format!("{}: {e}", entry.path().display())))?;
+        let content = normalize(&name, content).map_err(|e| UsageError(format!("{}: {e}", entry.path().display())))?;
         files.insert(name, content);
     }
     Ok(())
@@ -64,7 +64,7 @@ fn read(dir: &Path, prefix: &str, files: &mut BTreeMap<String, Vec<u8>>) -> anyh
 
 /// Normalises a text file's byte-order mark, encoding and classic Mac line endings. Reduces a Hardhat or Foundry
 /// artifact to its ABI, because the rest is large and unused.
-fn plain(name: &str, content: Vec<u8>) -> Result<Vec<u8>, NotText> {
+fn normalize(name: &str, content: Vec<u8>) -> Result<Vec<u8>, NotText> {
     let is_text = |end: &&str| name.ends_with(*end);
     if ![".cedar", ".toml", ".txt", ".json"].iter().any(is_text) {
         return Ok(content);
@@ -86,23 +86,23 @@ fn abi_of(artifact: &str) -> Option<String> {
 }
 
 /// Exposes a bundle's approvers and rules to audit log verification.
-pub struct OfBundle<'a>(pub &'a Bundle);
+pub struct BundleApprovers<'a>(pub &'a Bundle);
 
-impl Approvers for OfBundle<'_> {
+impl BundleRules for BundleApprovers<'_> {
     fn bundle(&self) -> Digest {
         self.0.digest()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
-        self.0.keys_of(person)
+    fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
+        self.0.keys_of(approver)
     }
 
-    fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
-        self.0.enough(rule, client, persons)
+    fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {
+        self.0.has_enough_approvals(rule, client, approvers)
     }
 
-    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
-        self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
+    fn attestations(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
+        self.0.audit_attestations(rule, intent, at).map_err(|why| why.to_string())
     }
 }
 
@@ -124,13 +124,13 @@ mod tests {
             ("abi/x.json", br#"{"contractName": "X", "abi": [], "bytecode": "0x00"}"#.to_vec(), "[]"),
             ("abi/x.json", b"[ ]".to_vec(), "[ ]"),
         ] {
-            assert_eq!(plain(name, content).map(String::from_utf8), Ok(Ok(want.to_owned())), "{name}");
+            assert_eq!(normalize(name, content).map(String::from_utf8), Ok(Ok(want.to_owned())), "{name}");
         }
         assert_eq!(
-            plain(".DS_Store", vec![0xff]),
+            normalize(".DS_Store", vec![0xff]),
             Ok(vec![0xff]),
             "unknown files are passed on unchanged"
         );
-        assert_eq!(plain("lists/x.txt", b"\nM\xfcller".to_vec()), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
+        assert_eq!(normalize("lists/x.txt", b"\nM\xfcller".to_vec()), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
     }
 }

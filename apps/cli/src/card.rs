@@ -2,15 +2,15 @@
 //! `roster.toml` with one entry and no secrets. It is unsigned, so the admins must confirm its keys with its owner.
 
 use crate::input;
-use crate::output::{Usage, field};
+use crate::output::{UsageError, field};
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_domain::ClusterId;
-use tally_domain::quorum::Seat;
+use tally_domain::quorum::NodeAssignment;
 use tally_domain::roster::{RosterClient, RosterNode};
 
 /// An enrolment file: one entry for the roster of a cluster.
-pub struct Card {
+pub struct Enrolment {
     pub cluster: ClusterId,
     pub entry: Entry,
 }
@@ -21,23 +21,23 @@ pub enum Entry {
     Client(RosterClient),
 }
 
-impl Card {
+impl Enrolment {
     /// Reads an enrolment file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let no_card = |why: &str| Usage(format!("{} is not a valid enrolment file: {why}", path.display()));
+        let invalid = |why: &str| UsageError(format!("{} is not a valid enrolment file: {why}", path.display()));
         let text = input::text(path)?;
         let roster =
-            tally_policy::read_roster(&text).map_err(|e| no_card(e.to_string().trim_start_matches("roster.toml:")))?;
+            tally_policy::read_roster(&text).map_err(|e| invalid(e.to_string().trim_start_matches("roster.toml:")))?;
         let tables: toml::Table = toml::from_str(&text).unwrap_or_default();
         let entry = match (roster.nodes.as_slice(), roster.clients.as_slice(), tables.len()) {
             ([node], [], 2) if node.next_tls_spki_sha256.is_none() => Entry::Node(node.clone()),
             ([], [client], 2) if !client.groups.is_empty() => {
-                return Err(no_card("it contains `groups`, which only the admins can assign, with --group").into());
+                return Err(invalid("it contains `groups`, which only the admins can assign, with --group").into());
             }
             ([], [client], 2) if client.tls_spki_sha256.len() == 1 => Entry::Client(client.clone()),
             _ => {
                 return Err(
-                    no_card("it must contain `cluster`, one [[node]] or [[client]] with one TLS key, and nothing else").into()
+                    invalid("it must contain `cluster`, one [[node]] or [[client]] with one TLS key, and nothing else").into()
                 );
             }
         };
@@ -74,7 +74,7 @@ impl Entry {
                 format!("{} {} at {}", node.role.as_str(), node.name, node.address),
                 field("identity", &node.identity),
                 field("TLS key", &node.tls_spki_sha256),
-                field("--accept-node", seat(node)),
+                field("--accept-node", accept_node_value(node)),
             ],
             Self::Client(client) => vec![
                 format!("client {} of tenant {}", client.id, client.tenant),
@@ -89,7 +89,7 @@ impl Entry {
         match self {
             Self::Node(node) => json!({
                 "name": node.name, "role": node.role.as_str(), "address": node.address,
-                "identity": node.identity.to_string(), "tls_spki_sha256": node.tls_spki_sha256, "accept_node": seat(node),
+                "identity": node.identity.to_string(), "tls_spki_sha256": node.tls_spki_sha256, "accept_node": accept_node_value(node),
             }),
             Self::Client(client) => json!({
                 "id": client.id, "tenant": client.tenant, "intent_key": client.intent_key.to_string(),
@@ -100,7 +100,7 @@ impl Entry {
 }
 
 /// Returns the value that the other operators pass to `tallyd --accept-node`.
-fn seat(node: &RosterNode) -> String {
+fn accept_node_value(node: &RosterNode) -> String {
     let machine = Some((node.identity.clone(), node.tls_spki_sha256.clone(), node.role));
-    Seat { node: node.name.clone(), machine }.to_string()
+    NodeAssignment { node: node.name.clone(), machine }.to_string()
 }

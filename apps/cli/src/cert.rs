@@ -8,10 +8,10 @@ pub mod pem;
 mod renew;
 
 use crate::disk::{self, Mode};
-use crate::output::{Shown, Usage, field};
-use crate::words::quoted;
+use crate::output::{CommandOutput, UsageError, field};
+use crate::words::shell_quote;
 use authority::{Authority, DAYS_MAX, Subject};
-use pem::{Chain, Facts, Requested};
+use pem::{Chain, CertDetails, CsrKey};
 use rustls::pki_types::ServerName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -89,12 +89,12 @@ pub struct Sign {
 
 impl Cert {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Authority { dir, cluster, days } => {
                 Authority::create(&dir, &cluster, days)?;
                 let (cert, key) = (dir.join(authority::CERT), dir.join(authority::KEY));
-                written(
+                render_written(
                     &cert,
                     format!("Give {} to every node and client. Keep {} offline.", cert.display(), key.display()),
                 )
@@ -108,41 +108,41 @@ impl Cert {
 }
 
 impl Sign {
-    fn run(self) -> anyhow::Result<Shown> {
+    fn run(self) -> anyhow::Result<CommandOutput> {
         let (subject, days) = match (self.node, self.client) {
             (Some(name), _) => (Subject::Node(name, self.hosts), NODE_DAYS),
             (None, Some(id)) => (Subject::Client(id), CLIENT_DAYS),
             (None, None) => {
-                return Err(Usage("specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into()).into());
+                return Err(UsageError("specify the subject of the TLS certificate: --node NAME --host HOST, or --client ID".into()).into());
             }
         };
-        let key = Requested::read(&self.request)?;
+        let key = CsrKey::read(&self.request)?;
         let cert = Authority::open(&self.authority)?.certify(&subject, &key, self.days.unwrap_or(days))?;
         disk::create(&self.out, cert, Mode::Public)?;
-        let (cert, ca) = (quoted(&self.out), quoted(&self.authority.join(authority::CERT)));
-        written(&self.out, format!("To install it, its owner runs: tally cert install DIR {cert} --ca {ca}"))
+        let (cert, ca) = (shell_quote(&self.out), shell_quote(&self.authority.join(authority::CERT)));
+        render_written(&self.out, format!("To install it, its owner runs: tally cert install DIR {cert} --ca {ca}"))
     }
 }
 
 /// Shows a certificate as it reads from its new file, and the next step.
-fn written(file: &Path, next: String) -> anyhow::Result<Shown> {
+fn render_written(file: &Path, next: String) -> anyhow::Result<CommandOutput> {
     let facts = Chain::read(file)?.first;
     let text = format!("wrote {}\n{}\n{next}", file.display(), facts.lines().join("\n"));
-    Ok(Shown::done(text, json!({ "file": file, "certificate": facts.to_json() })))
+    Ok(CommandOutput::success(text, json!({ "file": file, "certificate": facts.to_json() })))
 }
 
-fn show(file: &Path) -> anyhow::Result<Shown> {
-    if let Ok(key) = Requested::read(file) {
+fn show(file: &Path) -> anyhow::Result<CommandOutput> {
+    if let Ok(key) = CsrKey::read(file) {
         let hash = pem::spki_sha256(&key);
-        return Ok(Shown::done(
+        return Ok(CommandOutput::success(
             format!("request\n{}", field("TLS key", &hash)),
             json!({ "request": { "tls_spki_sha256": hash } }),
         ));
     }
-    let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| Facts::of(der)).collect();
-    let all = all.ok_or_else(|| Usage(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
+    let all: Option<Vec<_>> = Chain::read(file)?.all.iter().map(|der| CertDetails::parse(der)).collect();
+    let all = all.ok_or_else(|| UsageError(format!("a certificate after the first in {} cannot be parsed", file.display())))?;
     let text: Vec<_> = all.iter().map(|facts| format!("certificate\n{}", facts.lines().join("\n"))).collect();
-    Ok(Shown::done(text.join("\n"), json!({ "certificates": all.iter().map(Facts::to_json).collect::<Vec<_>>() })))
+    Ok(CommandOutput::success(text.join("\n"), json!({ "certificates": all.iter().map(CertDetails::to_json).collect::<Vec<_>>() })))
 }
 
 fn days() -> clap::builder::RangedI64ValueParser<u32> {

@@ -23,9 +23,9 @@ mod wallets;
 mod wrap;
 
 use crate::dev::cluster::NODE_LOG;
-use crate::dev::up::{Keys, Stop, hints};
-use crate::output::{Out, Shown, sentence};
-use crate::words::quoted;
+use crate::dev::up::{Keys, StopSignal, hints};
+use crate::output::{Printer, CommandOutput, error_chain};
+use crate::words::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -60,54 +60,54 @@ enum Store {
 
 impl Demo {
     /// Runs the demo.
-    pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
-        let mut stop = Stop::listen()?;
+    pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        let mut stop = StopSignal::listen()?;
         // Dropping the tour stops its nodes.
         tokio::select! {
-            shown = self.tour(out) => shown,
+            output = self.tour(out) => output,
             () = stop.requested() => anyhow::bail!("the demo was interrupted"),
         }
     }
 
-    async fn tour(self, out: Out) -> anyhow::Result<Shown> {
-        let began = Instant::now();
+    async fn tour(self, out: Printer) -> anyhow::Result<CommandOutput> {
+        let start_time = Instant::now();
         let scratch = tempfile::Builder::new().prefix("tally-demo-").tempdir().context("cannot create a directory")?;
         let dir = self.keep.clone().unwrap_or_else(|| scratch.path().to_owned());
         let mut tour = Tour::new(dir.clone(), self.tallyd.clone(), self.store);
-        let mut told = Vec::new();
+        let mut step_reports = Vec::new();
         let mut failed = false;
         for (number, step) in (1_u32..).zip(Step::ALL) {
             let started = Instant::now();
-            let outcome = tour.take(*step).await;
+            let outcome = tour.run_step(*step).await;
             let seconds = started.elapsed().as_secs_f64();
             failed = outcome.is_err();
             let (verdict, lines) = match outcome {
                 Ok(lines) => ("ok", lines),
-                Err(error) => ("FAILED", vec![sentence(&error)]),
+                Err(error) => ("FAILED", vec![error_chain(&error)]),
             };
-            out.say(&format!("{number:>2}  {verdict:<6}  {} ({seconds:.2} s)", step.title()));
-            lines.iter().for_each(|line| out.say(&format!("            {}", line.replace('\n', "\n            "))));
-            told.push(json!({ "step": number, "title": step.title(), "verdict": verdict, "seconds": seconds, "details": lines }));
+            out.print_line(&format!("{number:>2}  {verdict:<6}  {} ({seconds:.2} s)", step.title()));
+            lines.iter().for_each(|line| out.print_line(&format!("            {}", line.replace('\n', "\n            "))));
+            step_reports.push(json!({ "step": number, "title": step.title(), "verdict": verdict, "seconds": seconds, "details": lines }));
             if failed {
                 break;
             }
         }
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = start_time.elapsed().as_secs_f64();
         let verdict = if failed { "FAILED" } else { "ok" };
         // If no node has run, there is no log to read and no reason to keep the directory.
-        let left = match self.keep {
+        let retained_dir = match self.keep {
             Some(dir) => Some(dir),
             None => (failed && any_ran(&dir)).then(|| scratch.keep()),
         };
-        let text = match (failed, &left) {
+        let text = match (failed, &retained_dir) {
             (true, Some(dir)) => format!("FAILED after {seconds:.1} s; the nodes' logs are in {}", dir.display()),
             (true, None) => format!("FAILED after {seconds:.1} s"),
-            (false, Some(dir)) => format!("all steps ok in {seconds:.1} s\n{}", tour.keep_running(|c| kept(dir, c))?),
+            (false, Some(dir)) => format!("all steps ok in {seconds:.1} s\n{}", tour.keep_running(|c| keep_running_hints(dir, c))?),
             (false, None) => format!("all steps ok in {seconds:.1} s"),
         };
         let exit = if failed { Exit::Other } else { Exit::Done };
-        let document = json!({ "verdict": verdict, "seconds": seconds, "dir": left, "steps": told });
-        Ok(Shown::with_exit(exit, text, document))
+        let document = json!({ "verdict": verdict, "seconds": seconds, "dir": retained_dir, "steps": step_reports });
+        Ok(CommandOutput::with_exit(exit, text, document))
     }
 }
 
@@ -117,12 +117,12 @@ fn any_ran(dir: &Path) -> bool {
     entries.into_iter().any(|entry| entry.path().join(NODE_LOG).exists())
 }
 
-fn kept(dir: &Path, client: &tally_client::Client) -> String {
+fn keep_running_hints(dir: &Path, client: &tally_client::Client) -> String {
     format!(
         "{}\nThe nodes keep running. Stop them: tally dev down --dir {}\n\n\
          A payment is pending your approval. Open the console, choose \"Try as alice\", and approve it:\n  {}",
-        hints(dir, client, Keys::OfTheTour),
-        quoted(dir),
-        crate::dev::console::first_page(dir).unwrap_or_default()
+        hints(dir, client, Keys::FromDemo),
+        shell_quote(dir),
+        crate::dev::console::first_url(dir).unwrap_or_default()
     )
 }

@@ -12,7 +12,7 @@ pub mod samples;
 mod softhsm;
 pub mod up;
 
-use crate::output::{Out, Shown};
+use crate::output::{Printer, CommandOutput};
 use crate::profile::ProfileArg;
 use std::path::PathBuf;
 
@@ -41,7 +41,7 @@ pub enum Dev {
 
 impl Dev {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
             Self::Up(up) => up.run(out).await,

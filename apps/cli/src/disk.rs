@@ -1,7 +1,7 @@
 //! Writes files for commands. Each file has its final mode from the start, is written atomically, and is durable when
 //! the command exits.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::Context as _;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io::Write as _;
@@ -25,24 +25,24 @@ pub fn create(path: &Path, bytes: impl AsRef<[u8]>, mode: Mode) -> anyhow::Resul
         Mode::Public => 0o644,
         Mode::Secret => 0o400,
     };
-    let written = staged(path, bytes.as_ref(), bits).and_then(|file| Ok(file.persist_noclobber(path)?));
-    written.and_then(|_| sync_beside(path)).with_context(|| format!("cannot write {}", path.display()))
+    let written = write_temp(path, bytes.as_ref(), bits).and_then(|file| Ok(file.persist_noclobber(path)?));
+    written.and_then(|_| sync_parent_dir(path)).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Writes a file that holds no secret. An existing file keeps its mode and owner, and a symlink is preserved.
 pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> anyhow::Result<()> {
     let Ok(real) = path.canonicalize() else { return create(path, bytes, Mode::Public) };
     let write = || {
-        let file = staged(&real, bytes.as_ref(), real.metadata()?.mode() & 0o777)?;
-        own_as(file.path(), &real)?;
+        let file = write_temp(&real, bytes.as_ref(), real.metadata()?.mode() & 0o777)?;
+        copy_owner(file.path(), &real)?;
         file.persist(&real)?;
-        sync_beside(&real)
+        sync_parent_dir(&real)
     };
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Copies the owner of `other` to `path`, so that the node's user can still read a file that root has renewed.
-pub fn own_as(path: &Path, other: &Path) -> std::io::Result<()> {
+pub fn copy_owner(path: &Path, other: &Path) -> std::io::Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
@@ -51,10 +51,10 @@ pub fn own_as(path: &Path, other: &Path) -> std::io::Result<()> {
 }
 
 /// Fails if the path exists, even as a dangling symlink.
-pub fn must_be_new(path: &Path) -> Result<(), Usage> {
+pub fn must_be_new(path: &Path) -> Result<(), UsageError> {
     match path.symlink_metadata() {
         Ok(_) => {
-            Err(Usage(format!("{} already exists, and is never overwritten; choose another path", path.display())))
+            Err(UsageError(format!("{} already exists, and is never overwritten; choose another path", path.display())))
         }
         Err(_) => Ok(()),
     }
@@ -73,7 +73,7 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Makes the names in a file's directory durable.
-pub fn sync_beside(path: &Path) -> std::io::Result<()> {
+pub fn sync_parent_dir(path: &Path) -> std::io::Result<()> {
     File::open(parent(path))?.sync_all()
 }
 
@@ -82,7 +82,7 @@ fn parent(path: &Path) -> &Path {
 }
 
 /// Writes a temporary file. It is created with mode 0600, and gets its final mode before any content.
-fn staged(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<NamedTempFile> {
+fn write_temp(path: &Path, bytes: &[u8], mode: u32) -> std::io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(parent(path))?;
     file.as_file().set_permissions(Permissions::from_mode(mode))?;
     file.write_all(bytes)?;

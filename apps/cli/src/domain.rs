@@ -1,26 +1,26 @@
 //! `tally domain`: manages token domains and the lifecycle of their keys.
 
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Progress, Shown, Usage, field};
+use crate::intents::IntentStore;
+use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
-use tally_client::{Client, DomainInfo, Order};
-use tally_domain::time::parse_span;
+use tally_client::{Client, DomainInfo, RequestParams};
+use tally_domain::time::parse_duration;
 use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, KeyName, NodeName, RequestId};
-use tally_tokenization::spec::{BadSpec, Keeping, Mode};
+use tally_tokenization::spec::{BadSpec, Reversibility, Mode};
 use tally_tokenization::{DomainChange, DomainSpec, Format, RotatedKey};
 
 /// Timeout for shredding. A million cards take several minutes.
-const SHRED_MAX: Duration = Duration::from_secs(3_600);
+const SHRED_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The polling interval for the progress of a rotation.
-const ASK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// `tally domain ...`
 #[derive(Debug, clap::Subcommand)]
@@ -37,15 +37,15 @@ pub enum Domain {
     /// Rotate a key of a token domain, moving all data to the new version. Card tokens do not change.
     Rotate(Rotate),
     /// Pause a key rotation.
-    Pause(OfKey),
+    Pause(RotationArgs),
     /// Continue a paused key rotation.
-    Continue(OfKey),
+    Continue(RotationArgs),
     /// Destroy an old key version that no data depends on any more.
     Retire(Retire),
     /// Suspend a token domain, so that it issues no tokens and reveals no card numbers until it is resumed.
-    Suspend(OfDomain),
+    Suspend(DomainArgs),
     /// Resume a suspended token domain, so that it issues tokens and reveals card numbers again.
-    Resume(OfDomain),
+    Resume(DomainArgs),
     /// Destroy all keys of a token domain immediately and permanently. Requires --yes.
     Delete(Delete),
 }
@@ -109,7 +109,7 @@ struct Request {
 
 /// A change of a domain as a whole.
 #[derive(Debug, clap::Args)]
-pub struct OfDomain {
+pub struct DomainArgs {
     /// The name of the token domain.
     name: KeyName,
     #[command(flatten)]
@@ -118,11 +118,11 @@ pub struct OfDomain {
 
 /// A change of a rotation.
 #[derive(Debug, clap::Args)]
-pub struct OfKey {
+pub struct RotationArgs {
     #[command(flatten)]
-    of: OfDomain,
+    of: DomainArgs,
     /// The key that is being rotated: kek, data or index.
-    #[arg(long, value_parser = rotated)]
+    #[arg(long, value_parser = parse_rotated_key)]
     key: RotatedKey,
 }
 
@@ -130,9 +130,9 @@ pub struct OfKey {
 #[derive(Debug, clap::Args)]
 pub struct Rotate {
     #[command(flatten)]
-    of: OfDomain,
+    of: DomainArgs,
     /// The key to rotate: kek, data or index.
-    #[arg(long, value_parser = rotated, required_unless_present = "shred", conflicts_with = "shred")]
+    #[arg(long, value_parser = parse_rotated_key, required_unless_present = "shred", conflicts_with = "shred")]
     key: Option<RotatedKey>,
     /// Rotate all keys, destroy their old versions, and wait for completion.
     ///
@@ -149,9 +149,9 @@ pub struct Rotate {
 #[derive(Debug, clap::Args)]
 pub struct Retire {
     #[command(flatten)]
-    of: OfDomain,
+    of: DomainArgs,
     /// The key whose version is destroyed: kek, data or index.
-    #[arg(long, value_parser = rotated)]
+    #[arg(long, value_parser = parse_rotated_key)]
     key: RotatedKey,
     /// The number of the version to destroy.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
@@ -162,7 +162,7 @@ pub struct Retire {
 #[derive(Debug, clap::Args)]
 pub struct Delete {
     #[command(flatten)]
-    of: OfDomain,
+    of: DomainArgs,
     /// Confirm the deletion. The domain's card numbers can no longer be revealed afterwards.
     #[arg(long)]
     yes: bool,
@@ -170,55 +170,55 @@ pub struct Delete {
 
 impl Domain {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
-        let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
         match self {
-            Self::Create(create) => create.run(&client, &kept).await,
-            Self::List => Ok(list(&everywhere(&client).await?)),
-            Self::Show { name } => Ok(shown(&client.domain(&name).await?)),
-            Self::Rotate(rotate) => rotate.run(&client, &kept).await,
-            Self::Pause(of) => changed(&client, &kept, of.of, DomainChange::Pause(of.key)).await,
-            Self::Continue(of) => changed(&client, &kept, of.of, DomainChange::Continue(of.key)).await,
-            Self::Retire(of) => changed(&client, &kept, of.of, DomainChange::Retire(of.key, of.version)).await,
-            Self::Suspend(of) => changed(&client, &kept, of, DomainChange::Suspend).await,
-            Self::Resume(of) => changed(&client, &kept, of, DomainChange::Resume).await,
-            Self::Delete(delete) if delete.yes => changed(&client, &kept, delete.of, DomainChange::Delete).await,
+            Self::Create(create) => create.run(&client, &store).await,
+            Self::List => Ok(list(&list_from_home_nodes(&client).await?)),
+            Self::Show { name } => Ok(render(&client.domain(&name).await?)),
+            Self::Rotate(rotate) => rotate.run(&client, &store).await,
+            Self::Pause(of) => apply_change(&client, &store, of.of, DomainChange::Pause(of.key)).await,
+            Self::Continue(of) => apply_change(&client, &store, of.of, DomainChange::Continue(of.key)).await,
+            Self::Retire(of) => apply_change(&client, &store, of.of, DomainChange::Retire(of.key, of.version)).await,
+            Self::Suspend(of) => apply_change(&client, &store, of, DomainChange::Suspend).await,
+            Self::Resume(of) => apply_change(&client, &store, of, DomainChange::Resume).await,
+            Self::Delete(delete) if delete.yes => apply_change(&client, &store, delete.of, DomainChange::Delete).await,
             Self::Delete(delete) => {
-                let what = format!("this permanently deletes all card numbers in {}; confirm with --yes", delete.of.name);
-                Err(Usage(what).into())
+                let message = format!("this permanently deletes all card numbers in {}; confirm with --yes", delete.of.name);
+                Err(UsageError(message).into())
             }
         }
     }
 }
 
 impl Create {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let home = match self.home {
             Some(home) => home,
             None => client.node().await?.node,
         };
-        let keeping = match (self.mode.as_str(), self.uses) {
-            ("one-way", None) => Keeping::OneWay,
+        let storage = match (self.mode.as_str(), self.uses) {
+            ("one-way", None) => Reversibility::OneWay,
             ("one-way", Some(_)) => {
-                return Err(Usage("a one-way domain cannot reveal card numbers: omit --uses".into()).into());
+                return Err(UsageError("a one-way domain cannot reveal card numbers: omit --uses".into()).into());
             }
-            ("strict", uses) => Keeping::Reversible { mode: Mode::Strict, uses },
-            (_, uses) => Keeping::Reversible { mode: Mode::Hybrid, uses },
+            ("strict", uses) => Reversibility::Reversible { mode: Mode::Strict, uses },
+            (_, uses) => Reversibility::Reversible { mode: Mode::Hybrid, uses },
         };
         let spec = DomainSpec {
             domain: TokenDomain { tenant: client.profile().tenant.clone(), name: self.name },
             home,
             format: self.format,
             reuse: self.reuse,
-            keeping,
+            keeping: storage,
             life_s: self.life,
             brands: self.brands.into_iter().collect::<BTreeSet<_>>(),
         };
         // Refuse an invalid specification before calling a node.
-        let checked = spec.check().map_err(|bad| Usage(bad.to_string()))?;
-        let order = Order::create_domain(checked.spec())?.note(&self.request.note);
-        let asked = kept.seal(client, order, self.request.request_id)?;
-        let (domain, rule) = kept.settle(&asked, client.create_domain(&asked.intent).await)?;
+        let checked = spec.check().map_err(|bad| UsageError(bad.to_string()))?;
+        let params = RequestParams::create_domain(checked.spec())?.note(&self.request.note);
+        let submitted = store.prepare(client, params, self.request.request_id)?;
+        let (domain, rule) = store.finish(&submitted, client.create_domain(&submitted.intent).await)?;
         let mut text = format!("PERMITTED by rule {rule}\n{}", record(&domain));
         let mut document = to_json(&domain);
         if let Some(too_small) = checked.too_small() {
@@ -228,85 +228,85 @@ impl Create {
         if let Value::Object(members) = &mut document {
             members.insert("card_digits_min".into(), checked.digits_min().into());
         }
-        with_verdict(&mut document, &rule, &asked.intent.request_id());
-        Ok(Shown::done(text, document))
+        with_verdict(&mut document, &rule, &submitted.intent.request_id());
+        Ok(CommandOutput::success(text, document))
     }
 }
 
 impl Rotate {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let name = self.of.name.clone();
         let change = match self.key {
             Some(key) => DomainChange::Rotate(key),
             None => DomainChange::Shred,
         };
-        let asked = changed(client, kept, self.of, change).await?;
+        let submitted = apply_change(client, store, self.of, change).await?;
         if !self.wait && !self.shred {
-            return Ok(asked);
+            return Ok(submitted);
         }
-        Ok(shown(&settled(client, &name, self.shred).await?))
+        Ok(render(&wait_for_rotations(client, &name, self.shred).await?))
     }
 }
 
 /// Waits until all of the domain's rotations have finished and, with `shred`, its old keys are destroyed.
-pub async fn settled(client: &Client, name: &KeyName, shred: bool) -> anyhow::Result<DomainInfo> {
-    let began = Instant::now();
+pub async fn wait_for_rotations(client: &Client, name: &KeyName, shred: bool) -> anyhow::Result<DomainInfo> {
+    let start_time = Instant::now();
     let progress = Progress::start(&format!("rotating {name}"), None);
     loop {
         let domain = client.domain(name).await?;
-        let moving = domain.rotations.iter().any(|rotation| rotation.state != "finished");
+        let rotating = domain.rotations.iter().any(|rotation| rotation.state != "finished");
         let left = shred && (domain.doomed_keys > 0 || domain.keys.iter().any(|key| key.state == "previous"));
-        if !moving && !left {
+        if !rotating && !left {
             drop(progress);
             return Ok(domain);
         }
         let paused = domain.rotations.iter().any(|rotation| rotation.state == "paused");
-        if paused || began.elapsed() > SHRED_MAX {
+        if paused || start_time.elapsed() > SHRED_TIMEOUT {
             let how = if paused { "is paused" } else { "takes longer than an hour" };
             anyhow::bail!("the rotation of {name} {how}; see `tally domain show {name}`");
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn changed(client: &Client, kept: &Kept, of: OfDomain, change: DomainChange) -> anyhow::Result<Shown> {
-    let order = Order::change_domain(of.name.clone(), change).note(&of.request.note);
-    let asked = kept.seal(client, order, of.request.request_id)?;
-    let by = kept.settle(&asked, client.change_domain(&asked.intent).await)?;
+async fn apply_change(client: &Client, store: &IntentStore, of: DomainArgs, change: DomainChange) -> anyhow::Result<CommandOutput> {
+    let params = RequestParams::change_domain(of.name.clone(), change).note(&of.request.note);
+    let submitted = store.prepare(client, params, of.request.request_id)?;
+    let by = store.finish(&submitted, client.change_domain(&submitted.intent).await)?;
     let lines = [
         format!("PERMITTED by rule {}", by.rule),
-        field("request", asked.intent.request_id()),
+        field("request", submitted.intent.request_id()),
         field("domain", &of.name),
         field("change", change),
     ];
     let mut document = json!({ "domain": of.name.as_str(), "change": change.to_string(), "home": by.home.as_str() });
-    with_verdict(&mut document, &by.rule, &asked.intent.request_id());
-    Ok(Shown::done(lines.join("\n"), document))
+    with_verdict(&mut document, &by.rule, &submitted.intent.request_id());
+    Ok(CommandOutput::success(lines.join("\n"), document))
 }
 
 /// Lists all domains as their home nodes report them. If a home node does not respond, the queried node's view is used.
-async fn everywhere(client: &Client) -> anyhow::Result<Vec<DomainInfo>> {
+async fn list_from_home_nodes(client: &Client) -> anyhow::Result<Vec<DomainInfo>> {
     let mut all = client.domains().await?;
     for domain in all.iter_mut().filter(|domain| domain.format.is_empty()) {
-        if let Ok(told) = client.domain(&domain.name).await {
-            *domain = told;
+        if let Ok(details) = client.domain(&domain.name).await {
+            *domain = details;
         }
     }
     Ok(all)
 }
 
-fn shown(domain: &DomainInfo) -> Shown {
-    Shown::done(record(domain), to_json(domain))
+fn render(domain: &DomainInfo) -> CommandOutput {
+    CommandOutput::success(record(domain), to_json(domain))
 }
 
-fn list(domains: &[DomainInfo]) -> Shown {
+fn list(domains: &[DomainInfo]) -> CommandOutput {
     let line = |d: &DomainInfo| {
         let (name, state, mode) = (d.name.as_str(), &d.state, &d.mode);
         format!("{name:<24} {state:<12} {mode:<8} {:<24} {}", d.format, d.home)
     };
     let lines: Vec<String> = domains.iter().map(line).collect();
     let text = if lines.is_empty() { "no token domains".into() } else { lines.join("\n") };
-    Shown::done(text, json!({ "domains": domains.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "domains": domains.iter().map(to_json).collect::<Vec<_>>() }))
 }
 
 fn record(d: &DomainInfo) -> String {
@@ -326,8 +326,8 @@ fn record(d: &DomainInfo) -> String {
     }
     for rotation in &d.rotations {
         let shred = if rotation.shred { ", then shreds" } else { "" };
-        let what = format!("to {} key {}, {} done{shred}", rotation.key, rotation.to_version, rotation.done);
-        lines.push(field(&format!("{} rotation", rotation.state), what));
+        let message = format!("to {} key {}, {} done{shred}", rotation.key, rotation.to_version, rotation.done);
+        lines.push(field(&format!("{} rotation", rotation.state), message));
     }
     if d.doomed_keys > 0 {
         lines.push(field("to be destroyed", format!("{} keys", d.doomed_keys)));
@@ -370,11 +370,11 @@ fn brand(word: &str) -> Result<Brand, String> {
     Brand::parse(word).ok_or_else(|| Brand::ALL.iter().map(|b| b.as_str()).collect::<Vec<_>>().join(", "))
 }
 
-fn rotated(word: &str) -> Result<RotatedKey, String> {
+fn parse_rotated_key(word: &str) -> Result<RotatedKey, String> {
     RotatedKey::parse(word).ok_or_else(|| "kek, data or index".into())
 }
 
 fn span(text: &str) -> Result<NonZeroU32, String> {
-    let seconds = parse_span(text).ok_or("expected a duration such as 30d")?;
+    let seconds = parse_duration(text).ok_or("expected a duration such as 30d")?;
     NonZeroU32::new(seconds).ok_or_else(|| format!("{}; omit --life for card tokens that never expire", BadSpec::Life))
 }

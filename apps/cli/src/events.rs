@@ -1,18 +1,18 @@
 //! `tally events`: prints a node's events as text lines or as CloudEvents.
 
-use crate::output::{Out, Shown, Usage};
+use crate::output::{Printer, CommandOutput, UsageError};
 use crate::policy::now;
-use crate::request::watch::{AGAIN, Away, found};
+use crate::request::watch::{RETRY_DELAY, OutageNotice, find_node};
 use anyhow::Context as _;
 use std::io::Write as _;
 use std::ops::ControlFlow;
 use tally_client::{Client, EventPage, EventQuery, Exit};
 use tally_domain::NodeName;
-use tally_domain::time::parse_span;
+use tally_domain::time::parse_duration;
 use tally_events::{Filter, Since, notice};
 
 /// How far back to start when neither `--since` nor `--follow` is given.
-const LATELY: &str = "1h";
+const DEFAULT_SINCE: &str = "1h";
 
 /// `tally events`
 #[derive(Debug, clap::Args)]
@@ -41,53 +41,53 @@ pub struct Events {
 
 impl Events {
     /// Runs the command. With `--json`, each event is one line.
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
-        Filter::new(&self.types, &self.tenants).map_err(|error| Usage(error.to_string()))?;
-        let (since, of_cursor) = self.begin()?;
-        let mut away = Away::new(out, self.follow);
-        let node = self.node.or(of_cursor).map(|node| format!("{node}/0")).unwrap_or_default();
-        let one = found(client, &node, &mut away).await?;
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
+        Filter::new(&self.types, &self.tenants).map_err(|error| UsageError(error.to_string()))?;
+        let (since, cursor_node) = self.start_position()?;
+        let mut outage = OutageNotice::new(out, self.follow);
+        let node = self.node.or(cursor_node).map(|node| format!("{node}/0")).unwrap_or_default();
+        let node_client = find_node(client, &node, &mut outage).await?;
         let mut query = EventQuery { since, follow: self.follow, types: self.types, tenants: self.tenants };
         let mut left = self.count.unwrap_or(u64::MAX);
         loop {
             let mut printed = Ok(());
-            let told = one.read_events(query.clone(), |EventPage { events, cursor }| {
+            let result = node_client.read_events(query.clone(), |EventPage { events, cursor }| {
                 query.since = cursor;
-                away.is_back();
+                outage.reset();
                 let events = events.get(..usize::try_from(left).unwrap_or(usize::MAX)).unwrap_or(&events);
                 left -= events.len() as u64;
                 printed = print(events, out);
                 if left == 0 || printed.is_err() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             });
-            let told = told.await;
+            let result = result.await;
             printed?;
-            match told {
-                Ok(()) if left == 0 || !query.follow => return Ok(Shown::nothing(Exit::Done)),
+            match result {
+                Ok(()) if left == 0 || !query.follow => return Ok(CommandOutput::empty(Exit::Done)),
                 Ok(()) => {}
-                Err(error) if error.is_transient() && query.follow => away.note(&error.to_string()),
+                Err(error) if error.is_transient() && query.follow => outage.note(&error.to_string()),
                 Err(error) => return Err(error.into()),
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Converts `--since` to the form that nodes accept. Also returns the node, if it is a cursor.
-    fn begin(&self) -> Result<(String, Option<NodeName>), Usage> {
-        let Some(text) = self.since.as_deref().or((!self.follow).then_some(LATELY)) else {
+    fn start_position(&self) -> Result<(String, Option<NodeName>), UsageError> {
+        let Some(text) = self.since.as_deref().or((!self.follow).then_some(DEFAULT_SINCE)) else {
             return Ok((String::new(), None));
         };
-        if let Some(seconds) = parse_span(text) {
+        if let Some(seconds) = parse_duration(text) {
             return Ok((now().minus(u64::from(seconds) * 1_000).to_string(), None));
         }
-        match text.parse().map_err(|error| Usage(format!("--since: {error}, or a duration such as 24h")))? {
+        match text.parse().map_err(|error| UsageError(format!("--since: {error}, or a duration such as 24h")))? {
             Since::Cursor(node, _) => Ok((text.into(), Some(node))),
-            Since::Moment(_) => Ok((text.into(), None)),
+            Since::Time(_) => Ok((text.into(), None)),
         }
     }
 }
 
 /// Prints events. Fails if standard output is closed, because events must not be dropped silently.
-fn print(events: &[String], out: Out) -> anyhow::Result<()> {
+fn print(events: &[String], out: Printer) -> anyhow::Result<()> {
     let mut text = String::new();
     for event in events {
         // Parse and re-serialize, so that a node cannot inject a line between two events or move a cursor.

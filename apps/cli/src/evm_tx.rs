@@ -1,6 +1,6 @@
 //! Unsigned EVM transactions from a file: hex of the payload, or JSON as wallets and libraries write it.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use tally_chains::{ChainError, TransactionRequest, chain_of, evm_unsigned, parse_evm_address, read_json};
 use tally_client::Client;
 use tally_domain::{DerivationPath, KeyName, PayloadKind, text};
@@ -17,37 +17,37 @@ pub struct Payload {
 }
 
 /// Parses JSON or hex, depending on the first character.
-pub fn parse(file: &[u8]) -> Result<Payload, Usage> {
-    let text = text::read(file).map_err(|e| Usage(format!("the transaction is neither JSON nor hex: {e}")))?;
+pub fn parse(file: &[u8]) -> Result<Payload, UsageError> {
+    let text = text::read(file).map_err(|e| UsageError(format!("the transaction is neither JSON nor hex: {e}")))?;
     let text = text.trim();
     let (bytes, from) = match text.chars().next() {
-        None => return Err(Usage("the file is empty; a transaction is JSON or hex".into())),
+        None => return Err(UsageError("the file is empty; a transaction is JSON or hex".into())),
         Some('{') => {
-            let request = TransactionRequest::from_json(text, None).map_err(|e| Usage(e.to_string()))?;
+            let request = TransactionRequest::from_json(text, None).map_err(|e| UsageError(e.to_string()))?;
             (evm_unsigned(&request.fields), request.from)
         }
         Some('[') => {
-            return Err(Usage("the file holds a JSON list; give one transaction, a JSON object, in each file".into()));
+            return Err(UsageError("the file holds a JSON list; give one transaction, a JSON object, in each file".into()));
         }
         // Hex inside a JSON string.
-        Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| Usage(e.to_string()))?)?, None),
+        Some('"') => (from_hex(&read_json::<String>(text, 0).map_err(|e| UsageError(e.to_string()))?)?, None),
         Some(_) => (from_hex(text)?, None),
     };
     let chain = chain_of(PayloadKind::EvmTransaction, &bytes).map_err(|e| match e {
-        ChainError::ChainMismatch { .. } => Usage("the transaction names no chain (chainId 0)".into()),
-        other => Usage(other.to_string()),
+        ChainError::ChainMismatch { .. } => UsageError("the transaction names no chain (chainId 0)".into()),
+        other => UsageError(other.to_string()),
     })?;
     Ok(Payload { chain, bytes, from })
 }
 
 /// Hex on one line or on several.
-fn from_hex(text: &str) -> Result<Vec<u8>, Usage> {
+fn from_hex(text: &str) -> Result<Vec<u8>, UsageError> {
     let digits: String = text.strip_prefix("0x").unwrap_or(text).split_ascii_whitespace().collect();
     if let Some(c) = digits.chars().find(|c| !c.is_ascii_hexdigit()) {
-        let what = "the transaction is neither JSON, which begins with {, nor hex";
-        return Err(Usage(format!("{what}: {c:?} (U+{:04X}) is not a hex digit", u32::from(c))));
+        let message = "the transaction is neither JSON, which begins with {, nor hex";
+        return Err(UsageError(format!("{message}: {c:?} (U+{:04X}) is not a hex digit", u32::from(c))));
     }
-    hex::decode(&digits).map_err(|_| Usage(format!("the transaction is truncated: it has {} hex digits", digits.len())))
+    hex::decode(&digits).map_err(|_| UsageError(format!("the transaction is truncated: it has {} hex digits", digits.len())))
 }
 
 /// Makes sure that the key is the sender that a file names.
@@ -63,8 +63,8 @@ pub async fn check_sender(
         return Ok(());
     }
     let child = if path.is_root() { String::new() } else { format!(" at {path}") };
-    let what = format!("`from` is 0x{}, but the address of key `{key}`{child} is {address}", hex::encode(from));
-    Err(Usage(format!("{what}; use the key with that address, or omit `from`")).into())
+    let message = format!("`from` is 0x{}, but the address of key `{key}`{child} is {address}", hex::encode(from));
+    Err(UsageError(format!("{message}; use the key with that address, or omit `from`")).into())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use curve25519_dalek::edwards::{CompressedEdwardsY, EdwardsPoint};
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use secp256k1::{Message, SECP256K1, Scalar, XOnlyPublicKey, schnorr};
 use sha2::{Digest as _, Sha256};
-use tally_chains::{Assembled, Decoded, Made, ToSign, assemble, decode, decode_hsm, evm_address};
+use tally_chains::{Assembled, Decoded, ProducedSignature, ToSign, assemble, decode, decode_hsm, evm_address};
 use tally_client::{ListedSignature, Signed};
 use tally_domain::spki::Parts;
 use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme, WalletKind};
@@ -19,33 +19,33 @@ use tally_domain::{Digest, Intent, PayloadKind, PublicKey, Scheme, WalletKind};
 const SECP256K1_KEY_BYTES: usize = 33;
 
 /// The result of verifying a signature over the intent's content with the public key in the response.
-pub struct Verified {
+pub struct Verification {
     /// EIP-55 address that libsecp256k1 recovers from an ECDSA signature.
     pub sender: Option<String>,
 }
 
 /// Verifies the response to an intent: every requested signature, in order.
-pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
+pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verification> {
     let kind = intent.payload_kind()?;
     if let PayloadKind::Wallet(kind) = kind {
-        return verify_assembled(kind, intent, signed).map(|()| Verified { sender: None });
+        return verify_assembled(kind, intent, signed).map(|()| Verification { sender: None });
     }
-    let in_shares = |scheme| decode(kind, scheme, &intent.chain, &intent.content);
+    let decode_threshold = |scheme| decode(kind, scheme, &intent.chain, &intent.content);
     let secp256k1_key = if signed.home.is_some() {
         let key =
             PublicKey::from_spki(&signed.public_key).context("cannot parse the public key in the node's answer")?;
         let decoded = decode_hsm(kind, key.scheme(), &intent.chain, &intent.content)?;
-        verify_each(intent, decoded, signed, |what, one| resident(&key, what, one))?;
+        verify_each(intent, decoded, signed, |to_sign, entry| verify_hsm_signature(&key, to_sign, entry))?;
         key.secp256k1_compressed()
     } else if signed.public_key.len() == SECP256K1_KEY_BYTES {
-        verify_each(intent, in_shares(Scheme::EcdsaSecp256k1)?, signed, |what, one| ecdsa(&one.public_key, what, one))?;
+        verify_each(intent, decode_threshold(Scheme::EcdsaSecp256k1)?, signed, |to_sign, entry| ecdsa(&entry.public_key, to_sign, entry))?;
         Some(signed.public_key.clone())
     } else {
         // Ed25519 and Taproot both have 32-byte keys, but no signature is valid in both schemes.
-        let plain = |what: &ToSign, one: &ListedSignature| ed25519(&one.public_key, what.message(), &one.signature);
-        if !in_shares(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
-            let schnorr = |what: &ToSign, one: &ListedSignature| bip340(&one.public_key, what, &one.signature);
-            verify_each(intent, in_shares(Scheme::Taproot)?, signed, schnorr)
+        let plain = |to_sign: &ToSign, entry: &ListedSignature| ed25519(&entry.public_key, to_sign.message(), &entry.signature);
+        if !decode_threshold(Scheme::Ed25519).is_ok_and(|decoded| verify_each(intent, decoded, signed, plain).is_ok()) {
+            let schnorr = |to_sign: &ToSign, entry: &ListedSignature| bip340(&entry.public_key, to_sign, &entry.signature);
+            verify_each(intent, decode_threshold(Scheme::Taproot)?, signed, schnorr)
                 .context("the signature fails verification both as Ed25519 (AWS-LC) and as BIP-340")?;
         }
         None
@@ -55,40 +55,40 @@ pub fn verify(intent: &Intent, signed: &Signed) -> anyhow::Result<Verified> {
     }
     // Threshold ECDSA keys sign every message with the EIP-191 prefix.
     let is_for_evm = is_for_evm(kind) || (kind == PayloadKind::Message && signed.home.is_none());
-    Ok(Verified { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
+    Ok(Verification { sender: secp256k1_key.filter(|_| is_for_evm).map(|key| evm_address(&key)).transpose()? })
 }
 
 /// Returns all signatures in a response.
-pub fn made(signed: &Signed) -> Vec<Made<'_>> {
+pub fn all_signatures(signed: &Signed) -> Vec<ProducedSignature<'_>> {
     let Signed { public_key, signed_bytes, signature, signatures, .. } = signed;
-    let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| Made {
+    let listed = signatures.iter().skip(1).map(|ListedSignature { public_key, signed_bytes, signature, .. }| ProducedSignature {
         public_key,
         signed_bytes,
         signature,
     });
-    std::iter::once(Made { public_key, signed_bytes, signature }).chain(listed).collect()
+    std::iter::once(ProducedSignature { public_key, signed_bytes, signature }).chain(listed).collect()
 }
 
 /// Verifies a Bitcoin or Solana response. Reassembling the content shows that each signature covers one part of it, and
 /// was made with that part's key.
 fn verify_assembled(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<()> {
-    let made = made(signed);
-    for one in &made {
-        let (key, digest) = (one.bare_key(), one.signed_bytes.first_chunk().copied().map(Digest));
+    let all_signatures = all_signatures(signed);
+    for entry in &all_signatures {
+        let (key, digest) = (entry.bare_key(), entry.signed_bytes.first_chunk().copied().map(Digest));
         match (kind, digest) {
             (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) if key.len() == SECP256K1_KEY_BYTES => {
-                let signature = secp256k1::ecdsa::Signature::from_compact(one.signature)?;
+                let signature = secp256k1::ecdsa::Signature::from_compact(entry.signature)?;
                 let verified =
                     signature.verify(Message::from_digest(digest.0), &secp256k1::PublicKey::from_slice(&key)?);
                 verified.context("the signature does not verify with libsecp256k1")?;
             }
             (WalletKind::Psbt | WalletKind::BitcoinMessage, Some(digest)) => {
-                bip340(&key, &ToSign::Digest(digest), one.signature)?
+                bip340(&key, &ToSign::Digest(digest), entry.signature)?
             }
-            _ => ed25519(&key, one.signed_bytes, one.signature)?,
+            _ => ed25519(&key, entry.signed_bytes, entry.signature)?,
         }
     }
-    let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &made)?;
+    let Assembled { payload, transaction, transaction_id } = assemble(kind, &intent.content, &all_signatures)?;
     let is_the_same = (payload, transaction) == (signed.signed_payload.clone(), signed.final_transaction.clone());
     let has_its_id = transaction_id == signed.transaction_id.clone().unwrap_or_default();
     ensure!(
@@ -115,22 +115,22 @@ fn verify_each(
         ),
         None => signatures.push(first),
     }
-    let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|one| &one.path));
+    let has_all = jobs.iter().map(|job| &job.path).eq(signatures.iter().map(|entry| &entry.path));
     ensure!(has_all, "the node's response does not have exactly one signature for each of the {} requested paths", jobs.count());
-    jobs.iter().zip(&signatures).try_for_each(|(job, one)| verify(&job.to_sign, one))
+    jobs.iter().zip(&signatures).try_for_each(|(job, entry)| verify(&job.to_sign, entry))
 }
 
 /// Verifies with libsecp256k1, which must recover this compressed key.
-fn ecdsa(key: &[u8], what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
-    let ToSign::Digest(digest) = what else { bail!("the key's scheme cannot sign this type of content") };
-    let signer = recover(digest.0, &one.signature, one.recovery_id)?;
+fn ecdsa(key: &[u8], to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+    let ToSign::Digest(digest) = to_sign else { bail!("the key's scheme cannot sign this type of content") };
+    let signer = recover(digest.0, &entry.signature, entry.recovery_id)?;
     ensure!(signer == key, "the signature was made by another key, not the one named in the node's answer");
     Ok(())
 }
 
 /// Verifies with libsecp256k1, under the output key.
-fn bip340(output_key: &[u8], what: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
-    let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = what else {
+fn bip340(output_key: &[u8], to_sign: &ToSign, signature: &[u8]) -> anyhow::Result<()> {
+    let (ToSign::Digest(digest) | ToSign::Output { digest, .. }) = to_sign else {
         bail!("BIP-340 verification requires a digest, but the signed content is not a digest")
     };
     let key = XOnlyPublicKey::from_byte_array(output_key.try_into().context("the public key is not 32 bytes")?);
@@ -146,20 +146,20 @@ fn is_for_evm(kind: PayloadKind) -> bool {
 }
 
 /// Verifies a signature made by an HSM key.
-fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Result<()> {
-    ensure!(one.public_key == key.to_spki(), "the node's answer names two different HSM keys");
+fn verify_hsm_signature(key: &PublicKey, to_sign: &ToSign, entry: &ListedSignature) -> anyhow::Result<()> {
+    ensure!(entry.public_key == key.to_spki(), "the node's answer names two different HSM keys");
     if let Some(compressed) = key.secp256k1_compressed() {
-        return ecdsa(&compressed, what, one);
+        return ecdsa(&compressed, to_sign, entry);
     }
-    match (what, key.parts()) {
+    match (to_sign, key.parts()) {
         (ToSign::Digest(digest), Parts::Point { x, y }) => {
-            by_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), *digest, &one.signature)
+            verify_with_aws_lc(&ECDSA_P256_SHA256_FIXED, &[&[4], &x[..], &y].concat(), *digest, &entry.signature)
         }
         (ToSign::Digest(digest), Parts::Rsa { .. }) => {
-            let key = one.public_key.get(RSA_KEY_AT..).context("the RSA key is too short")?;
-            by_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &one.signature)
+            let key = entry.public_key.get(RSA_KEY_AT..).context("the RSA key is too short")?;
+            verify_with_aws_lc(&RSA_PSS_2048_8192_SHA256, key, *digest, &entry.signature)
         }
-        (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &one.signature),
+        (ToSign::Message(message), Parts::Ed25519(key)) => ed25519(&key, message, &entry.signature),
         _ => bail!("the key's scheme cannot sign this type of content"),
     }
 }
@@ -167,7 +167,7 @@ fn resident(key: &PublicKey, what: &ToSign, one: &ListedSignature) -> anyhow::Re
 /// Where the `RSAPublicKey` begins in the SubjectPublicKeyInfo of an RSA key of 3072 bits.
 const RSA_KEY_AT: usize = 24;
 
-fn by_aws_lc(
+fn verify_with_aws_lc(
     algorithm: &'static dyn VerificationAlgorithm,
     key: &[u8],
     digest: Digest,
@@ -207,7 +207,7 @@ fn check_transaction(content: &[u8], signed: &Signed) -> anyhow::Result<()> {
 
 /// Combines the public shares of parties 1 and 2 of a key with threshold 2, using libsecp256k1. By Lagrange
 /// interpolation, the key is 2 P1 - P2.
-pub fn joined(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
+pub fn combine_public_shares(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
     let (first, second) = (secp256k1::PublicKey::from_slice(first)?, secp256k1::PublicKey::from_slice(second)?);
     Ok(secp256k1::PublicKey::combine_keys(&[&first, &first, &second.negate(secp256k1::SECP256K1)])?
         .serialize()

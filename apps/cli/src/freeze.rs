@@ -1,14 +1,14 @@
 //! `tally freeze` and `tally unfreeze`.
 
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Progress, Shown, field};
+use crate::intents::IntentStore;
+use crate::output::{Progress, CommandOutput, field};
 use crate::profile::ProfileArg;
 use crate::words::utc;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_client::{Client, ClientError, Code, Exit, FreezeInfo, Frozen, Order, Refused, Told, Unfrozen};
+use tally_client::{Client, ClientError, Code, Exit, FreezeInfo, Frozen, RequestParams, Refused, Acknowledgements, Unfrozen};
 use tally_domain::freeze::LIFTS_MAX;
 use tally_domain::{FreezeName, KeyName, NodeName, Reason, RequestId, Scope};
 
@@ -71,50 +71,50 @@ fn option(scope: &Scope) -> String {
 
 impl Freeze {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
-        let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
         let scope = scope(self.key);
-        let asked = kept.seal(&client, Order::freeze(&scope)?.note(&self.note), self.request_id)?;
+        let prepared = store.prepare(&client, RequestParams::freeze(&scope)?.note(&self.note), self.request_id)?;
         let progress = Progress::start(&format!("freezing {scope}"), None);
-        let frozen = client.freeze(&asked.intent).await;
+        let frozen = client.freeze(&prepared.intent).await;
         drop(progress);
-        let frozen = kept.settle(&asked, frozen)?;
-        let open = still_open(&frozen, client.not_yet_stopped(&frozen).await);
+        let frozen = store.finish(&prepared, frozen)?;
+        let usable = still_usable_keys(&frozen, client.not_yet_stopped(&frozen).await);
         let by = &frozen.freeze.name.by;
         let mut lines = vec![
             match &frozen.rule {
                 Some(rule) => format!("FROZEN {scope} by {by}, permitted by rule {rule}"),
                 None => format!("FROZEN {scope} by {by} (already done by this request)"),
             },
-            field("request", asked.intent.request_id()),
+            field("request", prepared.intent.request_id()),
             field("freeze", frozen.freeze.name.id),
             field("since", utc(frozen.freeze.time)),
         ];
-        lines.extend(told_lines(&frozen.told));
-        if !open.is_empty() {
+        lines.extend(delivery_lines(&frozen.told));
+        if !usable.is_empty() {
             let others = "still usable by nodes that have not received the freeze; `tally node status` shows which nodes";
-            lines.push(field("NOT YET STOPPED", format!("{}: {others}", open.join(", "))));
+            lines.push(field("NOT YET STOPPED", format!("{}: {others}", usable.join(", "))));
         }
         lines.push(field("to unfreeze", format!("tally unfreeze{}", option(&scope))));
         let mut document = to_json(&frozen.freeze);
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "frozen".into());
             members.insert("rule".into(), frozen.rule.into());
-            members.insert("request_id".into(), asked.intent.request_id().to_string().into());
+            members.insert("request_id".into(), prepared.intent.request_id().to_string().into());
             members.insert("acknowledged".into(), names(&frozen.told.acknowledged));
             members.insert("waiting".into(), names(&frozen.told.waiting));
-            members.insert("not_yet_stopped".into(), open.clone().into());
+            members.insert("not_yet_stopped".into(), usable.clone().into());
         }
-        let exit = if open.is_empty() { Exit::Done } else { Exit::Unavailable };
-        Ok(Shown::with_exit(exit, lines.join("\n"), document))
+        let exit = if usable.is_empty() { Exit::Done } else { Exit::Unavailable };
+        Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
     }
 }
 
 /// Returns the keys that a freeze does not stop yet. If that query failed, returns the whole scope, unless a majority
 /// of nodes has the freeze.
-fn still_open(frozen: &Frozen, open: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
+fn still_usable_keys(frozen: &Frozen, usable: Result<Vec<KeyName>, ClientError>) -> Vec<String> {
     let have = 1 + frozen.told.acknowledged.len();
-    match open {
+    match usable {
         Ok(keys) => keys.iter().map(KeyName::to_string).collect(),
         Err(_) if have > frozen.told.waiting.len() => Vec::new(),
         Err(_) => vec![frozen.freeze.scope.to_string()],
@@ -123,59 +123,59 @@ fn still_open(frozen: &Frozen, open: Result<Vec<KeyName>, ClientError>) -> Vec<S
 
 impl Unfreeze {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let scope = scope(self.key);
         let (mut lifts, others): (Vec<_>, Vec<_>) =
-            in_force(&client).await?.into_iter().partition(|f| f.scope == scope);
+            active_freezes(&client).await?.into_iter().partition(|f| f.scope == scope);
         lifts.sort_by_key(|f| f.time);
-        let shown: Vec<_> = lifts.iter().map(to_json).collect();
-        let stay = staying(&scope, &others);
+        let freezes_json: Vec<_> = lifts.iter().map(to_json).collect();
+        let remaining = remaining_freezes(&scope, &others);
         if lifts.is_empty() && !self.dry_run {
             let endpoint = client.endpoints().next().unwrap_or_default();
-            return Err(nothing_to_lift(endpoint, &scope, &stay).into());
+            return Err(nothing_to_lift(endpoint, &scope, &remaining).into());
         }
-        let stay = stay.iter().map(|stays| field("stays frozen", stays));
+        let remaining = remaining.iter().map(|overlapping| field("stays frozen", overlapping));
         if self.dry_run {
             let head = if lifts.is_empty() { format!("no freeze of {scope} is in force") } else { "would lift".into() };
-            let lines = std::iter::once(head).chain(lifts.iter().map(|f| field("freeze", line(f)))).chain(stay);
-            let document = json!({ "verdict": "nothing lifted", "freezes": shown });
-            return Ok(Shown::done(lines.collect::<Vec<_>>().join("\n"), document));
+            let lines = std::iter::once(head).chain(lifts.iter().map(|f| field("freeze", line(f)))).chain(remaining);
+            let document = json!({ "verdict": "nothing lifted", "freezes": freezes_json });
+            return Ok(CommandOutput::success(lines.collect::<Vec<_>>().join("\n"), document));
         }
-        let kept = Kept::beside(profile.path()?);
+        let store = IntentStore::for_profile(profile.path()?);
         let mut lines = Vec::new();
         let mut requests = Vec::new();
-        for some in lifts.chunks(LIFTS_MAX) {
-            let which = some.iter().map(|f| f.name.clone()).collect::<BTreeSet<FreezeName>>();
-            let asked = kept.seal(&client, Order::unfreeze(&scope, which)?.note(&self.note), None)?;
+        for chunk in lifts.chunks(LIFTS_MAX) {
+            let freeze_names = chunk.iter().map(|f| f.name.clone()).collect::<BTreeSet<FreezeName>>();
+            let prepared = store.prepare(&client, RequestParams::unfreeze(&scope, freeze_names)?.note(&self.note), None)?;
             let progress = Progress::start(&format!("unfreezing {scope}"), None);
-            let lifted = client.unfreeze(&asked.intent).await;
+            let lifted = client.unfreeze(&prepared.intent).await;
             drop(progress);
-            let lifted = kept.settle(&asked, lifted)?;
-            let id = asked.intent.request_id();
-            lines.extend(lifted_lines(&scope, id, some, &lifted));
+            let lifted = store.finish(&prepared, lifted)?;
+            let id = prepared.intent.request_id();
+            lines.extend(lifted_lines(&scope, id, chunk, &lifted));
             requests.push(json!({
                 "request_id": id.to_string(), "rule": lifted.rule, "signers": lifted.signers,
                 "acknowledged": names(&lifted.told.acknowledged), "waiting": names(&lifted.told.waiting),
             }));
         }
-        lines.extend(stay);
-        let document = json!({ "verdict": "lifted", "freezes": shown, "requests": requests });
-        Ok(Shown::done(lines.join("\n"), document))
+        lines.extend(remaining);
+        let document = json!({ "verdict": "lifted", "freezes": freezes_json, "requests": requests });
+        Ok(CommandOutput::success(lines.join("\n"), document))
     }
 }
 
 /// Describes the other freezes that overlap the scope and remain in force.
-fn staying(scope: &Scope, others: &[FreezeInfo]) -> Vec<String> {
-    let stays = others.iter().filter(|f| *scope == Scope::All || f.scope == Scope::All);
-    stays.map(|f| format!("{}: tally unfreeze{}", line(f), option(&f.scope))).collect()
+fn remaining_freezes(scope: &Scope, others: &[FreezeInfo]) -> Vec<String> {
+    let overlapping = others.iter().filter(|f| *scope == Scope::All || f.scope == Scope::All);
+    overlapping.map(|f| format!("{}: tally unfreeze{}", line(f), option(&f.scope))).collect()
 }
 
 /// Builds the error that a node returns for an unknown freeze. Used when no endpoint knows a freeze with this scope.
-fn nothing_to_lift(endpoint: &str, scope: &Scope, stay: &[String]) -> ClientError {
+fn nothing_to_lift(endpoint: &str, scope: &Scope, remaining: &[String]) -> ClientError {
     let mut metadata = BTreeMap::from([("scope".to_owned(), scope.as_str().to_owned())]);
     metadata.extend(scope.key().map(|key| ("key".to_owned(), key.to_string())));
-    metadata.extend(stay.iter().enumerate().map(|(i, stays)| (format!("stays_frozen_{}", i + 1), stays.clone())));
+    metadata.extend(remaining.iter().enumerate().map(|(i, overlapping)| (format!("stays_frozen_{}", i + 1), overlapping.clone())));
     let (endpoint, reason, code) = (endpoint.to_owned(), Reason::FreezeNotFound, Code::NotFound);
     ClientError::Refused(Box::new(Refused { endpoint, reason, code, metadata, retry_after: None }))
 }
@@ -184,17 +184,17 @@ fn lifted_lines(scope: &Scope, id: RequestId, lifts: &[FreezeInfo], lifted: &Unf
     let rule = lifted.rule.as_deref().map(|rule| format!(", permitted by rule {rule}")).unwrap_or_default();
     let mut lines = vec![format!("UNFROZEN {scope} by {} nodes{rule}", lifted.signers), field("request", id)];
     lines.extend(lifts.iter().map(|f| field("lifted", line(f))));
-    lines.extend(told_lines(&lifted.told));
+    lines.extend(delivery_lines(&lifted.told));
     lines
 }
 
 /// Lists which other nodes have acknowledged the announcement, and which have not.
-pub fn told_lines(told: &Told) -> Vec<String> {
+pub fn delivery_lines(delivery: &Acknowledgements) -> Vec<String> {
     let line = |name: &str, nodes: &[NodeName]| {
         let nodes: Vec<_> = nodes.iter().map(NodeName::as_str).collect();
         (!nodes.is_empty()).then(|| field(name, nodes.join(", ")))
     };
-    [line("acknowledged by", &told.acknowledged), line("not received by", &told.waiting)].into_iter().flatten().collect()
+    [line("acknowledged by", &delivery.acknowledged), line("not received by", &delivery.waiting)].into_iter().flatten().collect()
 }
 
 /// Formats node names as JSON.
@@ -203,23 +203,23 @@ pub fn names(nodes: &[NodeName]) -> Value {
 }
 
 /// Returns the union of the freezes known to all endpoints, because a single node may have missed some.
-async fn in_force(client: &Client) -> Result<Vec<FreezeInfo>, ClientError> {
+async fn active_freezes(client: &Client) -> Result<Vec<FreezeInfo>, ClientError> {
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
-    let answers = join_all(nodes.map(async |one| one.once().freezes().await)).await;
-    let mut known = BTreeMap::new();
-    let (mut answered, mut trouble) = (false, None);
-    for answer in answers {
-        match answer {
+    let responses = join_all(nodes.map(async |one| one.once().freezes().await)).await;
+    let mut merged = BTreeMap::new();
+    let (mut answered, mut last_error) = (false, None);
+    for response in responses {
+        match response {
             Ok(freezes) => {
                 answered = true;
-                known.extend(freezes.into_iter().map(|f| (f.name.clone(), f)));
+                merged.extend(freezes.into_iter().map(|f| (f.name.clone(), f)));
             }
-            Err(error) => trouble = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
-    match trouble {
+    match last_error {
         Some(error) if !answered => Err(error),
-        _ => Ok(known.into_values().collect()),
+        _ => Ok(merged.into_values().collect()),
     }
 }
 
@@ -237,12 +237,12 @@ pub mod tests {
     fn unfreezing_an_unfrozen_scope_fails_and_lists_remaining_freezes() {
         let hot = Scope::Key(KeyName::parse("hot").unwrap());
         let all = [freeze(Scope::All), freeze(Scope::Key(KeyName::parse("cold").unwrap()))];
-        let error = nothing_to_lift("https://127.0.0.1:1", &hot, &staying(&hot, &all));
+        let error = nothing_to_lift("https://127.0.0.1:1", &hot, &remaining_freezes(&hot, &all));
         assert_eq!(error.exit(), Exit::Other);
         let refused = error.refused().unwrap();
         assert_eq!((refused.reason, &*refused.metadata["key"]), (Reason::FreezeNotFound, "hot"));
         assert!(refused.metadata["stays_frozen_1"].ends_with(": tally unfreeze"), "{refused:?}");
         assert_eq!(refused.metadata.get("stays_frozen_2"), None, "another key's freeze does not stop this one");
-        assert_eq!(staying(&Scope::All, &all[1..]).len(), 1);
+        assert_eq!(remaining_freezes(&Scope::All, &all[1..]).len(), 1);
     }
 }

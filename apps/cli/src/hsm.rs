@@ -4,7 +4,7 @@ mod doctor;
 mod replicate;
 mod status;
 
-use crate::output::Shown;
+use crate::output::CommandOutput;
 use crate::profile::ProfileArg;
 
 /// `tally hsm ...`
@@ -20,7 +20,7 @@ pub enum Hsm {
 
 impl Hsm {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Doctor(doctor) => doctor.run().await,
             Self::Replicate(replicate) => replicate.run(&profile.client()?).await,

@@ -1,6 +1,6 @@
 //! Command input: size-limited files, `-` for standard input, and value parsers for clap.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::Context as _;
 use std::io::Read;
 use std::path::Path;
@@ -14,22 +14,22 @@ const STDIN: &str = "standard input";
 
 /// A file's bytes; `-` is standard input.
 pub fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    read_most(path, INPUT_MAX_BYTES)
+    read_limited(path, INPUT_MAX_BYTES)
 }
 
-/// Reads a file or standard input. Fails if it exceeds `most` bytes.
-pub fn read_most(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
-    if path == Path::new("-") { at_most(read_start(path, most + 1)?, STDIN, most) } else { file(path, most) }
+/// Reads a file or standard input. Fails if it exceeds `max_bytes` bytes.
+pub fn read_limited(path: &Path, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
+    if path == Path::new("-") { check_size(read_prefix(path, max_bytes + 1)?, STDIN, max_bytes) } else { file(path, max_bytes) }
 }
 
 /// The first `length` bytes of a file, or all of a shorter one; `-` is standard input.
-pub fn read_start(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
-    if path == Path::new("-") { start(std::io::stdin().lock(), STDIN, length) } else { file_start(path, length) }
+pub fn read_prefix(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
+    if path == Path::new("-") { take_prefix(std::io::stdin().lock(), STDIN, length) } else { file_prefix(path, length) }
 }
 
-/// Reads a file. Fails if it exceeds `most` bytes.
-pub fn file(path: &Path, most: u64) -> anyhow::Result<Vec<u8>> {
-    at_most(file_start(path, most + 1)?, &path.display().to_string(), most)
+/// Reads a file. Fails if it exceeds `max_bytes` bytes.
+pub fn file(path: &Path, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
+    check_size(file_prefix(path, max_bytes + 1)?, &path.display().to_string(), max_bytes)
 }
 
 /// Reads a small text file, and normalizes its encoding and line endings.
@@ -39,25 +39,25 @@ pub fn text(path: &Path) -> anyhow::Result<String> {
 
 /// Normalizes the encoding and line endings of bytes that were read from `path`.
 pub fn as_text(bytes: &[u8], path: &Path) -> anyhow::Result<String> {
-    let text = tally_domain::text::read(bytes).map_err(|e| Usage(format!("{}: {e}", path.display())))?;
+    let text = tally_domain::text::read(bytes).map_err(|e| UsageError(format!("{}: {e}", path.display())))?;
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-fn file_start(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
+fn file_prefix(path: &Path, length: u64) -> anyhow::Result<Vec<u8>> {
     let name = path.display().to_string();
-    let file = std::fs::File::open(path).map_err(|e| Usage(format!("cannot read {name}: {e}")))?;
-    start(file, &name, length)
+    let file = std::fs::File::open(path).map_err(|e| UsageError(format!("cannot read {name}: {e}")))?;
+    take_prefix(file, &name, length)
 }
 
-fn start(reader: impl Read, name: &str, length: u64) -> anyhow::Result<Vec<u8>> {
+fn take_prefix(reader: impl Read, name: &str, length: u64) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     reader.take(length).read_to_end(&mut bytes).with_context(|| format!("cannot read {name}"))?;
     Ok(bytes)
 }
 
-fn at_most(bytes: Vec<u8>, name: &str, most: u64) -> anyhow::Result<Vec<u8>> {
-    if bytes.len() as u64 > most {
-        return Err(Usage(format!("{name} is larger than {most} bytes")).into());
+fn check_size(bytes: Vec<u8>, name: &str, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
+    if bytes.len() as u64 > max_bytes {
+        return Err(UsageError(format!("{name} is larger than {max_bytes} bytes")).into());
     }
     Ok(bytes)
 }
@@ -96,6 +96,6 @@ pub fn network(text: &str) -> Result<Network, String> {
 
 /// Parses a duration such as `30m` into milliseconds.
 pub fn span(text: &str) -> Result<u64, String> {
-    let seconds = tally_domain::time::parse_span(text).filter(|seconds| *seconds > 0);
+    let seconds = tally_domain::time::parse_duration(text).filter(|seconds| *seconds > 0);
     seconds.map(|seconds| u64::from(seconds) * 1_000).ok_or_else(|| "expected a duration such as 90s, 30m, 8h or 1d".into())
 }

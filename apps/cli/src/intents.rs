@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tally_client::{Client, ClientError, Exit, Order, SealedIntent};
+use tally_client::{Client, ClientError, Exit, RequestParams, SignedIntent};
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::{Reason, RequestId, UnixMillis};
@@ -19,99 +19,99 @@ const FILE_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
 /// How long an intent is stored after it expires. No node accepts it any more, but a user who returns the next morning
 /// can still ask for its result.
-const KEPT_EXPIRED: Duration = Duration::from_secs(24 * 60 * 60);
+const RETENTION_AFTER_EXPIRY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The store of a profile's signed intents.
-pub struct Kept {
+pub struct IntentStore {
     dir: PathBuf,
 }
 
 /// A failed request.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
-pub struct Failed {
+pub struct RequestFailure {
     /// The request ID.
     pub request_id: RequestId,
     /// Whether a retry with this ID resends the same intent.
-    pub can_be_sent_again: bool,
+    pub can_retry: bool,
     /// The cause of the failure.
     #[source]
     pub error: ClientError,
 }
 
 /// An intent, and whether the user specified its request ID.
-pub struct Asked {
+pub struct PreparedIntent {
     /// The signed intent to send.
-    pub intent: SealedIntent,
-    named: bool,
+    pub intent: SignedIntent,
+    has_explicit_id: bool,
 }
 
-impl Kept {
+impl IntentStore {
     /// Returns the store next to a profile.
-    pub fn beside(profile: &Path) -> Self {
+    pub fn for_profile(profile: &Path) -> Self {
         Self { dir: profile.with_file_name(DIR) }
     }
 
     /// Returns the intent stored under `id` if it matches the request parameters. Otherwise signs a new intent.
-    pub fn seal(&self, client: &Client, order: Order, id: Option<RequestId>) -> anyhow::Result<Asked> {
-        self.seal_by(client, order, id, |order| Ok(client.seal(order)?))
+    pub fn prepare(&self, client: &Client, params: RequestParams, id: Option<RequestId>) -> anyhow::Result<PreparedIntent> {
+        self.prepare_with(client, params, id, |params| Ok(client.seal(params)?))
     }
 
-    /// Returns the matching stored intent, or calls `seal` to sign a new one.
-    pub fn seal_by(
+    /// Returns the matching stored intent, or calls `sign` to sign a new one.
+    pub fn prepare_with(
         &self,
         client: &Client,
-        order: Order,
+        params: RequestParams,
         id: Option<RequestId>,
-        seal: impl FnOnce(Order) -> anyhow::Result<SealedIntent>,
-    ) -> anyhow::Result<Asked> {
+        sign: impl FnOnce(RequestParams) -> anyhow::Result<SignedIntent>,
+    ) -> anyhow::Result<PreparedIntent> {
         let Some(id) = id else {
-            let intent = seal(order)?;
+            let intent = sign(params)?;
             self.prune(client);
             // If this fails, the command cannot be retried. That is acceptable, because the user gave no request ID.
-            let _ = self.keep(&intent);
-            return Ok(Asked { intent, named: false });
+            let _ = self.store(&intent);
+            return Ok(PreparedIntent { intent, has_explicit_id: false });
         };
-        let order = order.request_id(id);
+        let params = params.request_id(id);
         if let Some(intent) = self.find(client, id)? {
-            let intent = if order.is_asked_by(&intent) { intent } else { seal(order)? };
-            return Ok(Asked { intent, named: true });
+            let intent = if params.is_asked_by(&intent) { intent } else { sign(params)? };
+            return Ok(PreparedIntent { intent, has_explicit_id: true });
         }
-        let intent = seal(order)?;
+        let intent = sign(params)?;
         self.prune(client);
-        self.keep(&intent)?;
-        Ok(Asked { intent, named: true })
+        self.store(&intent)?;
+        Ok(PreparedIntent { intent, has_explicit_id: true })
     }
 
     /// Returns the intent stored under a request ID.
-    pub fn find(&self, client: &Client, id: RequestId) -> anyhow::Result<Option<SealedIntent>> {
+    pub fn find(&self, client: &Client, id: RequestId) -> anyhow::Result<Option<SignedIntent>> {
         if !self.path(id).exists() {
             return Ok(None);
         }
-        Ok(Some(SealedIntent::from_bytes(&crate::input::file(&self.path(id), FILE_MAX_BYTES)?, client.profile())?))
+        Ok(Some(SignedIntent::from_bytes(&crate::input::file(&self.path(id), FILE_MAX_BYTES)?, client.profile())?))
     }
 
     /// Deletes the stored intent after a final outcome, unless the user specified the ID in order to repeat the
     /// request.
     ///
     /// An intent whose validity is too long is always deleted. Nodes never accept it, so a retry must sign a new one.
-    pub fn settle<T>(&self, asked: &Asked, outcome: Result<T, ClientError>) -> Result<T, Failed> {
-        let request_id = asked.intent.request_id();
+    pub fn finish<T>(&self, prepared: &PreparedIntent, outcome: Result<T, ClientError>) -> Result<T, RequestFailure> {
+        let request_id = prepared.intent.request_id();
         // A request that is pending approval is resent once it has been approved.
-        let waits = |e: &ClientError| e.is_transient() || e.exit() == Exit::NeedsApproval;
-        let open = outcome.as_ref().is_err_and(waits);
+        let is_retryable = |e: &ClientError| e.is_transient() || e.exit() == Exit::NeedsApproval;
+        let retryable = outcome.as_ref().is_err_and(is_retryable);
         let path = self.path(request_id);
         let too_long =
             outcome.as_ref().is_err_and(|e| e.refused().is_some_and(|r| r.reason == Reason::ValidityTooLong));
-        if too_long || (!asked.named && !open) {
+        if too_long || (!prepared.has_explicit_id && !retryable) {
             // A leftover file is harmless.
             let _ = std::fs::remove_file(&path);
         }
-        outcome.map_err(|error| Failed { request_id, can_be_sent_again: open && path.exists(), error })
+        outcome.map_err(|error| RequestFailure { request_id, can_retry: retryable && path.exists(), error })
     }
 
     /// Writes and syncs the intent. This happens before anything is sent.
-    fn keep(&self, intent: &SealedIntent) -> anyhow::Result<()> {
+    fn store(&self, intent: &SignedIntent) -> anyhow::Result<()> {
         let path = self.path(intent.request_id());
         let write = || {
             std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
@@ -126,16 +126,16 @@ impl Kept {
     fn prune(&self, client: &Client) {
         let Ok(entries) = std::fs::read_dir(&self.dir) else { return };
         let now = SystemTime::now();
-        let long_ago = UnixMillis(since_epoch(now)).minus(KEPT_EXPIRED.as_secs() * 1_000);
+        let cutoff = UnixMillis(since_epoch(now)).minus(RETENTION_AFTER_EXPIRY.as_secs() * 1_000);
         for path in entries.flatten().map(|entry| entry.path()) {
             // A newer file cannot hold an intent that expired that long ago, so it need not be opened.
             let written = path.metadata().and_then(|m| m.modified());
-            if !written.is_ok_and(|at| at + KEPT_EXPIRED < now) {
+            if !written.is_ok_and(|at| at + RETENTION_AFTER_EXPIRY < now) {
                 continue;
             }
             let read = crate::input::file(&path, FILE_MAX_BYTES).ok();
-            let kept = read.and_then(|bytes| SealedIntent::from_bytes(&bytes, client.profile()).ok());
-            if kept.is_some_and(|kept| kept.intent().expires_at < long_ago) {
+            let stored = read.and_then(|bytes| SignedIntent::from_bytes(&bytes, client.profile()).ok());
+            if stored.is_some_and(|stored| stored.intent().expires_at < cutoff) {
                 // A leftover file is harmless.
                 let _ = std::fs::remove_file(&path);
             }
@@ -181,16 +181,16 @@ pub mod tests {
     #[test]
     fn intent_with_explicit_id_is_stored_for_retry_unless_its_validity_is_too_long() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = Kept::beside(&dir.path().join("profile.toml"));
-        let order = Order::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec());
-        let intent = order.seal(&profile(dir.path())).unwrap();
-        let path = kept.path(intent.request_id());
-        kept.keep(&intent).unwrap();
-        let asked = Asked { intent, named: true };
+        let stored = IntentStore::for_profile(&dir.path().join("profile.toml"));
+        let params = RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec());
+        let intent = params.seal(&profile(dir.path())).unwrap();
+        let path = stored.path(intent.request_id());
+        stored.store(&intent).unwrap();
+        let prepared = PreparedIntent { intent, has_explicit_id: true };
         for reason in [Reason::Voters, Reason::ApprovalsRequired, Reason::PolicyDenied] {
-            assert!(kept.settle(&asked, refused(reason)).is_err() && path.exists(), "{reason:?}");
+            assert!(stored.finish(&prepared, refused(reason)).is_err() && path.exists(), "{reason:?}");
         }
-        let failed = kept.settle(&asked, refused(Reason::ValidityTooLong)).unwrap_err();
-        assert!(!path.exists() && !failed.can_be_sent_again);
+        let failed = stored.finish(&prepared, refused(Reason::ValidityTooLong)).unwrap_err();
+        assert!(!path.exists() && !failed.can_retry);
     }
 }

@@ -9,19 +9,19 @@ mod shares;
 mod show;
 
 use crate::input;
-use crate::intents::Kept;
+use crate::intents::IntentStore;
 use crate::node::signers_of;
-use crate::output::{Out, Shown};
+use crate::output::{Printer, CommandOutput};
 use crate::profile::ProfileArg;
-use addresses::{Addresses, Chain, OfAccount, Type};
+use addresses::{Addresses, Chain, AccountArgs, AddressTypeArg};
 use create::Create;
 use csr::Csr;
-use end::End;
+use end::RetirementArgs;
 use public::Format;
 use shares::Shares;
 use tally_client::KeyBacking;
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::KeyEnd;
+use tally_domain::key::end::KeyRetirement;
 use tally_domain::{DerivationPath, KeyName, NodeName};
 
 pub use addresses::wallet;
@@ -53,7 +53,7 @@ pub enum Key {
         #[arg(long, value_enum, default_value_t = Chain::Evm)]
         chain: Chain,
         #[command(flatten)]
-        kind: Type,
+        kind: AddressTypeArg,
     },
     /// List a range of addresses with their derivation paths.
     ///
@@ -64,12 +64,12 @@ pub enum Key {
     /// A watch-only wallet uses the descriptor to find all of the key's coins and to build PSBTs.
     Descriptor {
         #[command(flatten)]
-        account: OfAccount,
+        account: AccountArgs,
         #[command(flatten)]
-        kind: Type,
+        kind: AddressTypeArg,
     },
     /// Print the extended public key (BIP-32) of a Bitcoin key or of one of its accounts.
-    Xpub(OfAccount),
+    Xpub(AccountArgs),
     /// Print the public key in a standard format.
     Export {
         /// The name of the key.
@@ -110,20 +110,20 @@ pub enum Key {
         nodes: Vec<NodeName>,
     },
     /// Retire a signing key, so that it never signs again. Move its funds first.
-    Retire(End),
+    Retire(RetirementArgs),
     /// Destroy a retired key.
     ///
     /// Every node erases its share of a threshold key. An HSM key is erased from its HSM. The name and public key
     /// remain on record.
-    Destroy(End),
+    Destroy(RetirementArgs),
 }
 
 impl Key {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         match self {
-            Self::Create(create) => create.run(&client, &Kept::beside(profile.path()?)).await,
+            Self::Create(create) => create.run(&client, &IntentStore::for_profile(profile.path()?)).await,
             Self::List => Ok(show::list(&client.keys().await?)),
             Self::Show { name } => {
                 let key = client.key(&name).await?;
@@ -132,9 +132,9 @@ impl Key {
                     KeyBacking::Threshold { .. } => signers_of(&client, &name).await,
                     KeyBacking::Hsm { .. } | KeyBacking::Kek { .. } => None,
                 };
-                Ok(show::one(&key, &freezes, signers.as_ref()))
+                Ok(show::details(&key, &freezes, signers.as_ref()))
             }
-            Self::Address { name, path, chain, kind } => addresses::one(&client, &name, &path, chain, &kind, out).await,
+            Self::Address { name, path, chain, kind } => addresses::show_address(&client, &name, &path, chain, &kind, out).await,
             Self::Addresses(addresses) => addresses.run(&client, out).await,
             Self::Descriptor { account, kind } => account.descriptor(&client, &kind, out).await,
             Self::Xpub(account) => account.xpub(&client, out).await,
@@ -146,9 +146,9 @@ impl Key {
             Self::Reshare { shares, threshold: t, nodes } => {
                 shares.run(&client, profile, ShareChange::Reshare { t, nodes: shares::distinct(nodes)? }, out).await
             }
-            Self::Retire(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Retire).await,
-            Self::Destroy(end) => end.run(&client, &Kept::beside(profile.path()?), KeyEnd::Destroy).await,
-            Self::Csr(csr) => csr.run(&client, &Kept::beside(profile.path()?)).await,
+            Self::Retire(args) => args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Retire).await,
+            Self::Destroy(args) => args.run(&client, &IntentStore::for_profile(profile.path()?), KeyRetirement::Destroy).await,
+            Self::Csr(csr) => csr.run(&client, &IntentStore::for_profile(profile.path()?)).await,
         }
     }
 }

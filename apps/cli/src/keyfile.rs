@@ -1,7 +1,7 @@
 //! `tally keyfile`: the private keys that sign clients' intents, approvers' approvals and admins' bundles.
 
 use crate::disk::{self, Mode};
-use crate::output::{Shown, Usage, field};
+use crate::output::{CommandOutput, UsageError, field};
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ pub enum Scheme {
 
 impl Keyfile {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::New { file, scheme } => {
                 let public_file = disk::with_suffix(&file, ".pub");
@@ -52,14 +52,14 @@ impl Keyfile {
                     field("public key", &public),
                     format!("Share only {}.", public_file.display()),
                 ];
-                Ok(Shown::done(
+                Ok(CommandOutput::success(
                     lines.join("\n"),
                     json!({ "file": file, "public_file": public_file, "public_key": public }),
                 ))
             }
             Self::Show { file } => {
                 let public = read(&file)?.verifying_key().to_string();
-                Ok(Shown::done(&public, json!({ "file": file, "public_key": public })))
+                Ok(CommandOutput::success(&public, json!({ "file": file, "public_key": public })))
             }
         }
     }
@@ -71,12 +71,12 @@ pub fn is_public(path: &Path) -> bool {
 }
 
 /// Reads a private key.
-pub fn read(path: &Path) -> Result<SigningKey, Usage> {
+pub fn read(path: &Path) -> Result<SigningKey, UsageError> {
     // An Ed25519 public key would also parse as a private key.
     if is_public(path) {
-        return Err(Usage(format!("{} is a public key; pass the file without `.pub`", path.display())));
+        return Err(UsageError(format!("{} is a public key; pass the file without `.pub`", path.display())));
     }
-    tally_client::signing_key(path).map_err(|e| Usage(e.to_string()))
+    tally_client::signing_key(path).map_err(|e| UsageError(e.to_string()))
 }
 
 /// Generates a key and writes it to a new file.

@@ -44,7 +44,7 @@ mod words;
 mod wrap;
 
 use clap::{Parser, Subcommand};
-use output::{Out, Shown};
+use output::{Printer, CommandOutput};
 use std::process::ExitCode;
 
 /// Use and administer a Tigertally cluster, which signs with threshold keys and HSM keys under a policy.
@@ -86,7 +86,7 @@ enum Command {
     Batch(batch::Batch),
     /// Act as a risk provider, whose attestations the policy rules can read.
     #[command(subcommand)]
-    Source(source::Source),
+    Source(source::RiskProvider),
     /// Wrap and unwrap data keys with key-encryption keys (KEKs) that are held in an HSM.
     #[command(subcommand)]
     Wrap(wrap::Wrap),
@@ -155,14 +155,14 @@ enum Command {
 async fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
-        Err(wrong) => return output::misread(&wrong),
+        Err(error) => return output::report_parse_error(&error),
     };
-    let out = Out::new(args.json);
-    let shown = run(args.command, &args.profile, out).await.unwrap_or_else(|error| Shown::failure(&error));
-    out.finish(shown)
+    let out = Printer::new(args.json);
+    let output = run(args.command, &args.profile, out).await.unwrap_or_else(|error| CommandOutput::failure(&error));
+    out.finish(output)
 }
 
-async fn run(command: Command, profile: &profile::ProfileArg, out: Out) -> anyhow::Result<Shown> {
+async fn run(command: Command, profile: &profile::ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
     match command {
         Command::Demo(demo) => demo.run(out).await,
         Command::Dev(dev) => dev.run(profile, out).await,

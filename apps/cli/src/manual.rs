@@ -1,6 +1,6 @@
 //! Shell completions and man pages, generated from the definitions that parse the arguments.
 
-use crate::output::Shown;
+use crate::output::CommandOutput;
 use anyhow::Context as _;
 use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
@@ -25,24 +25,24 @@ pub struct Man {
 
 impl Completion {
     /// Runs the command.
-    pub fn run(&self) -> Shown {
+    pub fn run(&self) -> CommandOutput {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut crate::Args::command(), "tally", &mut script);
         let script = String::from_utf8_lossy(&script).into_owned();
         let document = json!({ "shell": self.shell.to_string(), "script": script });
-        Shown::done(script, document)
+        CommandOutput::success(script, document)
     }
 }
 
 impl Man {
     /// Runs the command.
-    pub fn run(&self) -> anyhow::Result<Shown> {
+    pub fn run(&self) -> anyhow::Result<CommandOutput> {
         std::fs::create_dir_all(&self.dir).with_context(|| format!("cannot create {}", self.dir.display()))?;
         let mut command = crate::Args::command();
         command.build();
         let mut pages = Vec::new();
         write_pages(&command, &self.dir, &mut pages)?;
-        Ok(Shown::done(format!("{} pages in {}", pages.len(), self.dir.display()), json!({ "pages": pages })))
+        Ok(CommandOutput::success(format!("{} pages in {}", pages.len(), self.dir.display()), json!({ "pages": pages })))
     }
 }
 

@@ -11,15 +11,15 @@ mod suspicion;
 mod work;
 
 use crate::freeze;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use crate::policy::now;
 use crate::profile::ProfileArg;
 use futures_util::future::join_all;
-use health::{Answer, Validity, Votes, clocks_off, is_off, troubles};
+use health::{NodeResponse, Validity, VoterAvailability, skewed_clocks, is_skewed, problems};
 use serde_json::{Value, json};
 use signers::{SignerHealth, signer_health};
 use tally_client::{Client, ClientError, Exit, HsmInfo, LatencyInfo, NodeInfo};
-use tally_domain::time::{most_are_apart, offset_words, span_words};
+use tally_domain::time::{median_offset, format_offset, format_duration};
 use tally_domain::{KeyName, UnixMillis};
 
 /// `tally node ...`
@@ -42,64 +42,64 @@ pub enum Node {
 
 impl Node {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let (client, verbose) = match self {
             Self::Setup(setup) => return setup.run(),
             Self::Status { verbose } => (profile.client()?, verbose),
         };
-        let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
-        let asked = asked.map(async |(endpoint, one)| {
-            let answer = one.node().await;
-            let apart = answer.as_ref().ok().map(|node| apart(node.time, now()));
-            ((endpoint, answer), apart)
+        let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
+        let queries = queries.map(async |(endpoint, one)| {
+            let response = one.node().await;
+            let offset = response.as_ref().ok().map(|node| clock_offset(node.time, now()));
+            ((endpoint, response), offset)
         });
-        let (answers, apart): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
-        Ok(shown(&answers, most_are_apart(apart.into_iter().flatten()).saturating_neg(), verbose))
+        let (responses, offset): (Vec<_>, Vec<_>) = join_all(queries).await.into_iter().unzip();
+        Ok(render(&responses, median_offset(offset.into_iter().flatten()).saturating_neg(), verbose))
     }
 }
 
 /// Returns which nodes can sign with a key, combining all endpoints that respond. `None` if no node reports the key.
 pub async fn signers_of(client: &Client, key: &KeyName) -> Option<SignerHealth> {
-    let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let answers = join_all(asked.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
-    signer_health(&answers).into_iter().find(|standing| standing.is_of(key))
+    let queries = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
+    let responses = join_all(queries.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
+    signer_health(&responses).into_iter().find(|health| health.contains(key))
 }
 
 /// A node's clock minus this machine's.
-fn apart(there: UnixMillis, here: UnixMillis) -> i64 {
+fn clock_offset(there: UnixMillis, here: UnixMillis) -> i64 {
     i64::try_from(i128::from(there.0) - i128::from(here.0)).unwrap_or(i64::MAX)
 }
 
-/// Builds the status report. `own_off_ms` is the offset of this machine's clock from most nodes' clocks, and does not
+/// Builds the status report. `local_offset_ms` is the offset of this machine's clock from most nodes' clocks, and does not
 /// count against the nodes.
-fn shown(answers: &[Answer<'_>], own_off_ms: i64, verbose: bool) -> Shown {
-    let (wrong, votes) = (troubles(answers), Votes::of(answers));
-    let exit = if wrong.is_empty() { Exit::Done } else { Exit::Unavailable };
-    let keys = signer_health(answers);
-    let up = answers.iter().filter(|(_, answer)| answer.is_ok()).count();
-    let mut text = vec![brief::verdict(up, answers.len(), wrong.len())];
-    text.extend(wrong.iter().map(|what| format!("UNHEALTHY: {what}")));
+fn render(responses: &[NodeResponse<'_>], local_offset_ms: i64, verbose: bool) -> CommandOutput {
+    let (problems, votes) = (problems(responses), VoterAvailability::of(responses));
+    let exit = if problems.is_empty() { Exit::Done } else { Exit::Unavailable };
+    let keys = signer_health(responses);
+    let up = responses.iter().filter(|(_, response)| response.is_ok()).count();
+    let mut text = vec![brief::verdict(up, responses.len(), problems.len())];
+    text.extend(problems.iter().map(|message| format!("UNHEALTHY: {message}")));
     // Show which nodes can sign with each key, and the effect of losing one more.
-    text.extend(keys.iter().map(SignerHealth::line).filter(|line| !wrong.contains(line)));
-    text.extend(votes.as_ref().filter(|votes| votes.suffice()).map(Votes::words));
+    text.extend(keys.iter().map(SignerHealth::line).filter(|line| !problems.contains(line)));
+    text.extend(votes.as_ref().filter(|votes| votes.has_quorum()).map(VoterAvailability::describe));
     let record = if verbose { record } else { brief::record };
-    text.extend(answers.iter().map(|(endpoint, answer)| record(endpoint, answer)));
-    if is_off(own_off_ms) {
-        text.push(format!("This machine's clock is {}, compared with most nodes: correct it.", offset_words(own_off_ms)));
+    text.extend(responses.iter().map(|(endpoint, response)| record(endpoint, response)));
+    if is_skewed(local_offset_ms) {
+        text.push(format!("This machine's clock is {}, compared with most nodes: correct it.", format_offset(local_offset_ms)));
     }
-    let nodes: Vec<_> = answers.iter().map(|(endpoint, answer)| to_json(endpoint, answer)).collect();
-    let off = clocks_off(answers);
+    let nodes: Vec<_> = responses.iter().map(|(endpoint, response)| to_json(endpoint, response)).collect();
+    let off = skewed_clocks(responses);
     let clocks: Vec<_> = off.iter().map(|(node, ms)| json!({ "node": node.as_str(), "off_ms": ms })).collect();
     let document = json!({
-        "well": wrong.is_empty(), "not_well": wrong, "clocks_off": clocks, "own_clock_off_ms": own_off_ms,
-        "limits_served": votes.as_ref().is_some_and(Votes::suffice), "nodes": nodes,
+        "well": problems.is_empty(), "not_well": problems, "clocks_off": clocks, "own_clock_off_ms": local_offset_ms,
+        "limits_served": votes.as_ref().is_some_and(VoterAvailability::has_quorum), "nodes": nodes,
         "keys": keys.iter().map(SignerHealth::to_json).collect::<Vec<_>>(),
     });
-    Shown::with_exit(exit, text.join("\n"), document)
+    CommandOutput::with_exit(exit, text.join("\n"), document)
 }
 
-fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
-    let node = match answer {
+fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+    let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
@@ -108,7 +108,7 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
         field("role", node.role.as_str()),
         field("version", format!("{}, start {}", node.version, node.incarnation.0)),
         field("bundle", format!("{} (version {})", node.bundle_digest, node.bundle_version)),
-        field("", Validity::of(node).words()),
+        field("", Validity::of(node).describe()),
         field("log", format!("{} entries", node.log_size)),
         field("work", format!("{} keys, {} sessions", node.keys, node.sessions)),
     ];
@@ -124,19 +124,19 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
     lines.extend(node.peers.iter().map(|p| {
         let same = p.bundle_digest.is_none_or(|d| d == node.bundle_digest);
         let bundle = if same { "" } else { ", OTHER BUNDLE" };
-        let how = match p.clock_offset_ms.filter(|_| p.reachable) {
-            Some(ms) if is_off(ms) => format!("reachable, CLOCK {}{bundle}", offset_words(ms)),
-            Some(ms) => format!("reachable, clock {}{bundle}", offset_words(ms)),
+        let state = match p.clock_offset_ms.filter(|_| p.reachable) {
+            Some(ms) if is_skewed(ms) => format!("reachable, CLOCK {}{bundle}", format_offset(ms)),
+            Some(ms) => format!("reachable, clock {}{bundle}", format_offset(ms)),
             None if p.reachable => format!("reachable{bundle}"),
             None => match p.last_heard {
-                Some(at) => format!("unreachable for {}", span_words(node.time.0.saturating_sub(at.0) / 1_000 * 1_000)),
+                Some(at) => format!("unreachable for {}", format_duration(node.time.0.saturating_sub(at.0) / 1_000 * 1_000)),
                 None => "unreachable".into(),
             },
         };
         let edition = p.edition.map(|edition| format!(", supports bundle edition {edition}")).unwrap_or_default();
         let fence = if p.fenced { ", FENCED" } else { "" };
         let new = if p.learning { ", SYNCING" } else { "" };
-        field("peer", format!("{} ({}) at {}: {how}{edition}{fence}{new}", p.node, p.role.as_str(), p.address))
+        field("peer", format!("{} ({}) at {}: {state}{edition}{fence}{new}", p.node, p.role.as_str(), p.address))
     }));
     lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
     lines.extend(suspicion::lines(node));
@@ -145,19 +145,19 @@ fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
 }
 
 fn hsm(role: &str, hsm: &HsmInfo) -> Vec<String> {
-    let how = match &hsm.error {
+    let state = match &hsm.error {
         // Only operators and auditors are shown the identity of the HSM.
         None if hsm.serial.is_empty() => "ok".into(),
         None => format!("ok, {} ({}, serial {})", hsm.label, hsm.model, hsm.serial),
         Some(error) => format!("NOT OK: {error}"),
     };
-    let proven = proven(hsm);
+    let last_signed = last_signed(hsm);
     let pin = if hsm.pin.is_empty() { String::new() } else { format!("PIN {}, ", hsm.pin) };
     let work = format!(
-        "breaker {}, {} workers, {} hung, {} queued, {pin}last signed {proven}",
+        "breaker {}, {} workers, {} hung, {} queued, {pin}last signed {last_signed}",
         hsm.breaker, hsm.sessions, hsm.hung, hsm.queued
     );
-    let mut lines = vec![field(role, how), field("", work)];
+    let mut lines = vec![field(role, state), field("", work)];
     if hsm.error.is_none() {
         lines.push(field("", &hsm.capabilities));
     }
@@ -167,7 +167,7 @@ fn hsm(role: &str, hsm: &HsmInfo) -> Vec<String> {
 }
 
 /// Formats the time since the HSM last proved that it works, by signing.
-pub fn proven(hsm: &HsmInfo) -> String {
+pub fn last_signed(hsm: &HsmInfo) -> String {
     hsm.proven_ms_ago.map_or_else(|| "never".into(), |ms| format!("{} s ago", ms / 1_000))
 }
 
@@ -185,8 +185,8 @@ pub fn hsm_json(hsm: &HsmInfo) -> Value {
     })
 }
 
-fn to_json(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
-    let node = match answer {
+fn to_json(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
+    let node = match response {
         Ok(node) => node,
         Err(error) => return json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
     };
@@ -198,7 +198,7 @@ fn to_json(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
             "last_heard_ms": p.last_heard.map(|at| at.0),
         })
     });
-    let mut told = json!({
+    let mut document = json!({
         "endpoint": endpoint, "up": true, "node": node.node.as_str(), "role": node.role.as_str(), "cluster": node.cluster.as_str(),
         "version": node.version, "incarnation": node.incarnation.0, "bundle_digest": node.bundle_digest.to_string(),
         "bundle_version": node.bundle_version,
@@ -213,8 +213,8 @@ fn to_json(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
         "certificates": certificates::to_json(node),
         "replicas": replicas::to_json(node), "sinks": sinks::to_json(node), "recovering": node.recovering, "freezes": node.freezes.iter().map(freeze::to_json).collect::<Vec<_>>(),
     });
-    told.as_object_mut().into_iter().for_each(|told| told.extend(suspicion::to_json(node)));
-    told
+    document.as_object_mut().into_iter().for_each(|document| document.extend(suspicion::to_json(node)));
+    document
 }
 
 #[cfg(test)]
@@ -278,7 +278,7 @@ pub mod tests {
     }
 
     /// A fully populated node status.
-    fn eloquent() -> NodeInfo {
+    fn full_status() -> NodeInfo {
         let plain = node("node-1");
         let now = UnixMillis(100_000_000);
         let key = |name: &str, ago: Option<u64>| tally_client::KeyUse {
@@ -335,8 +335,8 @@ pub mod tests {
     /// queue, clock offset and HSM.
     #[test]
     fn text_and_json_report_peers_keys_sessions_signatures_queue_clocks_and_hsm() {
-        let answers = [("https://one", Ok(eloquent()))];
-        let text = record("https://one", &answers[0].1);
+        let responses = [("https://one", Ok(full_status()))];
+        let text = record("https://one", &responses[0].1);
         for part in [
             "node-1 up at https://one",
             "node-2 (signer) at node-2.example:7101: reachable, clock 1 s 250 ms behind",
@@ -353,52 +353,52 @@ pub mod tests {
         ] {
             assert!(text.contains(part), "{part} is not in\n{text}");
         }
-        let told = to_json("https://one", &answers[0].1);
-        let peer = &told["peers"][0];
+        let document = to_json("https://one", &responses[0].1);
+        let peer = &document["peers"][0];
         assert_eq!(
             (&peer["node"], &peer["reachable"], &peer["clock_offset_ms"]),
             (&json!("node-2"), &json!(true), &json!(-1_250))
         );
-        assert_eq!((&told["peers"][1]["fenced"], &told["peers"][1]["clock_offset_ms"]), (&json!(true), &json!(null)));
-        assert_eq!((&told["keys"], &told["sessions"], &told["log_size"]), (&json!(2), &json!(6), &json!(812)));
-        let (hot, cold) = (&told["work"]["keys"][0], &told["work"]["keys"][1]);
+        assert_eq!((&document["peers"][1]["fenced"], &document["peers"][1]["clock_offset_ms"]), (&json!(true), &json!(null)));
+        assert_eq!((&document["keys"], &document["sessions"], &document["log_size"]), (&json!(2), &json!(6), &json!(812)));
+        let (hot, cold) = (&document["work"]["keys"][0], &document["work"]["keys"][1]);
         assert_eq!(
             (&hot["name"], &hot["last_signature_ms"], &hot["age_ms"]),
             (&json!("hot"), &json!(99_910_000), &json!(90_000))
         );
         assert_eq!((&cold["last_signature_ms"], &cold["age_ms"]), (&json!(null), &json!(null)));
-        let queue = ["calls", "queued", "requests"].map(|field| told["work"][field].as_u64());
+        let queue = ["calls", "queued", "requests"].map(|field| document["work"][field].as_u64());
         assert_eq!(queue, [Some(41), Some(9), Some(33)]);
-        assert_eq!(told["work"]["reload"], json!({ "at_ms": 99_940_000, "fault": null }));
-        let hsm = &told["hsm"];
+        assert_eq!(document["work"]["reload"], json!({ "at_ms": 99_940_000, "fault": null }));
+        let hsm = &document["hsm"];
         assert_eq!((&hsm["ok"], &hsm["serial"], &hsm["queued"]), (&json!(true), &json!("0123abcd"), &json!(5)));
         assert_eq!((&hsm["latencies"][0]["p99_us"], &hsm["proven_ms_ago"]), (&json!(900), &json!(4_000)));
-        let away = to_json("b", &Err(ClientError::Deadline { endpoint: "b".into() }));
-        assert_eq!((&away["up"], away["error"].is_string()), (&json!(false), true));
+        let down = to_json("b", &Err(ClientError::Deadline { endpoint: "b".into() }));
+        assert_eq!((&down["up"], down["error"].is_string()), (&json!(false), true));
     }
 
     #[test]
     fn status_starts_with_the_verdict_and_prints_one_line_per_healthy_node() {
-        let text = |node, verbose| format!("{:?}", shown(&[("a", Ok(node))], 0, verbose));
+        let text = |node, verbose| format!("{:?}", render(&[("a", Ok(node))], 0, verbose));
         assert!(text(node("node-1"), false).contains("\"HEALTHY: 1 of 1 nodes respond\\n"));
         assert_eq!(
             brief::record("a", &Ok(node("node-1"))),
             "node-1 up at a: signer, 0.1.0, bundle 1, HSM ok, 0 of 0 peers"
         );
-        assert!(brief::record("a", &Ok(eloquent())).contains("FENCED"));
-        assert!(text(eloquent(), true).contains("812 entries") && !text(eloquent(), false).contains("812 entries"));
+        assert!(brief::record("a", &Ok(full_status())).contains("FENCED"));
+        assert!(text(full_status(), true).contains("812 entries") && !text(full_status(), false).contains("812 entries"));
     }
 
     #[test]
     fn unhealthy_status_is_reported_and_exits_nonzero() {
-        let well = format!("{:?}", shown(&[("a", Ok(node("node-1")))], 250, false));
-        assert!(!well.contains("UNHEALTHY") && !well.contains("This machine"));
-        let behind = format!("{:?}", shown(&[("a", Ok(node("node-1")))], -420_000, false));
+        let healthy = format!("{:?}", render(&[("a", Ok(node("node-1")))], 250, false));
+        assert!(!healthy.contains("UNHEALTHY") && !healthy.contains("This machine"));
+        let behind = format!("{:?}", render(&[("a", Ok(node("node-1")))], -420_000, false));
         assert!(
             behind.contains("This machine's clock is 7 min behind, compared with most nodes") && behind.contains("Done")
         );
         let over = NodeInfo { time: UnixMillis(2), bundle_not_after: Some(UnixMillis(1)), ..node("node-1") };
-        let text = format!("{:?}", shown(&[("a", Ok(over))], 0, false));
+        let text = format!("{:?}", render(&[("a", Ok(over))], 0, false));
         assert!(text.contains("UNHEALTHY: the bundle of node-1 EXPIRED") && text.contains("Unavailable"), "{text}");
     }
 }

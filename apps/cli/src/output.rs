@@ -1,6 +1,6 @@
 //! Everything that is printed: plain text for people, one JSON document for scripts, and the exit code.
 
-use crate::intents::Failed;
+use crate::intents::RequestFailure;
 use serde_json::{Value, json};
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tally_client::{ClientError, Exit, Refused};
 use tally_domain::UnixMillis;
-use tally_domain::time::span_words;
-use tally_tokenization::plain::without_digits;
+use tally_domain::time::format_duration;
+use tally_tokenization::plain::redact_possible_pans;
 use tally_tokenization::scrub::scrub;
 
 /// How often the progress line is renewed.
@@ -18,7 +18,7 @@ const PROGRESS_TICK: Duration = Duration::from_millis(250);
 
 /// The final output of a command.
 #[derive(Debug)]
-pub struct Shown {
+pub struct CommandOutput {
     text: String,
     json: Value,
     exit: Exit,
@@ -30,23 +30,23 @@ pub struct Shown {
 /// A usage error: the command or its input is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Usage(pub String);
+pub struct UsageError(pub String);
 
 /// The output mode: text or JSON.
 #[derive(Debug, Clone, Copy)]
-pub struct Out {
+pub struct Printer {
     json: bool,
 }
 
-impl Shown {
+impl CommandOutput {
     /// Appends a line of text if the command succeeded.
     #[must_use]
-    pub fn and_if_done(self, line: &str) -> Self {
+    pub fn append_if_success(self, line: &str) -> Self {
         if self.exit == Exit::Done { Self { text: format!("{}\n{line}", self.text), ..self } } else { self }
     }
 
     /// A successful result.
-    pub fn done(text: impl Into<String>, json: Value) -> Self {
+    pub fn success(text: impl Into<String>, json: Value) -> Self {
         Self::with_exit(Exit::Done, text, json)
     }
 
@@ -56,56 +56,56 @@ impl Shown {
     }
 
     /// Replaces the exit code.
-    pub fn ending(self, exit: Exit) -> Self {
+    pub fn exit_with(self, exit: Exit) -> Self {
         Self { exit, ..self }
     }
 
     /// Nothing more to show.
-    pub fn nothing(exit: Exit) -> Self {
+    pub fn empty(exit: Exit) -> Self {
         Self::with_exit(exit, "", Value::Null)
     }
 
     /// Formats an error.
     pub fn failure(error: &anyhow::Error) -> Self {
-        let failed = error.downcast_ref::<Failed>();
+        let failed = error.downcast_ref::<RequestFailure>();
         let client = failed.map(|f| &f.error).or_else(|| error.downcast_ref::<ClientError>());
-        let mut shown = match client.and_then(|client| client.refused()) {
+        let mut output = match client.and_then(|client| client.refused()) {
             Some(refused) => Self { is_error: true, ..refusal(refused) },
             None => {
-                let usual = if error.is::<Usage>() { Exit::Usage } else { Exit::Other };
+                let usual = if error.is::<UsageError>() { Exit::Usage } else { Exit::Other };
                 let exit = client.map_or(usual, ClientError::exit);
-                let message = sentence(error);
+                let message = error_chain(error);
                 Self { text: format!("error: {message}"), json: error_document(exit, &message), exit, is_error: true }
             }
         };
         if let Some(failed) = failed {
-            shown.add_request(failed);
+            output.add_request(failed);
         }
-        shown
+        output
     }
 
     /// Redacts card numbers. Input that an error echoes, such as a file name, could be a misplaced PAN.
-    fn without_cards(self) -> Self {
+    fn redact_pans(self) -> Self {
         let clean = |text: &str| String::from_utf8_lossy(&scrub(text.as_bytes()).0).into_owned();
         let json = serde_json::from_str(&clean(&self.json.to_string())).unwrap_or(Value::Null);
         Self { text: clean(&self.text), json, ..self }
     }
 
-    fn add_request(&mut self, failed: &Failed) {
+    fn add_request(&mut self, failed: &RequestFailure) {
         self.text.push_str(&format!("\n{}", field("request", failed.request_id)));
-        if failed.can_be_sent_again {
+        if failed.can_retry {
             let again = format!("the same command with --request-id {}", failed.request_id);
             self.text.push_str(&format!("\n{}", field("retry", again)));
         }
         if let Value::Object(members) = &mut self.json {
             members.insert("request_id".into(), failed.request_id.to_string().into());
-            members.insert("can_be_sent_again".into(), failed.can_be_sent_again.into());
+            members.insert("can_be_sent_again".into(), failed.can_retry.into());
         }
     }
 }
 
 /// The error metadata that is shown first: what to change, then where.
-const FACTS_FIRST: [&str; 5] = ["detail", "opaque", "rule_error", "rule", "condition"];
+const LEADING_METADATA: [&str; 5] = ["detail", "opaque", "rule_error", "rule", "condition"];
 
 /// Returns the verdict for an exit code. It distinguishes a policy denial from a failure.
 pub fn verdict(exit: Exit) -> &'static str {
@@ -118,20 +118,20 @@ pub fn verdict(exit: Exit) -> &'static str {
     }
 }
 
-fn refusal(refused: &Refused) -> Shown {
+fn refusal(refused: &Refused) -> CommandOutput {
     let exit = Exit::of(refused.reason);
     let mut lines = vec![format!("{} {}: {}", verdict(exit), refused.reason.as_str(), refused.sentence())];
-    lines.extend(facts(refused));
+    lines.extend(metadata_lines(refused));
     lines.push(field("endpoint", &refused.endpoint));
-    Shown::with_exit(exit, lines.join("\n"), refusal_json(refused))
+    CommandOutput::with_exit(exit, lines.join("\n"), refusal_json(refused))
 }
 
 /// Formats the metadata of a node's error, one entry per line.
-pub fn facts(refused: &Refused) -> Vec<String> {
+pub fn metadata_lines(refused: &Refused) -> Vec<String> {
     let named = |name: &&str| refused.metadata.contains_key(*name);
-    let first = FACTS_FIRST.into_iter().filter(named);
-    let rest = refused.metadata.keys().map(String::as_str).filter(|name| !FACTS_FIRST.contains(name));
-    first.chain(rest).filter_map(|name| Some(fact(name, refused.metadata.get(name)?))).collect()
+    let first = LEADING_METADATA.into_iter().filter(named);
+    let rest = refused.metadata.keys().map(String::as_str).filter(|name| !LEADING_METADATA.contains(name));
+    first.chain(rest).filter_map(|name| Some(metadata_line(name, refused.metadata.get(name)?))).collect()
 }
 
 /// Formats a node's error as JSON.
@@ -148,20 +148,20 @@ pub fn refusal_json(refused: &Refused) -> Value {
 }
 
 /// Values from here up (the year 1973) are timestamps in milliseconds since 1970. Smaller values are durations.
-const MOMENTS_FROM_MS: u64 = 100_000_000_000;
+const TIMESTAMP_MIN_MS: u64 = 100_000_000_000;
 
 /// Formats one metadata entry, showing numbers as times or durations. JSON output keeps the raw numbers.
-fn fact(name: &str, value: &str) -> String {
+fn metadata_line(name: &str, value: &str) -> String {
     let read = |unit: &str, ms: u64| Some((name.strip_suffix(unit)?, value.parse::<u64>().ok()?.checked_mul(ms)?));
     match read("_ms", 1).or_else(|| read("_s", 1_000)) {
-        Some((name, ms)) if ms >= MOMENTS_FROM_MS => field(&name.replace('_', " "), UnixMillis(ms)),
-        Some((name, ms)) => field(&name.replace('_', " "), span_words(ms)),
+        Some((name, ms)) if ms >= TIMESTAMP_MIN_MS => field(&name.replace('_', " "), UnixMillis(ms)),
+        Some((name, ms)) => field(&name.replace('_', " "), format_duration(ms)),
         None => field(name, value),
     }
 }
 
 /// The error, then its causes. A cause that the text has named already is left out.
-pub fn sentence(error: &anyhow::Error) -> String {
+pub fn error_chain(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
         if text.is_empty() {
@@ -186,23 +186,23 @@ fn error_document(exit: Exit, message: &str) -> Value {
 }
 
 /// The note that replaces a long number that was given in the wrong place.
-const NOT_AN_ARGUMENT: &str = "note: a long number was redacted because it may be a card number. Pass card numbers on standard input, never as arguments. Other users may have seen the command line, and it may be in the shell history.";
+const REDACTION_NOTE: &str = "note: a long number was redacted because it may be a card number. Pass card numbers on standard input, never as arguments. Other users may have seen the command line, and it may be in the shell history.";
 
 /// Prints an argument error or the requested help, and returns the exit code.
-pub fn misread(wrong: &clap::Error) -> ExitCode {
+pub fn report_parse_error(error: &clap::Error) -> ExitCode {
     let json = std::env::args_os().any(|argument| argument == "--json");
-    let rendered = wrong.render().to_string();
-    let text = without_digits(&rendered);
-    let meant = text != rendered && wrong.use_stderr();
-    if !meant && (!json || !wrong.use_stderr()) {
+    let rendered = error.render().to_string();
+    let text = redact_possible_pans(&rendered);
+    let redacted = text != rendered && error.use_stderr();
+    if !redacted && (!json || !error.use_stderr()) {
         // There is nowhere left to report a failure to print.
-        let _ = wrong.print();
-        return ExitCode::from(u8::try_from(wrong.exit_code()).unwrap_or(Exit::Usage.code()));
+        let _ = error.print();
+        return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code()));
     }
-    let text = if meant { format!("{}\n\n{NOT_AN_ARGUMENT}", text.trim_end()) } else { text };
+    let text = if redacted { format!("{}\n\n{REDACTION_NOTE}", text.trim_end()) } else { text };
     let message = text.split("\n\nUsage:").next().unwrap_or_default().trim_start_matches("error: ").trim();
     let document = error_document(Exit::Usage, message);
-    Out::new(json).finish(Shown { text, json: document, exit: Exit::Usage, is_error: true })
+    Printer::new(json).finish(CommandOutput { text, json: document, exit: Exit::Usage, is_error: true })
 }
 
 /// A line of a record: name, then value, aligned.
@@ -212,7 +212,7 @@ pub fn field(name: &str, value: impl std::fmt::Display) -> String {
     format!("  {name:<16} {value}")
 }
 
-impl Out {
+impl Printer {
     /// Selects text or JSON output.
     pub fn new(json: bool) -> Self {
         Self { json }
@@ -224,7 +224,7 @@ impl Out {
     }
 
     /// Prints a line of text immediately. Does nothing in JSON mode.
-    pub fn say(self, line: &str) {
+    pub fn print_line(self, line: &str) {
         if !self.json {
             // If the output cannot be written, the last write reports it.
             drop(stdout(line));
@@ -256,20 +256,20 @@ impl Out {
     }
 
     /// Prints a command's final output, and returns its exit code.
-    pub fn finish(self, shown: Shown) -> ExitCode {
-        let shown = if shown.is_error { shown.without_cards() } else { shown };
-        let printed = match (self.json, shown.is_error) {
-            (true, _) if shown.json.is_null() => Ok(()),
-            (true, _) => stdout(&format!("{:#}", shown.json)),
-            (false, _) if shown.text.is_empty() => Ok(()),
-            (false, false) => stdout(&shown.text),
+    pub fn finish(self, output: CommandOutput) -> ExitCode {
+        let output = if output.is_error { output.redact_pans() } else { output };
+        let printed = match (self.json, output.is_error) {
+            (true, _) if output.json.is_null() => Ok(()),
+            (true, _) => stdout(&format!("{:#}", output.json)),
+            (false, _) if output.text.is_empty() => Ok(()),
+            (false, false) => stdout(&output.text),
             (false, true) => {
-                stderr(&shown.text);
+                stderr(&output.text);
                 Ok(())
             }
         };
         match printed {
-            Ok(()) => ExitCode::from(shown.exit.code()),
+            Ok(()) => ExitCode::from(output.exit.code()),
             Err(e) => {
                 stderr(&format!("error: cannot write to standard output: {e}"));
                 ExitCode::from(Exit::Other.code())
@@ -297,19 +297,19 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Shows `what` and the elapsed seconds, out of the total `of` if known.
-    pub fn start(what: &str, of: Option<Duration>) -> Self {
-        let (what, began) = (what.to_owned(), Instant::now());
-        Self::ticking(move || progress_line(&what, began.elapsed(), of))
+    /// Shows `label` and the elapsed seconds, out of the total `total` if known.
+    pub fn start(label: &str, total: Option<Duration>) -> Self {
+        let (label, start_time) = (label.to_owned(), Instant::now());
+        Self::ticking(move || progress_line(&label, start_time.elapsed(), total))
     }
 
-    /// Shows `what` and how much of `all` is done; the worker advances the counter.
-    pub fn counted(what: &str, all: u64) -> (Self, Arc<AtomicU64>) {
-        let (what, done) = (what.to_owned(), Arc::new(AtomicU64::new(0)));
+    /// Shows `label` and how much of `all` is done; the worker advances the counter.
+    pub fn counted(label: &str, all: u64) -> (Self, Arc<AtomicU64>) {
+        let (label, done) = (label.to_owned(), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&done);
         let line = move || {
-            let share = done.load(Ordering::Relaxed) as f64 / all.max(1) as f64;
-            format!("{what} {} {:.0} %", bar(share), share.min(1.0) * 100.0)
+            let fraction = done.load(Ordering::Relaxed) as f64 / all.max(1) as f64;
+            format!("{label} {} {:.0} %", bar(fraction), fraction.min(1.0) * 100.0)
         };
         (Self::ticking(line), counter)
     }
@@ -331,14 +331,14 @@ impl Progress {
 /// Width of the bar, in characters.
 const BAR_WIDTH: usize = 24;
 
-fn progress_line(what: &str, gone: Duration, of: Option<Duration>) -> String {
-    let Some(of) = of else { return format!("{what} … {:.0} s", gone.as_secs_f64()) };
-    let share = gone.as_secs_f64() / of.as_secs_f64().max(0.001);
-    format!("{what} {} {:.0} of {:.0} s", bar(share), gone.as_secs_f64(), of.as_secs_f64())
+fn progress_line(label: &str, elapsed: Duration, total: Option<Duration>) -> String {
+    let Some(total) = total else { return format!("{label} … {:.0} s", elapsed.as_secs_f64()) };
+    let fraction = elapsed.as_secs_f64() / total.as_secs_f64().max(0.001);
+    format!("{label} {} {:.0} of {:.0} s", bar(fraction), elapsed.as_secs_f64(), total.as_secs_f64())
 }
 
-fn bar(share: f64) -> String {
-    let full = (share.min(1.0) * BAR_WIDTH as f64) as usize;
+fn bar(fraction: f64) -> String {
+    let full = (fraction.min(1.0) * BAR_WIDTH as f64) as usize;
     format!("{}{}", "█".repeat(full), "░".repeat(BAR_WIDTH.saturating_sub(full)))
 }
 
@@ -364,20 +364,20 @@ mod tests {
             metadata: std::collections::BTreeMap::new(),
             retry_after: None,
         };
-        let shown = refusal(&refused);
-        assert_eq!(shown.json["verdict"], "needs-approval");
-        assert!(shown.text.starts_with("NEEDS APPROVAL APPROVALS_REQUIRED"), "{}", shown.text);
+        let output = refusal(&refused);
+        assert_eq!(output.json["verdict"], "needs-approval");
+        assert!(output.text.starts_with("NEEDS APPROVAL APPROVALS_REQUIRED"), "{}", output.text);
     }
 
     #[test]
     fn text_output_shows_times_and_durations_instead_of_milliseconds() {
-        for (name, value, shown) in [
+        for (name, value, output) in [
             ("due_ms", "1795298460000", "due              2026-11-21T22:01:00.000Z"),
             ("room_in_s", "3720", "room in          1 h 2 min"),
             ("rule", "payouts", "rule             payouts"),
             ("nodes_s", "many", "nodes_s          many"),
         ] {
-            assert_eq!(fact(name, value), format!("  {shown}"));
+            assert_eq!(metadata_line(name, value), format!("  {output}"));
         }
     }
 }

@@ -18,12 +18,12 @@ mod show;
 mod sign;
 mod test;
 
-pub use ask::simulated;
-pub use limits::left as limits_left;
-pub use read::{Read, any, now, of_bytes};
+pub use ask::simulate_intent;
+pub use limits::remaining as limits_left;
+pub use read::{LoadedBundle, load, now, from_bytes};
 
 use crate::input;
-use crate::output::{Shown, Usage};
+use crate::output::{CommandOutput, UsageError};
 use crate::profile::ProfileArg;
 use std::path::{Path, PathBuf};
 use tally_domain::RequestId;
@@ -148,7 +148,7 @@ pub enum Policy {
 
 impl Policy {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init { dir } => init::run(&dir),
             Self::Enrol(enrol) => enrol.run(),
@@ -157,7 +157,7 @@ impl Policy {
             Self::Check { dir, prove: true, against } => prove::run(&dir, against.as_deref()).await,
             Self::Show { active: true, .. } => live::active(profile).await,
             Self::Show { bundle: Some(bundle), previous, .. } => show::run(&bundle, previous.as_deref()),
-            Self::Show { .. } => Err(Usage("name a bundle, or give --active".into()).into()),
+            Self::Show { .. } => Err(UsageError("name a bundle, or give --active".into()).into()),
             Self::Diff { old, new } if old == Path::new(diff::ACTIVE) => diff::with_active(profile, &new).await,
             Self::Diff { old, new } => diff::run(&old, &new),
             Self::Propose { file } => live::propose(profile, &file).await,

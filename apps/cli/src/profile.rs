@@ -1,6 +1,6 @@
 //! Which profile a command uses.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use std::path::{Path, PathBuf};
 use tally_client::{Client, ClientError, Profile};
 
@@ -22,11 +22,11 @@ impl ProfileArg {
     }
 
     /// The profile's file.
-    pub fn path(&self) -> Result<&Path, Usage> {
+    pub fn path(&self) -> Result<&Path, UsageError> {
         match &self.profile {
             Some(path) => Ok(path),
             None if Path::new(DEFAULT).exists() => Ok(Path::new(DEFAULT)),
-            None => Err(Usage(
+            None => Err(UsageError(
                 "no profile: give --profile FILE or set TALLY_PROFILE; \
                  `tally dev init --dir D` makes one at D/client/profile.toml"
                     .into(),

@@ -1,6 +1,6 @@
 //! The other programs of this installation.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(path) = given {
         let found = path.is_file().then(|| std::path::absolute(path));
-        let found = found.ok_or_else(|| Usage(format!("{} is not a file", path.display())))?;
+        let found = found.ok_or_else(|| UsageError(format!("{} is not a file", path.display())))?;
         return found.context("cannot determine the current directory");
     }
     let beside = std::env::current_exe().ok().and_then(|me| Some(me.parent()?.join(name)));
@@ -17,5 +17,5 @@ pub fn find(name: &str, option: &str, given: Option<&Path>) -> anyhow::Result<Pa
     let found = beside.into_iter().chain(on_path).find(|candidate| candidate.is_file());
     let missing =
         format!("the program `{name}` was not found next to `tally` or on the PATH; pass {option} PATH, or install the Cargo package {name}");
-    found.ok_or_else(|| Usage(missing).into())
+    found.ok_or_else(|| UsageError(missing).into())
 }

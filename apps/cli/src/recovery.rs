@@ -4,7 +4,7 @@
 mod prune;
 mod status;
 
-use crate::output::{Out, Shown};
+use crate::output::{Printer, CommandOutput};
 use crate::profile::ProfileArg;
 use crate::programs;
 use anyhow::Context as _;
@@ -12,7 +12,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 
-const CUSTODY: &str = "Pass each custodian's recovery share with `--part FILE`.\n\
+const RECOVERY_SHARES_HELP: &str = "Pass each custodian's recovery share with `--part FILE`.\n\
     The command prompts at the terminal for any missing shares.\n\
     If the recovery key is in an HSM, pass `--module FILE --token LABEL --pin-file FILE` instead.\n\
     See `tally-recover help` for all options.";
@@ -23,7 +23,7 @@ pub enum Backup {
     /// Decrypt and verify one backup file, without contacting a node.
     ///
     /// A key share is checked against its public share. The result begins with `yes` or `no`.
-    #[command(override_usage = "tally backup verify FILE [--part FILE]...", after_help = CUSTODY)]
+    #[command(override_usage = "tally backup verify FILE [--part FILE]...", after_help = RECOVERY_SHARES_HELP)]
     Verify(Offline),
 }
 
@@ -40,7 +40,7 @@ pub enum Recovery {
     ///
     /// The drill decrypts and checks every file. It also backs up temporary test keys (canaries), restores their shares
     /// and signs with them.
-    #[command(override_usage = "tally recovery drill MEDIUM [--part FILE]... [--report FILE]", after_help = CUSTODY)]
+    #[command(override_usage = "tally recovery drill MEDIUM [--part FILE]... [--report FILE]", after_help = RECOVERY_SHARES_HELP)]
     Drill(Offline),
     /// Destroy the old backups that one node's keys no longer need.
     Prune(prune::Prune),
@@ -61,7 +61,7 @@ pub struct Offline {
 
 impl Offline {
     /// Replaces this process with `tally-recover`, which thereby takes over the terminal and signals.
-    fn run(self, command: &str, out: Out) -> anyhow::Result<Shown> {
+    fn run(self, command: &str, out: Printer) -> anyhow::Result<CommandOutput> {
         let program = programs::find("tally-recover", "--tally-recover", self.tally_recover.as_deref())?;
         let json = out.is_json().then_some("--json");
         let error = std::process::Command::new(&program).args(json).arg(command).args(self.arguments).exec();
@@ -71,7 +71,7 @@ impl Offline {
 
 impl Backup {
     /// Runs the command.
-    pub fn run(self, out: Out) -> anyhow::Result<Shown> {
+    pub fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let Self::Verify(offline) = self;
         offline.run("verify", out)
     }
@@ -79,7 +79,7 @@ impl Backup {
 
 impl Recovery {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Status => Ok(status::run(&profile.client()?).await),
             Self::Drill(offline) => offline.run("drill", out),

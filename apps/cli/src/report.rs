@@ -1,8 +1,8 @@
 //! `tally report`: summarizes a period of one node's audit log as text, printable HTML or CSV.
 
-use crate::output::{Out, Shown, Usage};
+use crate::output::{Printer, CommandOutput, UsageError};
 use crate::policy::now;
-use crate::request::list::{indexed, since, until};
+use crate::request::list::{when_indexed, since, until};
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
@@ -34,47 +34,47 @@ pub struct Report {
 
 impl Report {
     /// Runs the command.
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let period = self.since..self.until.unwrap_or_else(now);
         if period.is_empty() {
-            return Err(Usage("the period must begin before it ends, and before now".into()).into());
+            return Err(UsageError("the period must begin before it ends, and before now".into()).into());
         }
         let tenants = if self.all_tenants { Tenants::All } else { Tenants::Own };
-        let report = async || indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
+        let report = async || when_indexed(out, async || client.report(tenants, period.clone(), &self.language).await).await;
         let Some(path) = &self.out else {
             let report = report().await?.found;
             let tables: Vec<_> = report.tables.iter().map(table_json).collect();
             let text = std::iter::once(report.title.clone()).chain(report.tables.iter().map(table_text));
-            return Ok(Shown::done(
+            return Ok(CommandOutput::success(
                 text.collect::<Vec<_>>().join("\n\n"),
                 json!({ "title": report.title, "tables": tables }),
             ));
         };
-        let ending = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-        if !["html", "htm", "csv"].contains(&ending.as_str()) {
-            return Err(Usage("--out must end with .html or .csv".into()).into());
+        let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        if !["html", "htm", "csv"].contains(&extension.as_str()) {
+            return Err(UsageError("--out must end with .html or .csv".into()).into());
         }
         crate::disk::must_be_new(path)?;
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let cannot = || format!("cannot write {}", path.display());
+        let write_error = || format!("cannot write {}", path.display());
         // Write the file atomically.
-        let mut file = tempfile::NamedTempFile::new_in(folder).with_context(cannot)?;
-        if ending == "csv" {
+        let mut file = tempfile::NamedTempFile::new_in(folder).with_context(write_error)?;
+        if extension == "csv" {
             let filter = RequestFilter { since_ms: period.start.0, until_ms: period.end.0, ..RequestFilter::default() };
             let mut page = Some(String::new());
             while let Some(next) = page {
-                let part = indexed(out, async || {
+                let part = when_indexed(out, async || {
                     client.export_requests(tenants, filter.clone(), &self.language, Some(&next)).await
                 })
                 .await?;
-                file.write_all(&part.found).with_context(cannot)?;
+                file.write_all(&part.found).with_context(write_error)?;
                 page = part.next;
             }
         } else {
-            file.write_all(report().await?.found.html.as_bytes()).with_context(cannot)?;
+            file.write_all(report().await?.found.html.as_bytes()).with_context(write_error)?;
         }
-        file.persist_noclobber(path).with_context(cannot)?;
-        Ok(Shown::done(format!("wrote {}", path.display()), json!({ "file": path })))
+        file.persist_noclobber(path).with_context(write_error)?;
+        Ok(CommandOutput::success(format!("wrote {}", path.display()), json!({ "file": path })))
     }
 }
 

@@ -5,7 +5,7 @@ pub mod watch;
 
 use crate::approve;
 use crate::input;
-use crate::output::{Out, Shown, field};
+use crate::output::{Printer, CommandOutput, field};
 use crate::words::utc;
 use serde_json::{Value, json};
 use tally_client::{Client, RequestInfo, RequestState};
@@ -65,44 +65,44 @@ pub enum Request {
 
 impl Request {
     /// Runs the command.
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Show { id } => {
                 let request = client.find_request(id).await?;
-                Ok(Shown::done(record(&request), to_json(&request)))
+                Ok(CommandOutput::success(record(&request), to_json(&request)))
             }
             Self::Cancel { id, dry_run: true } => {
                 let request = client.find_request(id).await?;
-                Ok(planned(&request, &client.profile().client))
+                Ok(render_cancel_plan(&request, &client.profile().client))
             }
-            Self::Cancel { id, dry_run: false } => Ok(cancelled(&client.cancel_request(id).await?)),
+            Self::Cancel { id, dry_run: false } => Ok(render_cancelled(&client.cancel_request(id).await?)),
             Self::List(list) => list.run(client, out).await,
             Self::Outcome { id, progress, transaction } => {
-                let untold = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
-                let lines = untold.iter().map(|(endpoint, why)| field("not notified", format!("{endpoint}: {why}")));
+                let not_notified = client.report_outcome(id, progress, &transaction, crate::policy::now()).await?;
+                let lines = not_notified.iter().map(|(endpoint, explain_state)| field("not notified", format!("{endpoint}: {explain_state}")));
                 let lines: Vec<_> =
                     std::iter::once(format!("request {id} is {}", progress.as_str())).chain(lines).collect();
-                let untold: Vec<_> = untold.iter().map(|(endpoint, _)| endpoint).collect();
+                let not_notified: Vec<_> = not_notified.iter().map(|(endpoint, _)| endpoint).collect();
                 let document =
-                    json!({ "request_id": id.to_string(), "progress": progress.as_str(), "not_told": untold });
-                Ok(Shown::done(lines.join("\n"), document))
+                    json!({ "request_id": id.to_string(), "progress": progress.as_str(), "not_told": not_notified });
+                Ok(CommandOutput::success(lines.join("\n"), document))
             }
             Self::Watch { from, count } => watch::run(client, out, from, count).await,
         }
     }
 }
 
-fn cancelled(request: &RequestInfo) -> Shown {
+fn render_cancelled(request: &RequestInfo) -> CommandOutput {
     let head = "CANCELLED: the request can no longer be signed";
-    Shown::done(format!("{head}\n{}", record(request)), with(request, json!({ "verdict": "cancelled" })))
+    CommandOutput::success(format!("{head}\n{}", record(request)), to_json_with(request, json!({ "verdict": "cancelled" })))
 }
 
 /// Describes what `tally request cancel` would do to the request if this client ran it.
-fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
-    let (would, head) = match &request.state {
+fn render_cancel_plan(request: &RequestInfo, me: &ClientId) -> CommandOutput {
+    let (would_cancel, head) = match &request.state {
         _ if request.client != *me => (false, format!("the request belongs to {}, and only that client can cancel it", request.client)),
         RequestState::Completed(_) => (false, "the request is completed, and cannot be cancelled".into()),
-        RequestState::Refused(word) if word == Reason::Cancelled.as_str() => (false, "the request is already cancelled".into()),
+        RequestState::Refused(state_text) if state_text == Reason::Cancelled.as_str() => (false, "the request is already cancelled".into()),
         _ if !Action::CANCELLABLE.iter().any(|action| action.as_str() == request.action) => {
             (false, format!("{} requests cannot be cancelled", request.action))
         }
@@ -110,12 +110,12 @@ fn planned(request: &RequestInfo, me: &ClientId) -> Shown {
             (true, "would be cancelled permanently: the request could no longer be signed".into())
         }
     };
-    let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would });
-    Shown::done(format!("{head}\n{}", record(request)), with(request, plan))
+    let plan = json!({ "verdict": "nothing cancelled", "dry_run": true, "would_cancel": would_cancel });
+    CommandOutput::success(format!("{head}\n{}", record(request)), to_json_with(request, plan))
 }
 
 /// Formats a request as JSON, with additional members.
-fn with(request: &RequestInfo, more: Value) -> Value {
+fn to_json_with(request: &RequestInfo, more: Value) -> Value {
     let mut document = to_json(request);
     if let (Value::Object(members), Value::Object(more)) = (&mut document, more) {
         members.extend(more);
@@ -125,10 +125,10 @@ fn with(request: &RequestInfo, more: Value) -> Value {
 
 fn line(r: &RequestInfo) -> String {
     let (key, client) = (r.key.as_str(), r.client.as_str());
-    format!("{}  {:<17} {key:<16} {client:<16} {}", r.request_id, r.action, word(r))
+    format!("{}  {:<17} {key:<16} {client:<16} {}", r.request_id, r.action, state_text(r))
 }
 
-fn word(r: &RequestInfo) -> String {
+fn state_text(r: &RequestInfo) -> String {
     match &r.state {
         RequestState::Received => "received".into(),
         RequestState::AwaitingApproval(Some(pending)) if pending.state == APPROVED => {
@@ -145,20 +145,20 @@ fn word(r: &RequestInfo) -> String {
 }
 
 /// The text for a request that a node has started and not finished, even if an earlier attempt was refused.
-const OPEN: &str = "The request has no result yet: it is in progress, or the last attempt failed because nodes were unreachable. Send it again with the same request ID to resume it.";
+const NO_RESULT_YET: &str = "The request has no result yet: it is in progress, or the last attempt failed because nodes were unreachable. Send it again with the same request ID to resume it.";
 
 /// Explains a state. Returns `None` for an error reason that this version does not know.
-fn why(state: &RequestState) -> Option<&'static str> {
+fn explain_state(state: &RequestState) -> Option<&'static str> {
     match state {
-        RequestState::Refused(word) => Reason::parse(word).map(Reason::sentence),
-        RequestState::Received => Some(OPEN),
+        RequestState::Refused(state_text) => Reason::parse(state_text).map(Reason::sentence),
+        RequestState::Received => Some(NO_RESULT_YET),
         RequestState::AwaitingApproval(_) | RequestState::Completed(_) => None,
     }
 }
 
 fn record(r: &RequestInfo) -> String {
-    let mut lines = vec![format!("request {}", r.request_id), field("state", word(r))];
-    lines.extend(why(&r.state).map(|sentence| field("reason", sentence)));
+    let mut lines = vec![format!("request {}", r.request_id), field("state", state_text(r))];
+    lines.extend(explain_state(&r.state).map(|sentence| field("reason", sentence)));
     lines.extend([
         field("action", &r.action),
         field("key", &r.key),
@@ -168,7 +168,7 @@ fn record(r: &RequestInfo) -> String {
         field("received", utc(r.received_at)),
         field("updated", utc(r.updated_at)),
     ]);
-    lines.extend(approve::said_lines(&r.said));
+    lines.extend(approve::decision_lines(&r.said));
     if let RequestState::AwaitingApproval(Some(pending)) = &r.state {
         lines.extend(approve::pending_lines(pending));
     }
@@ -207,7 +207,7 @@ fn to_json(r: &RequestInfo) -> Value {
     };
     json!({
         "request_id": r.request_id.to_string(), "state": state, "reason": reason,
-        "sentence": why(&r.state), "said": approve::said_json(&r.said),
+        "sentence": explain_state(&r.state), "said": approve::decisions_json(&r.said),
         "pending": pending.map(approve::to_json), "action": r.action,
         "key": r.key.as_str(), "tenant": r.tenant.as_str(), "client": r.client.as_str(),
         "intent_digest": r.intent_digest.to_string(), "received_at": utc(r.received_at),
@@ -238,28 +238,28 @@ mod tests {
     #[test]
     fn request_is_described_before_it_is_cancelled() {
         let me = ClientId::parse("payouts-1").unwrap();
-        let refused = |word: &str| RequestState::Refused(word.into());
+        let refused = |state_text: &str| RequestState::Refused(state_text.into());
         let made = RequestInfo { action: "create_key".into(), ..request(RequestState::Received) };
-        let theirs = RequestInfo {
+        let of_other_client = RequestInfo {
             client: ClientId::parse("payouts-2").unwrap(),
             ..request(RequestState::AwaitingApproval(None))
         };
-        for (request, would, part) in [
+        for (request, would_cancel, part) in [
             (request(RequestState::AwaitingApproval(None)), true, "would be cancelled permanently"),
             (request(RequestState::Received), true, "would be cancelled"),
             (request(refused("POLICY_DENIED")), true, "would be cancelled"),
             (request(refused("CANCELLED")), false, "is already cancelled"),
             (request(RequestState::Completed(None)), false, "is completed"),
             (made, false, "create_key requests cannot be cancelled"),
-            (theirs, false, "belongs to payouts-2"),
+            (of_other_client, false, "belongs to payouts-2"),
         ] {
-            let shown = format!("{:?}", planned(&request, &me));
-            assert!(shown.contains(part) && shown.contains("01010101"), "{shown}");
-            assert!(shown.contains(&format!("\"would_cancel\": Bool({would})")), "{shown}");
+            let output = format!("{:?}", render_cancel_plan(&request, &me));
+            assert!(output.contains(part) && output.contains("01010101"), "{output}");
+            assert!(output.contains(&format!("\"would_cancel\": Bool({would_cancel})")), "{output}");
         }
-        let shown = format!("{:?}", cancelled(&request(refused("CANCELLED"))));
+        let output = format!("{:?}", render_cancelled(&request(refused("CANCELLED"))));
         for part in ["CANCELLED: the request can no longer be signed", Reason::Cancelled.sentence(), "\"verdict\": String(\"cancelled\")"] {
-            assert!(shown.contains(part), "{part}: {shown}");
+            assert!(output.contains(part), "{part}: {output}");
         }
     }
 

@@ -4,12 +4,12 @@ pub mod client;
 pub mod node;
 mod pin;
 
-use crate::card::Card;
-use crate::cert::holder::{CARD, Holder};
+use crate::card::Enrolment;
+use crate::cert::holder::{ENROLMENT_FILE, TlsOwner};
 use crate::cert::{self, pem};
 use crate::disk;
-use crate::output::{Shown, field};
-use crate::words::quoted;
+use crate::output::{CommandOutput, field};
+use crate::words::shell_quote;
 use serde_json::json;
 use std::path::Path;
 
@@ -51,20 +51,20 @@ impl std::fmt::Display for Address {
 /// Creates the directory, and fails if it contains one of these files. Other files, such as the PIN file, are allowed.
 fn prepare(dir: &Path, files: &[&str]) -> anyhow::Result<()> {
     use cert::holder::{CONFIG, PROFILE};
-    files.iter().chain(&[CONFIG, PROFILE, CARD]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
+    files.iter().chain(&[CONFIG, PROFILE, ENROLMENT_FILE]).try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
     disk::make_dir(dir)
 }
 
 /// Writes the first certificate request. Call this after writing the enrolment file.
-fn first_request(dir: &Path) -> anyhow::Result<Shown> {
-    let holder = Holder::open(dir)?;
-    let then = format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", quoted(dir));
-    holder.request(&pem::read_key(&holder.tls.key)?, &then)
+fn first_request(dir: &Path) -> anyhow::Result<CommandOutput> {
+    let holder = TlsOwner::open(dir)?;
+    let next_step = format!("Send the enrolment file to the admins. Then: tally cert install {} CERT --ca FILE", shell_quote(dir));
+    holder.request(&pem::read_key(&holder.tls.key)?, &next_step)
 }
 
-fn write_card(dir: &Path, card: &Card) -> anyhow::Result<Shown> {
-    let file = dir.join(CARD);
-    disk::replace(&file, card.text())?;
-    let text = format!("{}\n{}", card.entry.lines().join("\n"), field("enrolment file", file.display()));
-    Ok(Shown::done(text, json!({ "card_file": file, "card": card.entry.to_json() })))
+fn write_enrolment(dir: &Path, enrolment: &Enrolment) -> anyhow::Result<CommandOutput> {
+    let file = dir.join(ENROLMENT_FILE);
+    disk::replace(&file, enrolment.text())?;
+    let text = format!("{}\n{}", enrolment.entry.lines().join("\n"), field("enrolment file", file.display()));
+    Ok(CommandOutput::success(text, json!({ "card_file": file, "card": enrolment.entry.to_json() })))
 }

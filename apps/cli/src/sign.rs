@@ -5,23 +5,23 @@ mod encoded;
 mod payment;
 pub mod wallet;
 
-use crate::foreign::{self, Verified};
+use crate::foreign::{self, Verification};
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Shown, field};
+use crate::intents::IntentStore;
+use crate::output::{CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::source::Sources;
-use crate::{disk, evm_tx, output::Usage};
+use crate::source::RiskProviderArgs;
+use crate::{disk, evm_tx, output::UsageError};
 use alloy_primitives::keccak256;
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use tally_chains::chain_of;
-use tally_client::{Client, Order, SealedIntent, Signed};
+use tally_client::{Client, RequestParams, SignedIntent, Signed};
 use tally_domain::signatures::RawDigest;
-use tally_domain::text::{self, without_mark};
+use tally_domain::text::{self, strip_bom};
 use tally_domain::{ContentKind, DerivationPath, KeyName, PayloadKind, RequestId, WalletKind};
-use wallet::{Hints, Read};
+use wallet::{WalletOptions, SignInput};
 
 /// `tally sign`
 #[derive(Debug, clap::Args)]
@@ -31,9 +31,9 @@ pub struct Sign {
     #[command(flatten)]
     content: Content,
     #[command(flatten)]
-    hints: Hints,
+    hints: WalletOptions,
     #[command(flatten)]
-    sources: Sources,
+    sources: RiskProviderArgs,
     /// Write the signed PSBT or Solana transaction to this new file, in the same encoding as the input.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -103,7 +103,7 @@ pub struct Content {
     ///
     /// Requires an HSM key or a Taproot key with the purpose `raw`. For a Taproot output that commits to scripts,
     /// append their Merkle root (BIP-341) as another 64 hex digits.
-    #[arg(long, value_parser = digests::one, value_name = "HEX")]
+    #[arg(long, value_parser = digests::parse_digest, value_name = "HEX")]
     raw_digest: Option<RawDigest>,
     /// A file with up to 100 raw digests for one request, one per line. Use `-` for standard input.
     ///
@@ -118,77 +118,77 @@ pub struct Content {
 
 impl Content {
     /// Builds the request parameters for signing this content with the child key at `path`.
-    pub async fn order(
+    pub async fn to_params(
         &self,
         client: &Client,
         key: KeyName,
         path: DerivationPath,
-        hints: &Hints,
-    ) -> anyhow::Result<Read> {
-        let of_wallets = [
+        hints: &WalletOptions,
+    ) -> anyhow::Result<SignInput> {
+        let wallet_inputs = [
             (WalletKind::Psbt, &self.psbt),
             (WalletKind::SolanaTransaction, &self.solana_tx),
             (WalletKind::BitcoinMessage, &self.bitcoin_message),
             (WalletKind::SolanaMessage, &self.solana_message),
         ];
-        if let Some((kind, file)) = of_wallets.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
-            let read = hints.order(client, key, kind, file).await?;
-            return Ok(Read { order: read.order.path(path), ..read });
+        if let Some((kind, file)) = wallet_inputs.into_iter().find_map(|(kind, file)| Some((kind, file.as_ref()?))) {
+            let read = hints.to_params(client, key, kind, file).await?;
+            return Ok(SignInput { params: read.params.path(path), ..read });
         }
         hints.check_unused()?;
         if let Some(file) = &self.evm_tx {
             let payload = evm_tx::parse(&input::read(file)?)?;
             evm_tx::check_sender(client, &key, &path, payload.from).await?;
-            return Ok(Order::sign_evm(key, &payload.chain, payload.bytes).path(path).into());
+            return Ok(RequestParams::sign_evm(key, &payload.chain, payload.bytes).path(path).into());
         }
-        Ok(self.other(key)?.path(path).into())
+        Ok(self.other_params(key)?.path(path).into())
     }
 
-    fn other(&self, key: KeyName) -> anyhow::Result<Order> {
+    fn other_params(&self, key: KeyName) -> anyhow::Result<RequestParams> {
         if let Some(file) = &self.typed_data {
             let saved = input::read(file)?;
-            let json = text::read(&saved).map_err(|e| Usage(format!("typed data: {e}")))?.into_owned().into_bytes();
-            let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| Usage(e.to_string()))?;
-            return Ok(Order::sign_typed_data(key, &chain, json));
+            let json = text::read(&saved).map_err(|e| UsageError(format!("typed data: {e}")))?.into_owned().into_bytes();
+            let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| UsageError(e.to_string()))?;
+            return Ok(RequestParams::sign_typed_data(key, &chain, json));
         }
         if let Some(file) = &self.raw_digests {
-            return Ok(Order::sign_raw_list(key, &digests::read(file)?));
+            return Ok(RequestParams::sign_raw_list(key, &digests::read(file)?));
         }
         Ok(match (&self.personal_message, &self.message, &self.payment, &self.raw_digest) {
-            (Some(file), ..) => Order::sign_personal_message(key, input::read(file)?),
-            (_, Some(file), ..) => Order::sign_message(key, input::read(file)?),
-            (_, _, Some(file), _) => Order::sign_payment(key, payment::read(file)?),
-            (_, _, _, Some(RawDigest { digest, merkle_root: None, .. })) => Order::sign_raw(key, digest.0),
+            (Some(file), ..) => RequestParams::sign_personal_message(key, input::read(file)?),
+            (_, Some(file), ..) => RequestParams::sign_message(key, input::read(file)?),
+            (_, _, Some(file), _) => RequestParams::sign_payment(key, payment::read(file)?),
+            (_, _, _, Some(RawDigest { digest, merkle_root: None, .. })) => RequestParams::sign_raw(key, digest.0),
             (_, _, _, Some(RawDigest { digest, merkle_root: Some(root), .. })) => {
-                Order::sign_raw_for_scripts(key, digest.0, root.0)
+                RequestParams::sign_raw_for_scripts(key, digest.0, root.0)
             }
-            (None, None, None, None) => return Err(Usage("give one thing to sign".into()).into()),
+            (None, None, None, None) => return Err(UsageError("give one thing to sign".into()).into()),
         })
     }
 }
 
 impl Sign {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
-        let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
         if let Some(out) = &self.out {
             let has_file = self.content.psbt.is_some() || self.content.solana_tx.is_some();
-            anyhow::ensure!(has_file, Usage("--out is for --psbt and --solana-tx".into()));
+            anyhow::ensure!(has_file, UsageError("--out is for --psbt and --solana-tx".into()));
             disk::must_be_new(out)?;
         }
-        let Read { order, encoding, mut notes } = self.content.order(&client, self.key, self.path, &self.hints).await?;
-        let order = self.valid_for.into_iter().fold(order, Order::valid_for);
-        let asked =
-            kept.seal_by(&client, order.note(&self.note), self.request_id, |order| self.sources.seal(&client, order))?;
-        let signed = kept.settle(&asked, client.sign(&asked.intent).await)?;
-        let intent = asked.intent;
+        let SignInput { params, encoding, mut notes } = self.content.to_params(&client, self.key, self.path, &self.hints).await?;
+        let params = self.valid_for.into_iter().fold(params, RequestParams::valid_for);
+        let prepared =
+            store.prepare_with(&client, params.note(&self.note), self.request_id, |params| self.sources.sign_intent(&client, params))?;
+        let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
+        let intent = prepared.intent;
         let verified = foreign::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
             let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
             saved.with_context(|| format!("cannot save the payload, but it is signed; to retrieve it, run the command again with --request-id \
                  {}", intent.request_id()))?;
         }
-        notes.extend(unseen(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
+        notes.extend(invisible_byte_notes(intent.intent().kind, &intent.intent().content).into_iter().map(String::from));
         if intent.intent().kind == ContentKind::BitcoinMessage
             && intent.intent().path.is_root()
             && signed.home.is_none()
@@ -197,17 +197,17 @@ impl Sign {
                 "wallets do not use the root key's address; to prove control of a receiving address, pass --path m/0/0".into(),
             );
         }
-        shown(&intent, &signed, &verified, &notes, self.out.as_deref())
+        render(&intent, &signed, &verified, &notes, self.out.as_deref())
     }
 }
 
-fn shown(
-    intent: &SealedIntent,
+fn render(
+    intent: &SignedIntent,
     signed: &Signed,
-    verified: &Verified,
+    verified: &Verification,
     notes: &[String],
     saved: Option<&Path>,
-) -> anyhow::Result<Shown> {
+) -> anyhow::Result<CommandOutput> {
     let mut lines = vec![
         format!("PERMITTED by rule {}", signed.rule),
         field("request", intent.request_id()),
@@ -236,12 +236,12 @@ fn shown(
         lines.extend(ethereum(signed).map(|whole| field("ethereum", whole)));
         lines.push(field("sender", sender));
     }
-    lines.extend(notes.iter().map(|what| field("note", what)));
+    lines.extend(notes.iter().map(|message| field("note", message)));
     if is_evm_transaction(signed) {
         lines.push(field("tx hash", keccak256(&signed.signed_payload)));
         lines.push(field("raw transaction", format!("0x{}", hex::encode(&signed.signed_payload))));
     }
-    Ok(Shown::done(lines.join("\n"), document))
+    Ok(CommandOutput::success(lines.join("\n"), document))
 }
 
 fn is_evm_transaction(signed: &Signed) -> bool {
@@ -249,7 +249,7 @@ fn is_evm_transaction(signed: &Signed) -> bool {
 }
 
 /// Notes on invisible bytes that are signed too: a verifier with only the visible text would fail.
-fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
+fn invisible_byte_notes(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     use ContentKind::{BitcoinMessage, Message, PersonalMessage, SolanaMessage};
     if !matches!(kind, Message | PersonalMessage | BitcoinMessage | SolanaMessage) {
         return Vec::new();
@@ -257,7 +257,7 @@ fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
     let wide = content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]);
     let all = [
         (
-            without_mark(content).len() < content.len(),
+            strip_bom(content).len() < content.len(),
             "the message begins with a byte-order mark, which is signed with it",
         ),
         (wide, "the message is UTF-16, and is signed as it is: the signature is not valid for its UTF-8 form"),
@@ -267,7 +267,7 @@ fn unseen(kind: ContentKind, content: &[u8]) -> Vec<&'static str> {
             "lines of the message end with CR LF, as on Windows: the signature is not valid for the same text with LF endings",
         ),
     ];
-    all.into_iter().filter(|(is_so, _)| *is_so).map(|(_, what)| what).collect()
+    all.into_iter().filter(|(applies, _)| *applies).map(|(_, message)| message).collect()
 }
 
 /// Formats the signature. For a list, formats each signature with its number, path and public key.
@@ -324,12 +324,12 @@ mod tests {
 
     #[test]
     fn trailing_newline_bom_and_utf16_in_a_message_are_reported() {
-        let told = |content: &[u8]| unseen(ContentKind::PersonalMessage, content).join("; ");
-        assert_eq!(told(b"hello"), "");
-        assert!(told(b"hello\r\n").contains("ends with a newline"));
-        let both = told(b"\xef\xbb\xbfhello\n");
+        let notes = |content: &[u8]| invisible_byte_notes(ContentKind::PersonalMessage, content).join("; ");
+        assert_eq!(notes(b"hello"), "");
+        assert!(notes(b"hello\r\n").contains("ends with a newline"));
+        let both = notes(b"\xef\xbb\xbfhello\n");
         assert!(both.contains("byte-order mark") && both.contains("newline"), "{both}");
-        assert!(told(b"\xff\xfeh\0i\0").contains("UTF-16"));
-        assert!(unseen(ContentKind::Iso20022, b"<Document/>\n").is_empty(), "a file is verified as a file");
+        assert!(notes(b"\xff\xfeh\0i\0").contains("UTF-16"));
+        assert!(invisible_byte_notes(ContentKind::Iso20022, b"<Document/>\n").is_empty(), "a file is verified as a file");
     }
 }

@@ -1,25 +1,25 @@
 //! Risk providers. `--source` fetches their attestations for a request, and `tally source sign` acts as a provider.
 
 use crate::input;
-use crate::output::{Shown, Usage};
+use crate::output::{CommandOutput, UsageError};
 use crate::policy::now;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use std::io::{IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use tally_client::{Client, Exit, Order, SealedIntent, signing_key};
+use tally_client::{Client, Exit, RequestParams, SignedIntent, signing_key};
 use tally_domain::detached::CONTENT_MAX_BYTES;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
-use tally_domain::source::{STATEMENTS_MAX_BYTES, SourceStatement, read_request};
-use tally_domain::{ModelName, SourceName, VerdictName};
+use tally_domain::source::{ATTESTATIONS_MAX_BYTES, Attestation, read_request};
+use tally_domain::{ModelName, RiskProviderName, VerdictName};
 
 /// The maximum size of a request to a risk provider: an intent plus its content.
 const REQUEST_MAX_BYTES: u64 = (ENVELOPE_MAX_BYTES + CONTENT_MAX_BYTES) as u64;
 
 /// The sources to ask about a request.
 #[derive(Debug, clap::Args)]
-pub struct Sources {
+pub struct RiskProviderArgs {
     /// A shell command that fetches an attestation from a risk provider. Repeat it for each provider.
     ///
     /// The command reads the request from standard input, and prints the provider's signed attestation.
@@ -27,24 +27,24 @@ pub struct Sources {
     commands: Vec<String>,
 }
 
-impl Sources {
+impl RiskProviderArgs {
     /// Signs an intent that includes the attestations of all risk providers.
-    pub fn seal(&self, client: &Client, order: Order) -> anyhow::Result<SealedIntent> {
+    pub fn sign_intent(&self, client: &Client, params: RequestParams) -> anyhow::Result<SignedIntent> {
         if self.commands.is_empty() {
-            return Ok(client.seal(order)?);
+            return Ok(client.seal(params)?);
         }
-        let mut draft = order.draft(client.profile())?;
+        let mut draft = params.draft(client.profile())?;
         let request = draft.source_request();
         for (command, number) in self.commands.iter().zip(1..) {
             // Identify the command by number, because its text may contain a credential.
             let unsent = || format!("the request was not sent, because --source number {number} failed");
-            draft.add_statement(&ask(command, &request).with_context(unsent)?).with_context(unsent)?;
+            draft.add_statement(&fetch_attestation(command, &request).with_context(unsent)?).with_context(unsent)?;
         }
         Ok(draft.seal(client.profile())?)
     }
 }
 
-fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
+fn fetch_attestation(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
     let shell = Command::new("sh").args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut child = shell.context("cannot run sh")?;
     let (mut input, output) = child
@@ -52,21 +52,21 @@ fn ask(command: &str, request: &[u8]) -> anyhow::Result<Vec<u8>> {
         .take()
         .zip(child.stdout.take())
         .context("the sh process has no pipe for standard input or output")?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let read = std::thread::scope(|scope| {
         // Ignore write errors. A command that exits without reading reports the cause through its exit code.
         scope.spawn(move || drop(input.write_all(request)));
-        output.take(STATEMENTS_MAX_BYTES as u64).read_to_end(&mut answer)
+        output.take(ATTESTATIONS_MAX_BYTES as u64).read_to_end(&mut response)
     });
     let status = child.wait().context("cannot wait for sh to exit")?;
     ensure!(status.success(), "the command failed with {status}");
     read.context("cannot read the command's output")?;
-    Ok(answer)
+    Ok(response)
 }
 
 /// `tally source ...`
 #[derive(Debug, clap::Subcommand)]
-pub enum Source {
+pub enum RiskProvider {
     /// Read a request from standard input, and print a signed attestation about it.
     ///
     /// The command does not assess the request: it signs the score or verdict that you pass. Use it to test rules, or
@@ -79,7 +79,7 @@ pub enum Source {
 #[command(group = clap::ArgGroup::new("says").args(["score", "verdict"]).required(true).multiple(true))]
 pub struct Sign {
     /// The name of the risk provider in sources.toml.
-    name: SourceName,
+    name: RiskProviderName,
     /// The risk provider's private key file, as created by `tally keyfile new`.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
@@ -97,20 +97,20 @@ pub struct Sign {
     valid_for: Option<u64>,
 }
 
-impl Source {
+impl RiskProvider {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         let Self::Sign(Sign { name: source, key, model, score, verdict, valid_for }) = self;
         let usage =
-            || Usage("this reads a request from standard input; give the command to `tally sign --source`".into());
+            || UsageError("this reads a request from standard input; give the command to `tally sign --source`".into());
         ensure!(!std::io::stdin().is_terminal(), usage());
         let key = signing_key(&key)?;
-        let intent = read_request(&input::read_most(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;
+        let intent = read_request(&input::read_limited(Path::new("-"), REQUEST_MAX_BYTES)?).ok_or_else(usage)?;
         let expires_at = valid_for.map_or(intent.expires_at, |ms| now().plus(ms));
-        let statement = SourceStatement { source, subject: intent.subject_digest(), model, score, verdict, expires_at };
+        let attestation = Attestation { source, subject: intent.subject_digest(), model, score, verdict, expires_at };
         let mut out = std::io::stdout().lock();
-        let written = out.write_all(&statement.sign(&key).encode_to_vec()).and_then(|()| out.flush());
+        let written = out.write_all(&attestation.sign(&key).encode_to_vec()).and_then(|()| out.flush());
         written.context("cannot write to standard output")?;
-        Ok(Shown::nothing(Exit::Done))
+        Ok(CommandOutput::empty(Exit::Done))
     }
 }

@@ -5,14 +5,14 @@ mod import;
 
 use crate::domain::with_verdict;
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Shown, Usage, field};
+use crate::intents::IntentStore;
+use crate::output::{CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::Path;
-use tally_client::{BoundCard, Client, DoneBy, Exit, Order, TokenInfo};
-use tally_domain::token::Token as TokenText;
+use tally_client::{BoundCard, Client, DoneBy, Exit, RequestParams, TokenInfo};
+use tally_domain::token::CardToken as TokenText;
 use tally_domain::{KeyName, RequestId, SecretBytes, Subject, text};
 use tally_tokenization::pan::{BadPan, Form};
 use tally_tokenization::{Call, Pan};
@@ -28,11 +28,11 @@ pub enum Token {
     /// Read a card number from standard input, and list its tokens.
     Search(Search),
     /// Show the metadata of a card token, without the card number.
-    Show(OfToken),
+    Show(TokenArgs),
     /// Suspend a card token, so that it cannot be revealed until it is resumed.
-    Suspend(OfToken),
+    Suspend(TokenArgs),
     /// Resume a suspended card token, so that it can be revealed again.
-    Resume(OfToken),
+    Resume(TokenArgs),
     /// Delete the card number of one token, or all card numbers of a subject.
     Delete(Delete),
     /// Tokenize the card numbers in a CSV or NDJSON file.
@@ -111,7 +111,7 @@ pub struct Search {
 
 /// `tally token show`
 #[derive(Debug, clap::Args)]
-pub struct OfToken {
+pub struct TokenArgs {
     /// The card token.
     token: TokenText,
     #[command(flatten)]
@@ -133,43 +133,43 @@ pub struct Delete {
 
 impl Token {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         // A dry run needs no profile.
         let this = match self {
             Self::Import(import) => return import.run(profile).await,
             other => other,
         };
-        let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
         match this {
-            Self::Create(create) => create.run(&client, &kept).await,
-            Self::Reveal(reveal) => reveal.run(&client, &kept).await,
-            Self::Search(search) => search.run(&client, &kept).await,
-            Self::Show(show) => show.run(&client, &kept).await,
-            Self::Suspend(suspend) => suspend.set(&client, &kept, true).await,
-            Self::Resume(resume) => resume.set(&client, &kept, false).await,
-            Self::Delete(delete) => delete.run(&client, &kept).await,
+            Self::Create(create) => create.run(&client, &store).await,
+            Self::Reveal(reveal) => reveal.run(&client, &store).await,
+            Self::Search(search) => search.run(&client, &store).await,
+            Self::Show(show) => show.run(&client, &store).await,
+            Self::Suspend(suspend) => suspend.set_suspended(&client, &store, true).await,
+            Self::Resume(resume) => resume.set_suspended(&client, &store, false).await,
+            Self::Delete(delete) => delete.run(&client, &store).await,
             Self::Import(import) => import.run(profile).await,
         }
     }
 }
 
 impl Create {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let id = drawn(client, request_id)?;
+        let id = request_id_or_new(client, request_id)?;
         let card = BoundCard::new(client.profile(), id, card_on_stdin()?, self.subject)?;
-        let order = Order::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
-        let asked = kept.seal(client, order.note(&note).request_id(id), request_id)?;
-        let given = kept.settle(&asked, client.tokenize(&asked.intent, &card).await)?;
-        let known = if given.created { "new" } else { "existing" };
-        let fields = vec![field("token", format!("{} ({known})", given.token))];
+        let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() });
+        let prepared = store.prepare(client, params.note(&note).request_id(id), request_id)?;
+        let given = store.finish(&prepared, client.tokenize(&prepared.intent, &card).await)?;
+        let status = if given.created { "new" } else { "existing" };
+        let fields = vec![field("token", format!("{} ({status})", given.token))];
         let document = json!({ "token": given.token.as_str(), "created": given.created });
-        Ok(done(&domain, &id, &given.by, fields, document))
+        Ok(render(&domain, &id, &given.by, fields, document))
     }
 }
 
 impl Reveal {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
         let form = match (self.form.full, self.form.bin_last4) {
             (true, _) => Form::Full,
@@ -177,74 +177,74 @@ impl Reveal {
             (false, false) => Form::Masked,
         };
         let call = Call::Reveal { token: self.token, form };
-        let asked = kept.seal(client, Order::tokens(domain.clone(), &self.purpose, call).note(&note), request_id)?;
-        let revealed = kept.settle(&asked, client.reveal(&asked.intent).await)?;
+        let prepared = store.prepare(client, RequestParams::tokens(domain.clone(), &self.purpose, call).note(&note), request_id)?;
+        let revealed = store.finish(&prepared, client.reveal(&prepared.intent).await)?;
         let value = std::str::from_utf8(revealed.value.expose())?;
         let fields = vec![field("card", value)];
         let document = json!({ "form": form.as_str(), "value": value });
-        Ok(done(&domain, &asked.intent.request_id(), &revealed.by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &revealed.by, fields, document))
     }
 }
 
 impl Search {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let id = drawn(client, request_id)?;
+        let id = request_id_or_new(client, request_id)?;
         let card = BoundCard::new(client.profile(), id, card_on_stdin()?, self.subject)?;
-        let order = Order::tokens(domain.clone(), "", Call::Search { card: card.commitment() });
-        let asked = kept.seal(client, order.note(&note).request_id(id), request_id)?;
-        let found = kept.settle(&asked, client.search(&asked.intent, &card).await)?;
+        let params = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() });
+        let prepared = store.prepare(client, params.note(&note).request_id(id), request_id)?;
+        let found = store.finish(&prepared, client.search(&prepared.intent, &card).await)?;
         let mut fields: Vec<String> = found.tokens.iter().map(|token| field("token", token)).collect();
         if fields.is_empty() {
             fields.push(field("token", "none"));
         }
         let tokens: Vec<&str> = found.tokens.iter().map(TokenText::as_str).collect();
-        Ok(done(&domain, &id, &found.by, fields, json!({ "tokens": tokens })))
+        Ok(render(&domain, &id, &found.by, fields, json!({ "tokens": tokens })))
     }
 }
 
-impl OfToken {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+impl TokenArgs {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let order = Order::tokens(domain.clone(), "", Call::Show { token: self.token }).note(&note);
-        let asked = kept.seal(client, order, request_id)?;
-        let (info, by) = kept.settle(&asked, client.token(&asked.intent).await)?;
+        let params = RequestParams::tokens(domain.clone(), "", Call::Show { token: self.token }).note(&note);
+        let prepared = store.prepare(client, params, request_id)?;
+        let (info, by) = store.finish(&prepared, client.token(&prepared.intent).await)?;
         let (fields, document) = to_fields_and_json(&info);
-        Ok(done(&domain, &asked.intent.request_id(), &by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &by, fields, document))
     }
 }
 
-impl OfToken {
-    async fn set(self, client: &Client, kept: &Kept, suspended: bool) -> anyhow::Result<Shown> {
+impl TokenArgs {
+    async fn set_suspended(self, client: &Client, store: &IntentStore, suspended: bool) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
         let token = self.token.clone();
         let call = if suspended { Call::Suspend { token } } else { Call::Resume { token } };
-        let asked = kept.seal(client, Order::tokens(domain.clone(), "", call).note(&note), request_id)?;
+        let prepared = store.prepare(client, RequestParams::tokens(domain.clone(), "", call).note(&note), request_id)?;
         let outcome = match suspended {
-            true => client.suspend_token(&asked.intent).await,
-            false => client.resume_token(&asked.intent).await,
+            true => client.suspend_token(&prepared.intent).await,
+            false => client.resume_token(&prepared.intent).await,
         };
-        let (state, by) = kept.settle(&asked, outcome)?;
+        let (state, by) = store.finish(&prepared, outcome)?;
         let fields = vec![field("token", &self.token), field("state", &state)];
         let document = json!({ "token": self.token.as_str(), "state": state });
-        Ok(done(&domain, &asked.intent.request_id(), &by, fields, document))
+        Ok(render(&domain, &prepared.intent.request_id(), &by, fields, document))
     }
 }
 
 impl Delete {
-    async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Common { domain, request_id, note } = self.common;
-        let id = drawn(client, request_id)?;
-        let whose = self.subject.map(|subject| BoundCard::of_subject(client.profile(), id, subject)).transpose()?;
-        let call = match (&whose, self.token) {
-            (Some(whose), _) => Call::DeleteSubject { subject: whose.commitment() },
+        let id = request_id_or_new(client, request_id)?;
+        let bound_subject = self.subject.map(|subject| BoundCard::of_subject(client.profile(), id, subject)).transpose()?;
+        let call = match (&bound_subject, self.token) {
+            (Some(bound_subject), _) => Call::DeleteSubject { subject: bound_subject.commitment() },
             (None, Some(token)) => Call::Delete { token },
-            (None, None) => return Err(Usage("pass a card token or --subject".into()).into()),
+            (None, None) => return Err(UsageError("pass a card token or --subject".into()).into()),
         };
-        let order = Order::tokens(domain.clone(), "", call).note(&note).request_id(id);
-        let asked = kept.seal(client, order, request_id)?;
-        let deleted = kept.settle(&asked, client.delete_token(&asked.intent, whose.as_ref()).await)?;
-        let (what, exit) = match (deleted.deleted, &whose) {
+        let params = RequestParams::tokens(domain.clone(), "", call).note(&note).request_id(id);
+        let prepared = store.prepare(client, params, request_id)?;
+        let deleted = store.finish(&prepared, client.delete_token(&prepared.intent, bound_subject.as_ref()).await)?;
+        let (message, exit) = match (deleted.deleted, &bound_subject) {
             // Report a failure, because a mistyped subject would otherwise look as if all its cards were deleted.
             (0, Some(_)) => ("none: the domain has no card numbers of this subject".into(), Exit::Other),
             (0, None) => ("none: it was already deleted".into(), Exit::Done),
@@ -252,11 +252,11 @@ impl Delete {
             (many, _) => (format!("{many} card numbers"), Exit::Done),
         };
         let document = json!({ "deleted": deleted.deleted });
-        Ok(done(&domain, &id, &deleted.by, vec![field("deleted", what)], document).ending(exit))
+        Ok(render(&domain, &id, &deleted.by, vec![field("deleted", message)], document).exit_with(exit))
     }
 }
 
-fn drawn(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId> {
+fn request_id_or_new(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId> {
     Ok(match given {
         Some(id) => id,
         None => client.draw_request_id()?,
@@ -266,17 +266,17 @@ fn drawn(client: &Client, given: Option<RequestId>) -> anyhow::Result<RequestId>
 /// Reads a card number, dropping surrounding whitespace and any byte-order mark.
 fn card_on_stdin() -> anyhow::Result<SecretBytes> {
     let bytes = Zeroizing::new(input::read(Path::new("-"))?);
-    let text = Zeroizing::new(text::read(&bytes).map_err(|e| Usage(format!("standard input: {e}")))?.into_owned());
+    let text = Zeroizing::new(text::read(&bytes).map_err(|e| UsageError(format!("standard input: {e}")))?.into_owned());
     let card = text.trim();
     if card.is_empty() {
-        return Err(Usage("give the card number on standard input".into()).into());
+        return Err(UsageError("give the card number on standard input".into()).into());
     }
     // ASCII is sent as typed, because a retry must have identical content. Other text is reduced to its digits, because
     // nodes of the last release read only ASCII.
     match Pan::parse(card.as_bytes()) {
         Ok(pan) if !card.is_ascii() => Ok(SecretBytes::new(pan.expose().to_vec())),
         // Nodes of the last release would store a trailing verification code as part of the PAN.
-        Err(why @ BadPan::Behind) => Err(Usage(format!("standard input: {why}")).into()),
+        Err(why @ BadPan::TrailingData) => Err(UsageError(format!("standard input: {why}")).into()),
         _ => Ok(SecretBytes::new(card.as_bytes().to_vec())),
     }
 }
@@ -298,7 +298,7 @@ fn to_fields_and_json(t: &TokenInfo) -> (Vec<String>, Value) {
     (fields, document)
 }
 
-fn done(domain: &KeyName, id: &RequestId, by: &DoneBy, fields: Vec<String>, mut document: Value) -> Shown {
+fn render(domain: &KeyName, id: &RequestId, by: &DoneBy, fields: Vec<String>, mut document: Value) -> CommandOutput {
     let mut lines = vec![format!("PERMITTED by rule {}", by.rule), field("request", id), field("domain", domain)];
     lines.extend(fields);
     with_verdict(&mut document, &by.rule, id);
@@ -306,5 +306,5 @@ fn done(domain: &KeyName, id: &RequestId, by: &DoneBy, fields: Vec<String>, mut 
         members.insert("domain".into(), domain.as_str().into());
         members.insert("home".into(), by.home.as_str().into());
     }
-    Shown::done(lines.join("\n"), document)
+    CommandOutput::success(lines.join("\n"), document)
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use tally_domain::UnixMillis;
-use tally_domain::time::span_words;
+use tally_domain::time::format_duration;
 
 /// RFC 3339 in UTC, to the millisecond: `2026-11-21T22:01:00.000Z`.
 pub fn utc(time: UnixMillis) -> String {
@@ -10,8 +10,8 @@ pub fn utc(time: UnixMillis) -> String {
 }
 
 /// Formats a remaining duration. It is rounded up to a second, so that waiting that long is always enough.
-pub fn lasting(ms: u64) -> String {
-    span_words(ms.div_ceil(1_000).saturating_mul(1_000))
+pub fn remaining_time(ms: u64) -> String {
+    format_duration(ms.div_ceil(1_000).saturating_mul(1_000))
 }
 
 /// Converts accounting units to whole units, exactly. A count of movements or requests is printed as it is.
@@ -26,7 +26,7 @@ pub fn units(decimals: Option<u8>, units: u128) -> String {
 }
 
 /// Quotes a path for the shell, unless it has only letters, digits and safe punctuation.
-pub fn quoted(path: &Path) -> String {
+pub fn shell_quote(path: &Path) -> String {
     let text = path.display().to_string();
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:@%,".contains(c);
     if !text.is_empty() && text.chars().all(plain) {
@@ -56,13 +56,13 @@ mod tests {
 
     #[test]
     fn paths_with_shell_metacharacters_are_quoted() {
-        for (path, shown) in [
+        for (path, expected) in [
             ("/tmp/tally-1.2/my_cluster", "/tmp/tally-1.2/my_cluster"),
             ("my cluster", "'my cluster'"),
             ("it's $HOME", r"'it'\''s $HOME'"),
             ("", "''"),
         ] {
-            assert_eq!(quoted(Path::new(path)), shown);
+            assert_eq!(shell_quote(Path::new(path)), expected);
         }
     }
 }

@@ -5,11 +5,11 @@ mod life;
 mod show;
 mod text;
 
-use crate::intents::Kept;
-use crate::output::{Out, Shown};
+use crate::intents::IntentStore;
+use crate::output::{Printer, CommandOutput};
 use crate::profile::ProfileArg;
 use call::{Generate, Rewrap, Seal, Unwrap};
-use life::{Create, Destroy, OfKek, OfVersion};
+use life::{Create, Destroy, KekArgs, VersionArgs};
 use tally_domain::{KekChange, KeyName};
 
 /// `tally wrap ...`
@@ -31,17 +31,17 @@ pub enum Wrap {
     /// Create a new version of a KEK, which is used for wrapping from now on.
     ///
     /// Older versions can still unwrap the data that they wrapped.
-    Rotate(OfKek),
+    Rotate(KekArgs),
     /// Disable a KEK version, so that it can neither wrap nor unwrap.
-    Disable(OfVersion),
+    Disable(VersionArgs),
     /// Enable a disabled KEK version.
-    Enable(OfVersion),
+    Enable(VersionArgs),
     /// Schedule the destruction of a KEK version. Requires --yes.
     ///
     /// After the delay, the data that this version wrapped can no longer be unwrapped.
     Destroy(Destroy),
     /// Cancel the scheduled destruction of a KEK version. The version remains disabled.
-    Cancel(OfVersion),
+    Cancel(VersionArgs),
     /// Show a KEK and its versions.
     Show {
         /// The name of the key-encryption key (KEK).
@@ -53,19 +53,19 @@ pub enum Wrap {
 
 impl Wrap {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg, printed: Out) -> anyhow::Result<Shown> {
-        let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+    pub async fn run(self, profile: &ProfileArg, printer: Printer) -> anyhow::Result<CommandOutput> {
+        let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
         match self {
-            Self::Create(create) => create.run(&client, &kept).await,
-            Self::Generate(generate) => generate.run(&client, &kept, printed).await,
-            Self::Seal(seal) => seal.run(&client, &kept).await,
-            Self::Unwrap(unwrap) => unwrap.run(&client, &kept, printed).await,
-            Self::Rewrap(rewrap) => rewrap.run(&client, &kept).await,
-            Self::Rotate(of) => of.run(&client, &kept, KekChange::Rotate).await,
-            Self::Disable(of) => of.run(&client, &kept, KekChange::Disable).await,
-            Self::Enable(of) => of.run(&client, &kept, KekChange::Enable).await,
-            Self::Destroy(destroy) => destroy.run(&client, &kept).await,
-            Self::Cancel(of) => of.run(&client, &kept, KekChange::Cancel).await,
+            Self::Create(create) => create.run(&client, &store).await,
+            Self::Generate(generate) => generate.run(&client, &store, printer).await,
+            Self::Seal(seal) => seal.run(&client, &store).await,
+            Self::Unwrap(unwrap) => unwrap.run(&client, &store, printer).await,
+            Self::Rewrap(rewrap) => rewrap.run(&client, &store).await,
+            Self::Rotate(args) => args.run(&client, &store, KekChange::Rotate).await,
+            Self::Disable(args) => args.run(&client, &store, KekChange::Disable).await,
+            Self::Enable(args) => args.run(&client, &store, KekChange::Enable).await,
+            Self::Destroy(destroy) => destroy.run(&client, &store).await,
+            Self::Cancel(args) => args.run(&client, &store, KekChange::Cancel).await,
             Self::Show { name } => Ok(show::kek(&client.kek(&name).await?)),
             Self::List => Ok(show::list(&client.keks().await?)),
         }

@@ -33,7 +33,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tally_client::{Client, SealedIntent};
+use tally_client::{Client, SignedIntent};
 use tally_domain::Reason;
 use tokio::runtime::Runtime;
 
@@ -41,10 +41,10 @@ use tokio::runtime::Runtime;
 const SECONDS: u64 = 20;
 
 /// The number of workers used to measure the nodes' capacity.
-const FULL: usize = 16;
+const CAPACITY_WORKERS: usize = 16;
 
 /// The offered load, as a multiple of capacity.
-const TIMES: f64 = 10.0;
+const OVERLOAD_FACTOR: f64 = 10.0;
 
 /// The flooding client's connections to each node. Each carries a hundred concurrent calls.
 const CONNECTIONS: usize = 16;
@@ -53,15 +53,15 @@ const CONNECTIONS: usize = 16;
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
-struct Seen {
+struct Samples {
     signing: Vec<Duration>,
-    floor: Vec<Duration>,
+    baseline: Vec<Duration>,
     failed: u64,
     /// Largest resident memory of a node, in KiB.
     memory: u64,
 }
 
-impl Seen {
+impl Samples {
     fn quantiles(times: &mut [Duration]) -> [f64; 2] {
         times.sort();
         [0.5, 0.99].map(|q| {
@@ -70,41 +70,41 @@ impl Seen {
         })
     }
 
-    fn show(&mut self, what: &str) -> f64 {
-        let ([p50, p99], [floor50, floor99]) = (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.floor));
+    fn print(&mut self, phase: &str) -> f64 {
+        let ([p50, p99], [baseline50, baseline99]) = (Self::quantiles(&mut self.signing), Self::quantiles(&mut self.baseline));
         let (count, failed, mib) = (self.signing.len(), self.failed, self.memory / 1024);
         println!(
-            "{what:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 {floor50:.2} ms, p99 {floor99:.2} ms; memory {mib} MiB"
+            "{phase:<8} {count:>5} signed, {failed} failed; p50 {p50:.1} ms, p99 {p99:.1} ms; baseline p50 {baseline50:.2} ms, p99 {baseline99:.2} ms; memory {mib} MiB"
         );
         p99
     }
 }
 
 /// The healthy client: a signature, a bare call, a pause.
-async fn healthy(cluster: &Cluster, client: &Client, time: Duration, what: &str) -> Seen {
-    let (mut seen, began, mut n) = (Seen::default(), Instant::now(), 0_u64);
+async fn run_healthy_client(cluster: &Cluster, client: &Client, time: Duration, phase: &str) -> Samples {
+    let (mut samples, began, mut n) = (Samples::default(), Instant::now(), 0_u64);
     while began.elapsed() < time {
-        let intent = client.seal(say(&format!("{what} {n}"))).unwrap();
+        let intent = client.seal(say(&format!("{phase} {n}"))).unwrap();
         let client = client.rotated(n as usize);
         let at = Instant::now();
         match client.sign(&intent).await {
-            Ok(_) => seen.signing.push(at.elapsed()),
+            Ok(_) => samples.signing.push(at.elapsed()),
             Err(error) => {
-                seen.failed += 1;
+                samples.failed += 1;
                 println!("not signed: {error}");
             }
         }
         let at = Instant::now();
         if client.healthy().await.is_ok() {
-            seen.floor.push(at.elapsed());
+            samples.baseline.push(at.elapsed());
         }
         if n.is_multiple_of(8) {
-            seen.memory = seen.memory.max((0..3).map(|i| resident_kib(cluster, i)).max().unwrap());
+            samples.memory = samples.memory.max((0..3).map(|i| resident_kib(cluster, i)).max().unwrap());
         }
         n += 1;
         tokio::time::sleep(PAUSE).await;
     }
-    seen
+    samples
 }
 
 fn resident_kib(cluster: &Cluster, i: usize) -> u64 {
@@ -117,7 +117,7 @@ fn resident_kib(cluster: &Cluster, i: usize) -> u64 {
 async fn capacity(client: &Client, time: Duration) -> f64 {
     let (began, done) = (Instant::now(), Arc::new(AtomicU64::new(0)));
     let mut workers = tokio::task::JoinSet::new();
-    for worker in 0..FULL {
+    for worker in 0..CAPACITY_WORKERS {
         let (client, done) = (client.rotated(worker), done.clone());
         workers.spawn(async move {
             let mut n = 0;
@@ -134,22 +134,22 @@ async fn capacity(client: &Client, time: Duration) -> f64 {
 
 #[derive(Default)]
 struct Counts {
-    asked: AtomicU64,
+    sent: AtomicU64,
     signed: AtomicU64,
     shed: AtomicU64,
     other: AtomicU64,
 }
 
 /// Sends `rate` requests per second, regardless of the responses. All intents are signed in advance.
-async fn flood(clients: Vec<Client>, sealed: Vec<SealedIntent>, rate: f64, counts: Arc<Counts>) {
+async fn flood(clients: Vec<Client>, intents: Vec<SignedIntent>, rate: f64, counts: Arc<Counts>) {
     let began = Instant::now();
-    for (n, intent) in sealed.into_iter().enumerate() {
+    for (n, intent) in intents.into_iter().enumerate() {
         let due = Duration::from_secs_f64(n as f64 / rate);
         if let Some(early) = due.checked_sub(began.elapsed()).filter(|early| *early > Duration::from_millis(2)) {
             tokio::time::sleep(early).await;
         }
         let (client, counts) = (clients[n % clients.len()].rotated(n).once(), counts.clone());
-        counts.asked.fetch_add(1, Ordering::Relaxed);
+        counts.sent.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             let count = match client.sign(&intent).await {
                 Ok(_) => &counts.signed,
@@ -168,49 +168,49 @@ fn runtime(idle: bool) -> Runtime {
             // Use the idle scheduling class. A thread with merely low priority still delays others for its time slice.
             let thread = std::fs::read_link("/proc/thread-self").unwrap();
             let thread = thread.file_name().unwrap().to_owned();
-            let done = Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status();
-            assert!(done.is_ok_and(|status| status.success()), "`chrt` failed; install the package util-linux");
+            let exit = Command::new("chrt").args(["--idle", "--pid", "0"]).arg(thread).status();
+            assert!(exit.is_ok_and(|status| status.success()), "`chrt` failed; install the package util-linux");
         }
     });
     builder.build().unwrap()
 }
 
 fn main() {
-    let seconds = std::env::args().find_map(|word| word.parse().ok()).unwrap_or(SECONDS);
+    let seconds = std::env::args().find_map(|arg| arg.parse().ok()).unwrap_or(SECONDS);
     let time = Duration::from_secs(seconds);
-    let (usual, low) = (runtime(false), runtime(true));
-    let (cluster, client) = usual.block_on(async {
+    let (normal, low) = (runtime(false), runtime(true));
+    let (cluster, client) = normal.block_on(async {
         let cluster = Cluster::start().await;
         let client = cluster.client("payouts-1");
         create_fast(&client).await;
         (cluster, client)
     });
-    let rate = usual.block_on(capacity(&client, time / 2));
-    println!("the nodes can do {rate:.0} signatures a second, with {FULL} workers");
-    let mut before = usual.block_on(healthy(&cluster, &client, time, "before"));
+    let rate = normal.block_on(capacity(&client, time / 2));
+    println!("the nodes can do {rate:.0} signatures a second, with {CAPACITY_WORKERS} workers");
+    let mut before = normal.block_on(run_healthy_client(&cluster, &client, time, "before"));
 
-    let asked = TIMES * rate;
-    let sealed: Vec<_> = {
+    let flood_rate = OVERLOAD_FACTOR * rate;
+    let intents: Vec<_> = {
         let _entered = low.enter();
-        let hog = cluster.client("payouts-2");
-        let count = (asked * time.as_secs_f64() * 1.2) as u64;
-        (0..count).map(|n| hog.seal(say(&format!("flood {n}"))).unwrap()).collect()
+        let flooder = cluster.client("payouts-2");
+        let count = (flood_rate * time.as_secs_f64() * 1.2) as u64;
+        (0..count).map(|n| flooder.seal(say(&format!("flood {n}"))).unwrap()).collect()
     };
     let counts = Arc::new(Counts::default());
     let clients = {
         let _entered = low.enter();
         (0..CONNECTIONS).map(|_| cluster.client("payouts-2")).collect()
     };
-    let flood = low.spawn(flood(clients, sealed, asked, counts.clone()));
+    let flood = low.spawn(flood(clients, intents, flood_rate, counts.clone()));
     // Let the flooding client connect before measuring.
     std::thread::sleep(Duration::from_secs(1));
     let began = Instant::now();
-    let first = counts.asked.load(Ordering::Relaxed);
-    let mut under = usual.block_on(healthy(&cluster, &client, time, "under"));
-    let offered = (counts.asked.load(Ordering::Relaxed) - first) as f64 / began.elapsed().as_secs_f64();
+    let first = counts.sent.load(Ordering::Relaxed);
+    let mut during = normal.block_on(run_healthy_client(&cluster, &client, time, "under"));
+    let offered = (counts.sent.load(Ordering::Relaxed) - first) as f64 / began.elapsed().as_secs_f64();
     flood.abort();
     low.shutdown_timeout(Duration::from_secs(1));
-    let mut after = usual.block_on(healthy(&cluster, &client, time / 4, "after"));
+    let mut after = normal.block_on(run_healthy_client(&cluster, &client, time / 4, "after"));
 
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     println!(
@@ -218,11 +218,11 @@ fn main() {
         offered / rate,
         count(&counts.signed),
         count(&counts.shed),
-        count(&counts.asked) - count(&counts.signed) - count(&counts.shed),
+        count(&counts.sent) - count(&counts.signed) - count(&counts.shed),
     );
-    let quiet = before.show("before");
-    let busy = under.show("under");
-    after.show("after");
+    let quiet = before.print("before");
+    let busy = during.print("under");
+    after.print("after");
     println!("p99 under load is {:.1} times its earlier value (the target is at most 3)", busy / quiet);
-    println!("memory is {:.2} times its earlier value (the target is at most 1.5)", under.memory as f64 / before.memory as f64);
+    println!("memory is {:.2} times its earlier value (the target is at most 1.5)", during.memory as f64 / before.memory as f64);
 }

@@ -12,14 +12,14 @@ use crate::timings::timings;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
-use tally_activity::{ActivityError, Index, Language, Period, Report, Root, Scope};
+use tally_activity::{ActivityError, Index, Language, Period, Report, LogRoot, Scope};
 use tally_audit::checkpoint::{Checkpoint, origin};
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::outcome::Outcome;
-use tally_domain::ports::store::{RequestState, Step};
+use tally_domain::ports::store::{RequestState, WriteBatch};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, Edition, Reason, Refusal};
-use tally_tokenization::plain::holds_card;
+use tally_tokenization::plain::contains_pan;
 use tokio::sync::Semaphore;
 
 /// The index, in the data directory.
@@ -30,11 +30,11 @@ const FOLLOW_MS: u64 = 4 * 24 * 60 * 60 * 1_000;
 
 /// Background indexing runs this long, then yields the index to queries and the CPU to signing. Near the end of the log
 /// it pauses longer, so that it reads entries in large batches.
-const TURN: Duration = Duration::from_millis(200);
-const REST: Duration = Duration::from_secs(5);
+const WORK_SLICE: Duration = Duration::from_millis(200);
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Limits the running and queued queries, each of which occupies a thread.
-static QUESTIONS: Semaphore = Semaphore::const_new(8);
+static QUERY_SLOTS: Semaphore = Semaphore::const_new(8);
 
 /// The result of an index query.
 pub struct Indexed<T> {
@@ -48,39 +48,39 @@ pub struct Indexed<T> {
 ///
 /// # Errors
 /// `OVERLOADED`, `STORAGE`, `TAMPERED`; `PARAMETER_RANGE` for a filter that is not valid.
-pub async fn ask<T: Send + 'static>(
+pub async fn query<T: Send + 'static>(
     node: &Arc<Node>,
-    question: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
+    run_query: impl FnOnce(&Index, u64) -> Result<T, ActivityError> + Send + 'static,
 ) -> Result<Indexed<T>, Refusal> {
-    node.activity.asked_at.store(now().0, Ordering::Relaxed);
-    let (place, node) = (QUESTIONS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
+    node.activity.queried_at.store(now().0, Ordering::Relaxed);
+    let (permit, node) = (QUERY_SLOTS.try_acquire().map_err(|_| Reason::Overloaded)?, node.clone());
     let work = move || {
-        let _place = place;
-        follow(&node, timings().index_catch_up, |index, behind| Ok(Indexed { found: question(index, behind)?, behind }))
+        let _place = permit;
+        catch_up(&node, timings().index_catch_up, |index, behind| Ok(Indexed { found: run_query(index, behind)?, behind }))
     };
     Ok(tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)??)
 }
 
-fn follow<T>(
+fn catch_up<T>(
     node: &Arc<Node>,
     time: Duration,
     then: impl FnOnce(&Index, u64) -> Result<T, ActivityError>,
 ) -> Result<T, ActivityError> {
     let (path, until) = (node.config.data_dir.join(FILE), Instant::now() + time);
-    let mut kept = node.activity.index.lock().unwrap_or_else(PoisonError::into_inner);
-    let index = kept.take().map_or_else(|| Index::open(&path), Ok)?;
-    let index = kept.insert(index);
+    let mut cached = node.activity.index.lock().unwrap_or_else(PoisonError::into_inner);
+    let index = cached.take().map_or_else(|| Index::open(&path), Ok)?;
+    let index = cached.insert(index);
     let all = tally_events::Filter::new(&[], &[]).map_err(|_| Refusal::from(Reason::Bug))?;
     let (mut reader, end) = (reader(node, all), node.sinks.outbox.log_end().map_err(Refusal::from)?);
     let outcome = loop {
-        match index.follow(&mut reader, end) {
+        match index.catch_up(&mut reader, end) {
             Ok(read) if read < end && Instant::now() < until => {}
             read => break read.and_then(|read| then(index, end.saturating_sub(read))),
         }
     };
-    if outcome.as_ref().is_err_and(ActivityError::is_damage) {
+    if outcome.as_ref().is_err_and(ActivityError::is_corruption) {
         tracing::warn!("the search index is corrupt and will be rebuilt");
-        *kept = None;
+        *cached = None;
         Index::remove(&path)?;
     }
     outcome
@@ -89,11 +89,11 @@ fn follow<T>(
 /// Follows the log while the index is in use, until the node stops.
 pub async fn maintain(node: Arc<Node>) {
     loop {
-        let (of, mut pause) = (node.clone(), REST);
-        if now().minus(FOLLOW_MS).0 < node.activity.asked_at.load(Ordering::Relaxed) {
+        let (task_node, mut pause) = (node.clone(), IDLE_PAUSE);
+        if now().minus(FOLLOW_MS).0 < node.activity.queried_at.load(Ordering::Relaxed) {
             // Errors are ignored here. The next query hits the same error and reports it.
-            let turn = tokio::task::spawn_blocking(move || follow(&of, TURN, |_, behind| Ok(behind))).await;
-            pause = if matches!(turn, Ok(Ok(1..))) { TURN } else { REST };
+            let turn = tokio::task::spawn_blocking(move || catch_up(&task_node, WORK_SLICE, |_, behind| Ok(behind))).await;
+            pause = if matches!(turn, Ok(Ok(1..))) { WORK_SLICE } else { IDLE_PAUSE };
         }
         tokio::time::sleep(pause).await;
     }
@@ -102,7 +102,7 @@ pub async fn maintain(node: Arc<Node>) {
 /// Builds a report of the audit log up to a freshly signed checkpoint. Returns no report while the index lags.
 ///
 /// # Errors
-/// As [`ask`]; `HSM`.
+/// As [`query`]; `HSM`.
 pub async fn report(
     node: &Arc<Node>,
     scope: Scope,
@@ -113,9 +113,9 @@ pub async fn report(
         return Err(Refusal::new(Reason::ParameterRange).with("detail", "the period must begin before it ends"));
     }
     let ((size, note), name) = (checkpoint::note(node).await?, origin(&node.boot.cluster, node.name()));
-    let signed = Checkpoint::open(&note, &name, &name, &node.hsm.identity()).map_err(|_| Reason::Tampered)?;
-    let root = Root { node: node.name().clone(), size, root: signed.root, checkpoint: note };
-    ask(node, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
+    let signed = Checkpoint::verify(&note, &name, &name, &node.hsm.identity()).map_err(|_| Reason::Tampered)?;
+    let root = LogRoot { node: node.name().clone(), size, root: signed.root, checkpoint: note };
+    query(node, move |index, behind| (behind == 0).then(|| index.report(&scope, period, &root, language)).transpose())
         .await
 }
 
@@ -123,24 +123,24 @@ pub async fn report(
 ///
 /// # Errors
 /// `INTENT_SIGNATURE`, `REQUEST_NOT_FOUND`, `PARAMETER_RANGE`, `CLOCK_SKEW`, `CARD_IN_TEXT`, `STORAGE`.
-pub async fn note_outcome(Call { node, client, envelope }: Call) -> Result<(), Refusal> {
+pub async fn record_outcome(Call { node, client, envelope }: Call) -> Result<(), Refusal> {
     let (bundle, range) = (node.bundle(), |detail| Refusal::new(Reason::ParameterRange).with("detail", detail));
     Outcome::read_checked(&envelope).ok_or_else(|| Refusal::malformed("outcome"))?;
-    let said = Outcome::open(&envelope, bundle.roster())
-        .filter(|said| said.client == client)
+    let outcome = Outcome::verify(&envelope, bundle.roster())
+        .filter(|outcome| outcome.client == client)
         .ok_or(Reason::IntentSignature)?;
-    let row = node.store.request(&said.tenant, &said.request_id)?;
-    let row = row.filter(|row| row.claim.intent_digest == said.intent_digest).ok_or(Reason::RequestNotFound)?;
+    let row = node.store.request(&outcome.tenant, &outcome.request_id)?;
+    let row = row.filter(|row| row.reserved_id.intent_digest == outcome.intent_digest).ok_or(Reason::RequestNotFound)?;
     if bundle.edition() < Edition::Two {
         Err(range("reporting an outcome requires bundle edition 2"))
-    } else if row.claim.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
+    } else if row.reserved_id.action != Action::Sign || !matches!(row.state, RequestState::Completed(_)) {
         Err(range("this node has no signature of the request"))
-    } else if said.at > now().plus(CLOCK_TOLERANCE_MS) {
+    } else if outcome.at > now().plus(CLOCK_TOLERANCE_MS) {
         // A future-dated outcome would count as the latest for too long.
         Err(Reason::ClockSkew.into())
-    } else if holds_card(said.transaction.as_bytes()) {
+    } else if contains_pan(outcome.transaction.as_bytes()) {
         Err(Refusal::new(Reason::CardInText).with("field", "transaction"))
     } else {
-        commit(&node, Step { writes: Vec::new(), leaves: vec![node.leaf(What::Reported { outcome: envelope })] }).await
+        commit(&node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(EventBody::OutcomeReported { outcome: envelope })] }).await
     }
 }

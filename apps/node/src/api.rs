@@ -28,8 +28,8 @@ mod wrap;
 pub use activity::service as activity;
 pub use approval::service as approval;
 pub use audit::service as audit;
-pub use certificates::first_ends;
-pub use clients::{key, node, signing, whole_status};
+pub use certificates::earliest_expiries;
+pub use clients::{key, node, signing, full_status};
 pub use content::service as content;
 pub use freeze::service as freeze;
 pub use limits::service as limits;
@@ -50,7 +50,7 @@ use tally_domain::{KeyName, Reason, Refusal, Tenant};
 use tonic::{Request, Status};
 
 /// Full names, for health checks of one service.
-pub const NAMES: [&str; 14] = [
+pub const SERVICE_NAMES: [&str; 14] = [
     "tally.v1.SigningService",
     "tally.v1.ContentService",
     "tally.v1.ApprovalService",
@@ -76,12 +76,12 @@ fn client<T>(node: &Node, request: &Request<T>) -> Result<RosterClient, Status> 
 const FROZEN: &str = "frozen";
 
 /// Whether an active key is shown as frozen.
-fn is_stopped(node: &Node, key: &KeyName, state: &str) -> bool {
-    state == KeyState::Active.as_str() && node.freezes.known().check(key).is_err()
+fn is_frozen(node: &Node, key: &KeyName, state: &str) -> bool {
+    state == KeyState::Active.as_str() && node.freezes.ledger().check(key).is_err()
 }
 
 /// Refuses a client that asks about another tenant.
-fn same_tenant(client: &RosterClient, tenant: &Tenant) -> Result<(), Status> {
+fn check_same_tenant(client: &RosterClient, tenant: &Tenant) -> Result<(), Status> {
     if client.tenant == *tenant { Ok(()) } else { Err(refused(Reason::Acl)) }
 }
 

@@ -6,8 +6,8 @@ pub mod cancel;
 mod gossip;
 mod view;
 
-pub use gossip::{hand_result, on_announcement, spread, tell_result};
-pub use view::{list_ended, list_waiting, view, with_approvals, with_waiting_state};
+pub use gossip::{deliver_result, on_announcement, gossip_pending, broadcast_result};
+pub use view::{list_ended, list_pending, view, with_approvals, with_pending_state};
 
 use crate::disk::commit;
 use crate::node::approvals::RequestName;
@@ -17,56 +17,56 @@ use crate::request::decisions;
 use crate::request::tenants;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::{Origin, What};
+use tally_audit::event::{Origin, EventBody};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
-use tally_domain::ports::store::{ApprovalRow, RequestRow, RequestState, Step, WaitingRow};
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
+use tally_domain::ports::store::{ApprovalRow, RequestRow, RequestState, WriteBatch, PendingApprovalRow};
 use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenant, UnixMillis};
-use tally_signer::admit::{self, Opened, Subject};
-use tally_signer::approval::{Question, check_not_rejected, envelope_of, new_approvals_step, statement_step};
-use tally_signer::hsm_sign::{self, HsmSubject};
-use tally_signer::key_end::EndKey;
+use tally_signer::admit::{self, VerifiedIntent, SignRequest};
+use tally_signer::approval::{ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch};
+use tally_signer::hsm_sign::{self, HsmSignRequest};
+use tally_signer::key_end::RetirementRequest;
 use tally_signer::shares::ChangeShares;
-use tally_signer::tokens::TokenSubject;
+use tally_signer::tokens::TokenRequest;
 
 /// Maximum pending requests per node, shared between tenants. Approvers handle a few dozen a day and see all of them in
 /// one list.
-pub const WAITING_MAX: usize = 1_000;
+pub const PENDING_MAX: usize = 1_000;
 
 /// A decoded request of a kind that can require approval.
 pub enum DecodedRequest {
     /// To sign with a threshold key.
-    Threshold(Box<Subject>),
+    Threshold(Box<SignRequest>),
     /// To sign with a key in some node's HSM.
-    Hsm(Box<HsmSubject>),
+    Hsm(Box<HsmSignRequest>),
     /// To reveal cards of some node's token domain.
-    Tokens(Box<TokenSubject>),
+    Tokens(Box<TokenRequest>),
     /// To retire or destroy a key, with the number of votes required.
-    KeyEnd(Box<Opened>, EndKey, u32),
+    KeyRetirement(Box<VerifiedIntent>, RetirementRequest, u32),
     /// To create new shares of a key, with the number of votes required.
-    Shares(Box<Opened>, Box<ChangeShares>, u32),
+    Shares(Box<VerifiedIntent>, Box<ChangeShares>, u32),
 }
 
 impl DecodedRequest {
     /// The request as input to policy evaluation.
-    pub fn question(&self) -> Question<'_> {
+    pub fn policy_query(&self) -> ApprovalQuery<'_> {
         match self {
-            Self::Threshold(subject) => Question::new(subject.opened(), subject.facts()),
-            Self::Hsm(subject) => Question::new(subject.opened(), subject.facts()),
-            Self::Tokens(subject) => subject.question(),
-            Self::KeyEnd(opened, ask, _) => Question::of(opened, ask),
-            Self::Shares(opened, ask, _) => Question::of(opened, &**ask),
+            Self::Threshold(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
+            Self::Hsm(subject) => ApprovalQuery::new(subject.verified(), subject.facts()),
+            Self::Tokens(subject) => subject.approval_query(),
+            Self::KeyRetirement(opened, operation, _) => ApprovalQuery::of(opened, operation),
+            Self::Shares(opened, operation, _) => ApprovalQuery::of(opened, &**operation),
         }
     }
 
     /// The request.
-    pub fn opened(&self) -> &Opened {
+    pub fn opened(&self) -> &VerifiedIntent {
         match self {
-            Self::Threshold(subject) => subject.opened(),
-            Self::Hsm(subject) => subject.opened(),
-            Self::Tokens(subject) => subject.opened(),
-            Self::KeyEnd(opened, ..) | Self::Shares(opened, ..) => opened,
+            Self::Threshold(subject) => subject.verified(),
+            Self::Hsm(subject) => subject.verified(),
+            Self::Tokens(subject) => subject.verified(),
+            Self::KeyRetirement(opened, ..) | Self::Shares(opened, ..) => opened,
         }
     }
 
@@ -75,43 +75,43 @@ impl DecodedRequest {
         match self {
             Self::Threshold(subject) => subject.record().threshold.t().into(),
             Self::Hsm(_) | Self::Tokens(_) => 1,
-            Self::KeyEnd(.., votes) | Self::Shares(.., votes) => *votes,
+            Self::KeyRetirement(.., votes) | Self::Shares(.., votes) => *votes,
         }
     }
 }
 
 /// Decodes a request that can require approval. A node without a share fetches the key's quorum certificate from
-/// `whom`.
+/// `peer`.
 ///
 /// # Errors
 /// As [`admit::subject`].
-pub async fn decode(node: &Arc<Node>, opened: Opened, whom: &NodeName) -> Result<DecodedRequest, Refusal> {
+pub async fn decode(node: &Arc<Node>, opened: VerifiedIntent, peer: &NodeName) -> Result<DecodedRequest, Refusal> {
     let name = opened.intent().key.clone();
     if ShareChange::ACTIONS.contains(&opened.intent().action) {
-        request::learn_key(node, &name).await;
-        let ask = node.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
+        request::fetch_key_record(node, &name).await;
+        let operation = node.with_key(&name, |key| ChangeShares::read(opened.intent(), key))?;
         let votes = u32::try_from(Quorum::of(node.bundle().roster()).votes()).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::Shares(Box::new(opened), Box::new(ask), votes));
+        return Ok(DecodedRequest::Shares(Box::new(opened), Box::new(operation), votes));
     }
-    if KeyEnd::of(opened.intent().action).is_some() {
+    if KeyRetirement::of(opened.intent().action).is_some() {
         if node.hsm_keys.get(&name).is_none() {
-            request::learn_key(node, &name).await;
+            request::fetch_key_record(node, &name).await;
         }
-        let ask = node.with_key(&name, |key| EndKey::read(opened.intent(), key))?;
-        let votes = u32::try_from(KeyEndCertificate::votes_needed(node.bundle().roster())).unwrap_or(u32::MAX);
-        return Ok(DecodedRequest::KeyEnd(Box::new(opened), ask, votes));
+        let operation = node.with_key(&name, |key| RetirementRequest::read(opened.intent(), key))?;
+        let votes = u32::try_from(RetirementCertificate::votes_needed(node.bundle().roster())).unwrap_or(u32::MAX);
+        return Ok(DecodedRequest::KeyRetirement(Box::new(opened), operation, votes));
     }
     if let Some(held) = node.hsm_keys.get(&name) {
         if held.is_domain() {
             if held.record.tenant != opened.intent().tenant {
                 return Err(Reason::DomainNotFound.into());
             }
-            return Ok(DecodedRequest::Tokens(Box::new(TokenSubject::read(opened)?)));
+            return Ok(DecodedRequest::Tokens(Box::new(TokenRequest::read(opened)?)));
         }
         let subject = hsm_sign::subject(opened, &held.record, held.state())?;
         return Ok(DecodedRequest::Hsm(Box::new(subject)));
     }
-    let held = request::known_key(node, whom, &name).await;
+    let held = request::get_or_fetch_key(node, peer, &name).await;
     let key = held.as_ref().map(|(record, state)| (&**record, *state));
     Ok(DecodedRequest::Threshold(Box::new(admit::subject(opened, key)?)))
 }
@@ -120,9 +120,9 @@ pub async fn decode(node: &Arc<Node>, opened: Opened, whom: &NodeName) -> Result
 ///
 /// # Errors
 /// `TAMPERED` when a stored row cannot be decoded; as [`decode`].
-pub async fn decode_row(node: &Arc<Node>, row: &WaitingRow) -> Result<DecodedRequest, Refusal> {
+pub async fn decode_row(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<DecodedRequest, Refusal> {
     let envelope = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
-    let opened = request::content::open_with_content(node, envelope, &Origin::Peer(row.owner.clone())).await?;
+    let opened = request::content::verify_with_content(node, envelope, &Origin::Peer(row.owner.clone())).await?;
     decode(node, opened, &row.owner).await
 }
 
@@ -140,8 +140,8 @@ pub fn stored_approvals(node: &Node, tenant: &Tenant, request: RequestId) -> Res
 /// As `decide`; `REJECTED`, `CANCELLED`.
 pub async fn decide_with_approvals<T>(
     node: &Arc<Node>,
-    opened: &Opened,
-    mut decide: impl FnMut(Opened) -> Result<T, Refusal>,
+    opened: &VerifiedIntent,
+    mut decide: impl FnMut(VerifiedIntent) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     cancel::check_not_cancelled(node, &opened.intent().tenant, opened.intent().request_id)?;
     let missing = match decide(opened.clone()) {
@@ -154,14 +154,14 @@ pub async fn decide_with_approvals<T>(
     if rows.is_empty() {
         return Err(missing);
     }
-    let read = decode(node, opened.clone(), node.name()).await?;
-    decide(opened.clone().with_approvals(read.question().valid_approvals(&node.bundle(), &rows, now())))
+    let decoded = decode(node, opened.clone(), node.name()).await?;
+    decide(opened.clone().with_approvals(decoded.policy_query().valid_approvals(&node.bundle(), &rows, now())))
 }
 
 /// Logs why this node does not sign a client's request. A request that lacks approvals becomes pending.
-pub async fn wait_or_refuse(node: &Arc<Node>, opened: &Opened, origin: Origin, refusal: Refusal) -> Refusal {
+pub async fn queue_or_refuse(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, refusal: Refusal) -> Refusal {
     match refusal.reason {
-        Reason::ApprovalsRequired => wait(node, opened, origin, refusal).await,
+        Reason::ApprovalsRequired => queue_for_approval(node, opened, origin, refusal).await,
         _ => decisions::log_refusal(node, opened, origin, refusal).await,
     }
 }
@@ -176,10 +176,10 @@ pub fn check_open(node: &Node, tenant: &Tenant, request: RequestId, rows: &[Appr
 }
 
 /// Stores a client's request as pending approval and announces it to every node. Returns the error for the client.
-async fn wait(node: &Arc<Node>, opened: &Opened, origin: Origin, missing: Refusal) -> Refusal {
-    match begin(node, opened, origin.clone(), &missing).await {
+async fn queue_for_approval(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, missing: Refusal) -> Refusal {
+    match start_pending(node, opened, origin.clone(), &missing).await {
         Ok(name) => {
-            gossip::tell_all(node, &name).await;
+            gossip::announce_to_all(node, &name).await;
             missing
         }
         Err(refusal) if refusal.reason == Reason::Overloaded => {
@@ -189,65 +189,65 @@ async fn wait(node: &Arc<Node>, opened: &Opened, origin: Origin, missing: Refusa
     }
 }
 
-async fn begin(node: &Arc<Node>, opened: &Opened, origin: Origin, missing: &Refusal) -> Result<RequestName, Refusal> {
-    let read = decode(node, opened.clone(), node.name()).await?;
-    let _learning = node.approvals.learning().await;
-    let waits = store_waiting(node, &read, origin, node.name(), missing).await?;
+async fn start_pending(node: &Arc<Node>, opened: &VerifiedIntent, origin: Origin, missing: &Refusal) -> Result<RequestName, Refusal> {
+    let decoded = decode(node, opened.clone(), node.name()).await?;
+    let _learning = node.approvals.write_lock().await;
+    let is_new = store_pending(node, &decoded, origin, node.name(), missing).await?;
     let intent = opened.intent();
     let name = (intent.tenant.clone(), intent.request_id);
-    if waits {
-        node.approvals.changed(&name);
+    if is_new {
+        node.approvals.mark_changed(&name);
     }
     Ok(name)
 }
 
 /// Stores a request as pending, unless it already is under the active bundle. Returns whether it was newly stored. The
-/// caller must hold the guard of [`learning`](crate::node::approvals::Approvals::learning).
-async fn store_waiting(
+/// caller must hold the guard of [`write_lock`](crate::node::approvals::Approvals::learning).
+async fn store_pending(
     node: &Arc<Node>,
-    read: &DecodedRequest,
+    decoded: &DecodedRequest,
     origin: Origin,
     owner: &NodeName,
     missing: &Refusal,
 ) -> Result<bool, Refusal> {
-    let (opened, intent) = (read.opened(), read.opened().intent());
-    let known = waiting(node, &intent.tenant, intent.request_id)?;
-    let news = known.is_none_or(|row| row.bundle != node.bundle().digest());
-    let step = if news {
-        let all = node.store.all_waiting()?;
-        let tenants = tenants::of(node.bundle().roster());
-        if !tenants::may_take(WAITING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
+    let (opened, intent) = (decoded.opened(), decoded.opened().intent());
+    let stored = pending_row(node, &intent.tenant, intent.request_id)?;
+    let is_new = stored.is_none_or(|row| row.bundle != node.bundle().digest());
+    let batch = if is_new {
+        let all = node.store.pending_approvals()?;
+        let tenants = tenants::in_roster(node.bundle().roster());
+        if !tenants::may_take(PENDING_MAX, all.iter().map(|row| &row.tenant), &intent.tenant, &tenants) {
             let detail = format!(
-                "this node allows {WAITING_MAX} requests pending approval, and this tenant has used up its quota"
+                "this node allows {PENDING_MAX} requests pending approval, and this tenant has used up its quota"
             );
             return Err(Refusal::new(Reason::Overloaded).with("detail", detail));
         }
-        read.question().wait(&node.bundle(), owner, &node.boot, now())
+        decoded.policy_query().pending_batch(&node.bundle(), owner, &node.boot, now())
     } else {
-        Step::default()
+        WriteBatch::default()
     };
-    decisions::log_waiting(node, opened, origin, missing, step).await?;
-    Ok(news)
+    decisions::log_pending(node, opened, origin, missing, batch).await?;
+    Ok(is_new)
 }
 
 /// Whether this node knows a request through the approval workflow: it is pending, has approvals, or was cancelled.
 pub fn is_known(node: &Node, row: &RequestRow) -> bool {
-    let (tenant, request) = (&row.claim.tenant, row.claim.request);
-    let waits = waiting(node, tenant, request).is_ok_and(|row| row.is_some());
+    let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
+    let is_pending = pending_row(node, tenant, request).is_ok_and(|row| row.is_some());
     let has_approvals = || stored_approvals(node, tenant, request).is_ok_and(|rows| !rows.is_empty());
-    waits || has_approvals() || cancel::check_not_cancelled(node, tenant, request).is_err()
+    is_pending || has_approvals() || cancel::check_not_cancelled(node, tenant, request).is_err()
 }
 
 /// The stored row of a request, if it is pending approval here.
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Option<WaitingRow>, Refusal> {
-    Ok(node.store.waiting(tenant, &request)?)
+pub fn pending_row(node: &Node, tenant: &Tenant, request: RequestId) -> Result<Option<PendingApprovalRow>, Refusal> {
+    Ok(node.store.pending_approval(tenant, &request)?)
 }
 
 /// Whether a pending request has expired. It stays in the store a little longer, for nodes whose clocks are behind.
-fn is_past(row: &WaitingRow, now: UnixMillis) -> bool {
+fn is_expired(row: &PendingApprovalRow, now: UnixMillis) -> bool {
     now >= row.expires_at
 }
 
@@ -255,15 +255,15 @@ fn is_past(row: &WaitingRow, now: UnixMillis) -> bool {
 ///
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `REJECTED`, `CANCELLED`, `EXPIRED`, `NOT_WAITING`.
-pub fn find_waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<WaitingRow, Refusal> {
+pub fn find_pending(node: &Node, tenant: &Tenant, request: RequestId) -> Result<PendingApprovalRow, Refusal> {
     cancel::check_not_cancelled(node, tenant, request)?;
-    if let Some(row) = waiting(node, tenant, request)? {
-        return if is_past(&row, now()) { Err(Reason::Expired.into()) } else { Ok(row) };
+    if let Some(row) = pending_row(node, tenant, request)? {
+        return if is_expired(&row, now()) { Err(Reason::Expired.into()) } else { Ok(row) };
     }
     let row = node.store.request(tenant, &request)?.ok_or(Reason::RequestNotFound)?;
     check_not_rejected(&stored_approvals(node, tenant, request)?)?;
     Err(match row.state {
-        RequestState::Refused(word) if word == Reason::Expired.as_str() => Reason::Expired.into(),
+        RequestState::Refused(reason) if reason == Reason::Expired.as_str() => Reason::Expired.into(),
         RequestState::Received | RequestState::Refused(_) | RequestState::Completed(_) => Reason::NotWaiting.into(),
     })
 }
@@ -273,19 +273,19 @@ pub fn find_waiting(node: &Node, tenant: &Tenant, request: RequestId) -> Result<
 ///
 /// # Errors
 /// A [`Refusal`] that says why the approval or rejection is invalid.
-pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Result<WaitingRow, Refusal> {
+pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Result<PendingApprovalRow, Refusal> {
     let malformed = |_| Refusal::new(Reason::Malformed).with("field", "approval");
     let (claimed_tenant, request) = Approval::claimed_request(&envelope).map_err(malformed)?;
     tracing::Span::current().record("request", request.to_string());
     if claimed_tenant != *tenant {
         return Err(Reason::Acl.into());
     }
-    let row = find_waiting(node, tenant, request)?;
+    let row = find_pending(node, tenant, request)?;
     let name = (tenant.clone(), request);
-    match learn_approval(node, &row, &envelope).await {
+    match accept_approval(node, &row, &envelope).await {
         Ok(true) => {
-            node.approvals.changed(&name);
-            gossip::tell_all(node, &name).await;
+            node.approvals.mark_changed(&name);
+            gossip::announce_to_all(node, &name).await;
         }
         Ok(false) => {}
         Err(refusal) => return Err(log_refused(node, request, refusal).await),
@@ -294,37 +294,37 @@ pub async fn submit(node: &Arc<Node>, tenant: &Tenant, envelope: Envelope) -> Re
 }
 
 /// Verifies and stores a signed approval or rejection, unless this node already has it. Returns whether it is new.
-async fn learn_approval(node: &Arc<Node>, row: &WaitingRow, envelope: &Envelope) -> Result<bool, Refusal> {
-    let has_it = |known: &[ApprovalRow]| known.iter().filter_map(envelope_of).any(|e| e == *envelope);
+async fn accept_approval(node: &Arc<Node>, row: &PendingApprovalRow, envelope: &Envelope) -> Result<bool, Refusal> {
+    let is_duplicate = |stored: &[ApprovalRow]| stored.iter().filter_map(envelope_of).any(|e| e == *envelope);
     // Check for a duplicate before decoding too. Every peer announces every approval, and the request may be large.
-    if has_it(&stored_approvals(node, &row.tenant, row.request)?) {
+    if is_duplicate(&stored_approvals(node, &row.tenant, row.request)?) {
         return Ok(false);
     }
-    let learn = async {
-        let read = decode_row(node, row).await?;
-        let _learning = node.approvals.learning().await;
-        let known = stored_approvals(node, &row.tenant, row.request)?;
-        if has_it(&known) {
+    let accept = async {
+        let decoded = decode_row(node, row).await?;
+        let _learning = node.approvals.write_lock().await;
+        let stored = stored_approvals(node, &row.tenant, row.request)?;
+        if is_duplicate(&stored) {
             return Ok(false);
         }
-        let approval = read.question().check(&node.bundle(), envelope, &known, now())?;
-        commit(node, statement_step(&approval, envelope, &node.boot, now())).await?;
-        tracing::info!(person = %approval.person, verdict = ?approval.verdict, "an approver's decision was recorded");
+        let approval = decoded.policy_query().check(&node.bundle(), envelope, &stored, now())?;
+        commit(node, verdict_batch(&approval, envelope, &node.boot, now())).await?;
+        tracing::info!(person = %approval.approver, verdict = ?approval.verdict, "an approver's decision was recorded");
         Ok(true)
     };
-    request::aside_for_row(node, row, learn).await
+    request::offload_for_row(node, row, accept).await
 }
 
 /// Logs why an approval or rejection was not accepted.
 async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> Refusal {
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "an approval was refused");
-    let what = What::SessionFailed {
+    let body = EventBody::SessionFailed {
         request_id: Some(request),
-        what: refusal.reason.as_str().into(),
+        reason: refusal.reason.as_str().into(),
         culprit: None,
         missing: Vec::new(),
     };
-    match commit(node, Step { writes: Vec::new(), leaves: vec![node.leaf(what)] }).await {
+    match commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(body)] }).await {
         Ok(_) => refusal,
         Err(storage) => storage,
     }
@@ -335,12 +335,12 @@ async fn log_refused(node: &Arc<Node>, request: RequestId, refusal: Refusal) -> 
 ///
 /// # Errors
 /// `REJECTED`; `STORAGE`.
-pub async fn store_approvals(node: &Arc<Node>, opened: &Opened, approvals: &[Envelope]) -> Result<(), Refusal> {
+pub async fn store_approvals(node: &Arc<Node>, opened: &VerifiedIntent, approvals: &[Envelope]) -> Result<(), Refusal> {
     if approvals.is_empty() {
         return Ok(());
     }
     let intent = opened.intent();
     let rows = stored_approvals(node, &intent.tenant, intent.request_id)?;
-    let step = new_approvals_step(approvals, &rows, &node.boot, now())?;
-    if step.writes.is_empty() { Ok(()) } else { commit(node, step).await }
+    let batch = new_approvals_batch(approvals, &rows, &node.boot, now())?;
+    if batch.writes.is_empty() { Ok(()) } else { commit(node, batch).await }
 }

@@ -7,16 +7,16 @@ pub mod status;
 
 use crate::disk::commit;
 use crate::disk::failpoint::{Failpoint, Moment};
-use crate::node::backups::{Stored, Target};
+use crate::node::backups::{StoredBackup, BackupTarget};
 use crate::node::{Node, fresh_rng, now};
 use crate::timings::{Task, timings};
 use anyhow::Context as _;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::What;
+use tally_audit::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::BareShare;
 use tally_recovery::{Backup, Draft, Kind, share};
@@ -24,14 +24,14 @@ use tokio::time::Instant;
 
 /// Timeout for the backup directory. A file normally takes milliseconds, but a network file system can hang
 /// indefinitely.
-const MEDIUM_MAX: Duration = Duration::from_secs(30);
+const BACKUP_DIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Encrypts a draft to the recovery key, writes it to the backup directory and reads it back.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; the node's own log has the cause.
-pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<Stored, Refusal> {
-    on_medium(node, |node, target| write(node, target, draft)).await.map_err(|error| {
+pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<StoredBackup, Refusal> {
+    with_backup_dir(node, |node, target| write(node, target, draft)).await.map_err(|error| {
         tracing::error!(error = format!("{error:#}"), "cannot write a backup");
         Refusal::new(Reason::BackupFailed).with("node", node.name().as_str())
     })
@@ -40,43 +40,43 @@ pub async fn store(node: &Arc<Node>, draft: Draft) -> Result<Stored, Refusal> {
 /// Destroys a file that a newer one has replaced.
 ///
 /// # Errors
-/// As [`on_medium`].
+/// As [`with_backup_dir`].
 pub async fn discard(node: &Arc<Node>, file: String) -> anyhow::Result<()> {
-    on_medium(node, move |node, target| Ok(target.medium.discard(&file).map(|()| scan::note(node, &file, None))?)).await
+    with_backup_dir(node, move |node, target| Ok(target.backup_dir.discard(&file).map(|()| scan::record_file(node, &file, None))?)).await
 }
 
 /// Runs the blocking `work` while no other task of this node uses the backup directory.
 ///
 /// # Errors
 /// Those of `work`; when no backup directory is configured, or it times out.
-pub async fn on_medium<T: Send + 'static>(
+pub async fn with_backup_dir<T: Send + 'static>(
     node: &Arc<Node>,
-    work: impl FnOnce(&Node, &Target) -> anyhow::Result<T> + Send + 'static,
+    work: impl FnOnce(&Node, &BackupTarget) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let (target, node) = (
         node.backups.target().context("the node has no [recovery] section in its configuration")?.clone(),
         node.clone(),
     );
     let done = async {
-        let busy = node.backups.busy.clone().lock_owned().await;
+        let busy = node.backups.io_lock.clone().lock_owned().await;
         tokio::task::spawn_blocking(move || {
             let _busy = busy;
             work(&node, &target)
         })
         .await?
     };
-    tokio::time::timeout(MEDIUM_MAX, done).await?
+    tokio::time::timeout(BACKUP_DIR_TIMEOUT, done).await?
 }
 
-fn write(node: &Node, target: &Target, draft: Draft) -> anyhow::Result<Stored> {
+fn write(node: &Node, target: &BackupTarget, draft: Draft) -> anyhow::Result<StoredBackup> {
     scan::prepare(node, target)?;
     let backup = Backup::seal(draft, &target.key, now(), &mut fresh_rng())?;
     let failpoints = [Failpoint::BACKUP, Failpoint::of_backup(backup.label.kind)];
-    failpoints.iter().for_each(|point| point.pass(Moment::Before));
-    target.medium.write(&backup)?;
-    failpoints.iter().for_each(|point| point.pass(Moment::After));
-    let stored = Stored::of(backup.file_name(), &backup);
-    scan::note(node, &stored.file, Some((target.medium.stamp(&stored.file), Ok(stored.clone()))));
+    failpoints.iter().for_each(|point| point.crash_if_set(Moment::Before));
+    target.backup_dir.write(&backup)?;
+    failpoints.iter().for_each(|point| point.crash_if_set(Moment::After));
+    let stored = StoredBackup::of(backup.file_name(), &backup);
+    scan::record_file(node, &stored.file, Some((target.backup_dir.stamp(&stored.file), Ok(stored.clone()))));
     Ok(stored)
 }
 
@@ -90,9 +90,9 @@ pub async fn share(node: &Arc<Node>, record: &KeyRecord, share: &BareShare) -> R
     if node.backups.target().is_none() {
         return Ok(());
     }
-    let Stored { digest, recovery_key, .. } = store(node, share::draft(record, node.name(), share.scalar())).await?;
-    let what = What::BackedUp { key: record.name.clone(), epoch: record.epoch, file: digest, recovery_key };
-    commit(node, Step { writes: Vec::new(), leaves: vec![node.leaf(what)] }).await
+    let StoredBackup { digest, recovery_key, .. } = store(node, share::draft(record, node.name(), share.scalar())).await?;
+    let body = EventBody::BackedUp { key: record.name.clone(), epoch: record.epoch, file: digest, recovery_key };
+    commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![node.log_entry(body)] }).await
 }
 
 /// Writes missing backups until the runtime stops. This covers keys older than the recovery key, quorum certificates,
@@ -108,41 +108,41 @@ pub async fn maintain(node: Arc<Node>) {
             }
             for held in node.keys.all().into_iter().filter(|held| held.state == KeyState::Active) {
                 let name = &held.record.name;
-                if retry || !node.backups.known().failed.contains_key(name) || has(&node, Kind::Share, &held.record) {
-                    match complete(&node, &held.record).await {
-                        Ok(()) => node.backups.known().failed.remove(name),
-                        Err(refusal) => node.backups.known().failed.insert(name.clone(), refusal.to_string()),
+                if retry || !node.backups.inventory().failed.contains_key(name) || has_backup(&node, Kind::Share, &held.record) {
+                    match write_missing(&node, &held.record).await {
+                        Ok(()) => node.backups.inventory().failed.remove(name),
+                        Err(refusal) => node.backups.inventory().failed.insert(name.clone(), refusal.to_string()),
                     };
                 }
             }
         }
-        node.metrics.round_done(Task::Backup);
+        node.metrics.count_round(Task::Backup);
         tokio::time::sleep(timings().backup).await;
     }
 }
 
-fn has(node: &Node, kind: Kind, record: &KeyRecord) -> bool {
+fn has_backup(node: &Node, kind: Kind, record: &KeyRecord) -> bool {
     node.backups.find(&share::label(kind, record, node.name())).is_some()
 }
 
 /// Writes the missing backups of one key. A node without a share also writes the quorum certificate, which shows that
 /// its earlier backups are from an older epoch.
-async fn complete(node: &Arc<Node>, record: &KeyRecord) -> Result<(), Refusal> {
+async fn write_missing(node: &Arc<Node>, record: &KeyRecord) -> Result<(), Refusal> {
     let certify = |kind, bytes: Vec<u8>| store(node, share::certificate_draft(kind, record, node.name(), &bytes));
-    if let Some(ended) = node.key_ends.get(&record.name) {
-        if !has(node, Kind::End, record) {
-            certify(Kind::End, ended.certificate.encode_to_vec()).await?;
+    if let Some(retirement) = node.retirements.get(&record.name) {
+        if !has_backup(node, Kind::Retirement, record) {
+            certify(Kind::Retirement, retirement.certificate.encode_to_vec()).await?;
         }
         return Ok(());
     }
-    if !has(node, Kind::Certificate, record) {
+    if !has_backup(node, Kind::Certificate, record) {
         // The key may have moved on to its next epoch meanwhile.
         let row = node.store.key(&record.name)?.filter(|row| row.record == record.to_bytes());
         let Some(certificate) = row.and_then(|row| row.certificate) else { return Ok(()) };
         certify(Kind::Certificate, certificate).await?;
     }
-    if record.party(node.name()).is_some() && !has(node, Kind::Share, record) {
-        let bare = node.keys.bare(record, node.name(), &*node.store, &*node.hsm).await?;
+    if record.party(node.name()).is_some() && !has_backup(node, Kind::Share, record) {
+        let bare = node.keys.unseal_bare(record, node.name(), &*node.store, &*node.hsm).await?;
         share(node, record, &bare).await?;
     }
     Ok(())

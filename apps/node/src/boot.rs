@@ -16,9 +16,9 @@ mod token;
 
 pub use at_rest::{accept_restore, lift_ban};
 pub use bundle_dir::load_bundle;
-pub use check::faults;
+pub use check::check_config;
 pub use serve::run;
-pub use store::must_start_again;
+pub use store::needs_restart;
 pub use token::init_identity;
 
 use crate::config::Config;
@@ -38,26 +38,26 @@ use crate::node::checks::Checks;
 use crate::node::contents::Contents;
 use crate::node::fences::Fences;
 use crate::node::freezes::Freezes;
-use crate::node::home_backups::HomeBackups;
+use crate::node::home_backups::HsmBackups;
 use crate::node::hsm_keys::HsmKeys;
 use crate::node::keks::Keks;
-use crate::node::key_ends::KeyEnds;
+use crate::node::key_ends::KeyRetirements;
 use crate::node::keys::Keys;
 use crate::node::last_signed::LastSigned;
 use crate::node::last_written::LastWritten;
-use crate::node::learning::Learning;
-use crate::node::lines::Lines;
-use crate::node::named_lines::NamedLines;
+use crate::node::learning::StateSyncStatus;
+use crate::node::lines::BucketCache;
+use crate::node::named_lines::NamedBuckets;
 use crate::node::reload::LastReload;
 use crate::node::replicas::Replication;
 use crate::node::shares::Shares;
 use crate::node::sinks::Sinks;
 use crate::node::{Node, fresh_rng, now};
 use crate::sign;
-use crate::watch::metrics::{Metrics, token::Metered};
-use first_bundle::First;
-use log_check::Unread;
-use store::Writable;
+use crate::watch::metrics::{Metrics, token::MeteredHsm};
+use first_bundle::StartupBundle;
+use log_check::UnverifiedLog;
+use store::WritableStore;
 
 use crate::node::logged_decisions::LoggedDecisions;
 use crate::node::vaults::Vaults;
@@ -66,15 +66,15 @@ use prost::Message as _;
 use rand::Rng as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use tally_audit::event::{BundleEvent, What};
+use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::ports::hsm::Hsm;
-use tally_domain::ports::store::{Step, Store, Write};
+use tally_domain::ports::store::{WriteBatch, Store, Write};
 use tally_domain::restored::Start;
 use tally_domain::{Incarnation, NodeName};
 use tally_policy::Bundle;
 use tally_replica::Replica;
-use tally_signer::boot::{BootIdentity, Uncertified};
-use tally_signer::fence::Kept;
+use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
+use tally_signer::fence::PeerRecord;
 use tally_signer::hand_over;
 use tally_signer::presign::Pool;
 use tally_store::SqliteStore;
@@ -84,18 +84,18 @@ use tally_store::SqliteStore;
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Arc<Node>, Tls, Unread)> {
+pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Result<(Arc<Node>, Tls, UnverifiedLog)> {
     let backups = Backups::new(&config)?;
     let writable = match owned {
         Some(owned) => owned,
-        None => Writable::open(&config).await?,
+        None => WritableStore::open(&config).await?,
     };
     let store = writable.store.clone();
-    let First { bundle, begin } = first_bundle::find(&config, &*store)?;
+    let StartupBundle { bundle, begin } = first_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
     let roster = Arc::new(bundle.roster().clone());
-    let own = first_bundle::own(&config, &bundle)?.clone();
-    first_bundle::same_cluster(&config, &bundle)?;
+    let own = first_bundle::own_roster_node(&config, &bundle)?.clone();
+    first_bundle::check_cluster(&config, &bundle)?;
     let tls = Tls::load(&config.tls)?;
     if !own.has_tls_key(&tls.spki_sha256()?) {
         bail!(
@@ -111,40 +111,40 @@ pub async fn boot(config: Config, owned: Option<Writable>) -> anyhow::Result<(Ar
         tracing::error!(fault = format!("{fault:#}"), "peers and clients will refuse this node");
     }
     let metrics = Arc::new(Metrics::default());
-    let hsm: Arc<dyn Hsm> = Arc::new(Metered::new(writable.token(&config)?, metrics.clone()));
+    let hsm: Arc<dyn Hsm> = Arc::new(MeteredHsm::new(writable.connect_hsm(&config)?, metrics.clone()));
     if hsm.identity() != own.identity {
         bail!("the identity key in the HSM is not the one that the roster names for `{}`", config.name);
     }
-    let unread = log_check::begin(&*store, &config, &hsm.identity())?;
-    let (boot, earlier_starts) = incarnate(&config, &*store, &*hsm, &bundle, begin).await?;
+    let unverified = log_check::verify_tail(&*store, &config, &hsm.identity())?;
+    let (boot, earlier_starts) = start_incarnation(&config, &*store, &*hsm, &bundle, begin).await?;
     sign::pending_checks::count_interrupted(&*store, &boot).await?;
     let peers = Peers::new(&config.name, &roster, &tls)?;
-    let owner = |ownership| Replication::Owner { ownership, steps_of_followers: 0.into() };
-    let replication = writable.ownership.map_or(Replication::Alone, owner);
+    let owner = |ownership| Replication::Owner { ownership, follower_batches: 0.into() };
+    let replication = writable.ownership.map_or(Replication::Standalone, owner);
     let parts =
-        Parts { store, replication, hsm, tls: tls.clone(), bundle, boot, earlier_starts, peers, backups, metrics };
+        NodeParts { store, replication, hsm, tls: tls.clone(), bundle, boot, earlier_starts, peers, backups, metrics };
     let node = load(config, parts)?;
     checkpoint::note(&node).await.context("cannot sign a checkpoint of the audit log")?;
     node.peers.load_fences(&*node.store).context("cannot read the stored fencing state of peers")?;
-    Ok((Arc::new(node), tls, unread))
+    Ok((Arc::new(node), tls, unverified))
 }
 
 /// Builds the node state for a follower replica. It has no peers. Its boot key is uncertified, and serves only to label
 /// audit log entries with the owner's incarnation.
-fn follower(
+fn build_follower(
     config: Config,
     replica: &Replica,
     (hsm, tls): (&Arc<dyn Hsm>, &Tls),
     bundle: Arc<Bundle>,
     (owner, revision): (Arc<OwnerLink>, u64),
 ) -> anyhow::Result<Node> {
-    let parts = Parts {
+    let parts = NodeParts {
         store: replica.store.clone(),
         replication: Replication::Follower { owner, revision },
         hsm: hsm.clone(),
         tls: tls.clone(),
         bundle,
-        boot: uncertified(&config, replica.store.incarnation()?).certified(String::new(), Vec::new()),
+        boot: uncertified(&config, replica.store.incarnation()?).certify(String::new(), Vec::new()),
         earlier_starts: Vec::new(),
         peers: Peers::default(),
         backups: Backups::new(&config)?,
@@ -154,7 +154,7 @@ fn follower(
 }
 
 /// The parts of a node that are not loaded from its store.
-struct Parts {
+struct NodeParts {
     store: Arc<SqliteStore>,
     replication: Replication,
     hsm: Arc<dyn Hsm>,
@@ -168,22 +168,22 @@ struct Parts {
 }
 
 /// Loads the node's in-memory state from the store.
-fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
-    let Parts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
+fn load(config: Config, parts: NodeParts) -> anyhow::Result<Node> {
+    let NodeParts { store, replication, hsm, tls, bundle, boot, earlier_starts, peers, backups, metrics } = parts;
     let (vaults, sinks) = (Vaults::new(store.clone()), Sinks::new(store.clone()));
     let (keys, bans) = (Keys::load(&*store)?, Bans::load(&*store)?);
     let checks = Checks::load(&*store, &keys)?;
     let hsm_keys = HsmKeys::load(&*store)?;
     let keks = Keks::load(&*store)?;
-    let (freezes, key_ends) = (Freezes::load(&*store)?, KeyEnds::load(&*store)?);
+    let (freezes, retirements) = (Freezes::load(&*store)?, KeyRetirements::load(&*store)?);
     let last_signed = LastSigned::load(&*store).context("cannot read the end of the audit log")?;
     let fences = Fences::load(&*store, &config.name, bundle.roster())
         .context("cannot read the stored audit log positions that peers have signed")?;
     let recovering = AtomicBool::new(!fences.may_resume());
     Ok(Node {
-        pool: Arc::new(Pool::new(config.name.clone(), config.signing.presignatures.into())),
+        presignatures: Arc::new(Pool::new(config.name.clone(), config.signing.presignatures.into())),
         config,
-        learning: Learning::load(&*store)?,
+        state_sync: StateSyncStatus::load(&*store)?,
         bundles: Bundles::new(bundle),
         boot: Arc::new(boot),
         store,
@@ -200,9 +200,9 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
         vaults,
         sinks,
         activity: Default::default(),
-        home_backups: HomeBackups::default(),
+        hsm_backups: HsmBackups::default(),
         freezes,
-        key_ends,
+        retirements,
         approvals: Approvals::default(),
         tls,
         connections: Connections::new(metrics.clone()),
@@ -214,10 +214,10 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
         sessions: Arc::default(),
         contents: Contents::default(),
         inflight: Arc::default(),
-        room_search: tokio::sync::Mutex::default(),
+        budget_search: tokio::sync::Mutex::default(),
         holds: Arc::default(),
-        lines: Lines::default(),
-        named_lines: NamedLines::default(),
+        buckets: BucketCache::default(),
+        named_buckets: NamedBuckets::default(),
         logged_decisions: LoggedDecisions::default(),
         checkpoints: Checkpoints::default(),
         load: Arc::new(Load::new(metrics.clone())),
@@ -229,21 +229,21 @@ fn load(config: Config, parts: Parts) -> anyhow::Result<Node> {
     })
 }
 
-fn uncertified(config: &Config, incarnation: Incarnation) -> Uncertified {
+fn uncertified(config: &Config, incarnation: Incarnation) -> UncertifiedBootKey {
     let mut seed = [0; 32];
     fresh_rng().fill_bytes(&mut seed);
-    Uncertified::new(config.cluster.clone(), config.name.clone(), incarnation, &seed)
+    UncertifiedBootKey::new(config.cluster.clone(), config.name.clone(), incarnation, &seed)
 }
 
 /// The stored boot history and signed messages of a node.
-fn kept(store: &dyn Store, node: &NodeName) -> anyhow::Result<Kept> {
-    let kept = store.peer_kept(node)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
-    kept.with_context(|| format!("cannot decode the stored record of {node}: the store is damaged"))
+fn peer_record(store: &dyn Store, node: &NodeName) -> anyhow::Result<PeerRecord> {
+    let record = store.peer_state(node)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
+    record.with_context(|| format!("cannot decode the stored record of {node}: the store is damaged"))
 }
 
 /// Starts this node's next incarnation, with a fresh boot key certified by its identity key. Also returns the most
 /// recent earlier starts. `begin` goes into the same write batch.
-async fn incarnate(
+async fn start_incarnation(
     config: &Config,
     store: &dyn Store,
     hsm: &dyn Hsm,
@@ -256,26 +256,26 @@ async fn incarnate(
         .sign_identity(uncertified.to_sign())
         .await
         .context("the HSM cannot sign with this node's identity key")?;
-    let boot = uncertified.certified(hsm.identity().to_string(), signature);
-    let leaf = boot.leaf(
+    let boot = uncertified.certify(hsm.identity().to_string(), signature);
+    let entry = boot.log_entry(
         now(),
-        What::Boot {
+        EventBody::Boot {
             boot_cert: boot.cert().clone(),
             bundle: bundle.digest(),
             version: env!("CARGO_PKG_VERSION").into(),
         },
     );
-    let mut own = kept(store, &config.name)?;
+    let mut own = peer_record(store, &config.name)?;
     let earlier = own.starts();
-    own.keep_start(boot.start());
-    let own = Write::PeerKept { node: config.name.clone(), kept: own.encode_to_vec() };
-    let (mut writes, mut leaves) = (vec![Write::Incarnation(incarnation), own], vec![leaf]);
+    own.record_start(boot.start());
+    let own = Write::PeerState { node: config.name.clone(), state: own.encode_to_vec() };
+    let (mut writes, mut entries) = (vec![Write::Incarnation(incarnation), own], vec![entry]);
     writes.extend(hand_over::begin(bundle.roster(), &config.name));
     if let Some((begin, envelope)) = begin {
         writes.push(begin);
-        let began = |envelope| boot.leaf(now(), What::Bundle(BundleEvent::Began { envelope }));
-        leaves.extend(envelope.map(began));
+        let first_bundle_entry = |envelope| boot.log_entry(now(), EventBody::Bundle(BundleEvent::Pinned { envelope }));
+        entries.extend(envelope.map(first_bundle_entry));
     }
-    disk::commit_at_rest(store, Step { writes, leaves }).await?;
+    disk::commit_direct(store, WriteBatch { writes, log_entries: entries }).await?;
     Ok((boot, earlier))
 }

@@ -31,7 +31,7 @@ pub enum BundleState {
     /// The bundle was active, and another has replaced it.
     Replaced,
     /// The bundle is time-locked, so nodes may not vote for it yet.
-    Waiting,
+    TimeLocked,
     /// No time lock remains, so this node may vote for the bundle.
     Ready,
     /// A node has vetoed it.
@@ -56,7 +56,7 @@ impl BundleState {
         match self {
             Self::Active => "active",
             Self::Replaced => "replaced",
-            Self::Waiting => "waiting",
+            Self::TimeLocked => "waiting",
             Self::Ready => "ready",
             Self::Vetoed => "vetoed",
             Self::Overtaken => "overtaken",
@@ -65,7 +65,7 @@ impl BundleState {
 
     /// Whether it can still become the active one, or be vetoed.
     pub fn is_open(self) -> bool {
-        matches!(self, Self::Waiting | Self::Ready)
+        matches!(self, Self::TimeLocked | Self::Ready)
     }
 }
 
@@ -98,7 +98,7 @@ fn state_of(node: &Node, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -
     let is_being_activated = row.activated.is_some() && row.bundle.version > active.version();
     // A stolen machine must not veto its own removal. A membership change is the only kind that is neither restrictive
     // nor time-locked. The vote checks that it removes this particular machine.
-    let changes_nodes = !row.tightens && row.due == row.first_seen;
+    let changes_nodes = !row.restrictive && row.due == row.first_seen;
     let counts = |veto: &VetoRow| !changes_nodes || consents::check_gone(node, active.roster(), &veto.by).is_err();
     if row.bundle.digest == active.digest() || is_being_activated {
         BundleState::Active
@@ -109,7 +109,7 @@ fn state_of(node: &Node, row: &BundleRow, vetoes: &[VetoRow], active: &Bundle) -
     } else if row.previous != Some(active.digest()) {
         BundleState::Overtaken
     } else if now() < row.due {
-        BundleState::Waiting
+        BundleState::TimeLocked
     } else {
         BundleState::Ready
     }
@@ -145,13 +145,13 @@ pub fn bytes(node: &Node, digest: &Digest) -> Result<Vec<u8>, Refusal> {
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn reopened(node: &Node, digest: &Digest) -> Result<Arc<Bundle>, Refusal> {
+pub fn load_stored(node: &Node, digest: &Digest) -> Result<Arc<Bundle>, Refusal> {
     let active = node.bundle();
     let bytes = bytes(node, digest)?;
-    if let Some(known) = node.bundles.follower(Digest::of(&bytes)) {
+    if let Some(known) = node.bundles.successor(Digest::of(&bytes)) {
         return Ok(known);
     }
     let signed = SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)?;
-    let opened = signed.open(Trust::Reopened(*digest), now()).map_err(|_| Reason::Tampered)?;
+    let opened = signed.verify(Trust::Reopened(*digest), now()).map_err(|_| Reason::Tampered)?;
     if opened.header().cluster == active.header().cluster { Ok(Arc::new(opened)) } else { Err(Reason::Tampered.into()) }
 }

@@ -27,7 +27,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tally_domain::kek::{DESTROY_DELAY_MAX_MS, DESTROY_DELAY_MIN_MS};
-use tally_domain::time::parse_span;
+use tally_domain::time::parse_duration;
 use tally_domain::{ClusterId, NodeName};
 use tally_hsm_adapter::{PinSource, WORKERS_MAX};
 use tracing_subscriber::EnvFilter;
@@ -125,7 +125,7 @@ impl TryFrom<String> for DelayMin {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let ms = parse_span(&text).map(|seconds| u64::from(seconds) * 1_000).filter(|ms| *ms <= DESTROY_DELAY_MAX_MS);
+        let ms = parse_duration(&text).map(|seconds| u64::from(seconds) * 1_000).filter(|ms| *ms <= DESTROY_DELAY_MAX_MS);
         ms.map(|ms| Self { ms }).ok_or("`destroy_delay_min` must be a duration of at most 30 days, such as \"24h\" or \"7d\"")
     }
 }
@@ -211,7 +211,7 @@ impl TryFrom<String> for Timeout {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let seconds = parse_span(&text).filter(|seconds| (1..=60).contains(seconds));
+        let seconds = parse_duration(&text).filter(|seconds| (1..=60).contains(seconds));
         seconds
             .map(|s| Self(std::time::Duration::from_secs(s.into())))
             .ok_or("`timeout` under [hsm] must be from \"1s\" to \"60s\"")
@@ -264,7 +264,7 @@ impl Hsm {
     /// # Errors
     /// When there is not exactly one source.
     pub fn pin(&self) -> anyhow::Result<PinSource> {
-        one_pin("[hsm]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
+        pin_source("[hsm]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
     }
 
     fn check(&self) -> anyhow::Result<()> {
@@ -296,11 +296,11 @@ impl Standby {
     /// # Errors
     /// When there is not exactly one source.
     pub fn pin(&self) -> anyhow::Result<PinSource> {
-        one_pin("[hsm.standby]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
+        pin_source("[hsm.standby]", self.pin_file.as_ref(), self.pin_fd, self.pin_credential.as_ref())
     }
 }
 
-fn one_pin(
+fn pin_source(
     section: &str,
     file: Option<&PathBuf>,
     descriptor: Option<u32>,
@@ -383,7 +383,7 @@ impl Config {
         })?;
         let mut config = Self::parse(&text, file)?;
         if let Some(directory) = std::env::var_os("CREDENTIALS_DIRECTORY") {
-            credentials::take(&mut config, Path::new(&directory));
+            credentials::apply(&mut config, Path::new(&directory));
         }
         Ok(config)
     }
@@ -394,7 +394,7 @@ impl Config {
     /// When it is not TOML, or has unknown fields.
     pub fn parse(text: &str, file: &Path) -> anyhow::Result<Self> {
         let mut config: Self = toml::from_str(text)
-            .map_err(|error| fault::of(text, &error))
+            .map_err(|error| fault::describe(text, &error))
             .with_context(|| format!("the configuration {} is not valid", file.display()))?;
         let absolute = std::path::absolute(file).context("cannot determine the current directory")?;
         let base = absolute.parent().unwrap_or(Path::new("/"));
@@ -435,16 +435,16 @@ impl Config {
 
 /// Endings of files that may be missing when the node starts: a module writes its log later, and a missing
 /// configuration must be reported where it was expected.
-const FILE_ENDINGS: [&str; 11] = ["cfg", "conf", "db", "ini", "json", "log", "out", "sql", "toml", "txt", "xml"];
+const FILE_EXTENSIONS: [&str; 11] = ["cfg", "conf", "db", "ini", "json", "log", "out", "sql", "toml", "txt", "xml"];
 
 /// Whether the value of a module's environment variable is a path. `softhsm2.conf`, `standby/conf` and names of
 /// existing files beside the configuration are paths. The `1`, `Y` and `all` of nShield's settings are not, nor is a
 /// host's address or name, with or without a scheme.
 fn is_path(base: &Path, value: &Path) -> bool {
     let text = value.to_string_lossy();
-    let ends_as_file =
-        || value.extension().is_some_and(|e| FILE_ENDINGS.iter().any(|known| e.eq_ignore_ascii_case(known)));
-    !text.contains("://") && (text.contains('/') || ends_as_file() || base.join(value).exists())
+    let has_file_extension =
+        || value.extension().is_some_and(|e| FILE_EXTENSIONS.iter().any(|known| e.eq_ignore_ascii_case(known)));
+    !text.contains("://") && (text.contains('/') || has_file_extension() || base.join(value).exists())
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ mod waiting;
 pub use listen::{check, serve};
 
 use crate::node::Node;
-use answer::{Answer, Fault, read};
+use answer::{ApiResult, ApiError, parse_body};
 use serde_json::json;
-use sessions::{Sessions, Visitor};
+use sessions::{Sessions, ConsoleUser};
 use std::sync::Arc;
 
 /// The console of one node.
@@ -30,26 +30,26 @@ struct Console {
 }
 
 /// Answers a call that needs a log-in.
-async fn call(console: &Console, visitor: Visitor, name: &str, body: &[u8]) -> Answer {
+async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> ApiResult {
     let node = &console.node;
     match name {
-        "waiting" => waiting::list(node, &visitor).await,
-        "request" => waiting::one(node, &visitor, read(body)?).await,
-        "say" => waiting::say(node, &visitor, read(body)?).await,
-        "cancel" => waiting::cancel(node, &visitor, read(body)?).await,
-        "search" => looking::search(node, visitor, read(body)?).await,
-        "csv" => looking::csv(node, visitor, read(body)?).await,
-        "report" => looking::report(node, visitor, read(body)?).await,
-        "rules" => rules::active(node, &visitor),
-        "draft" => drafts::check(node, visitor, read(body)?).await,
-        "replay" => drafts::replay(node, visitor, read(body)?).await,
-        "sign" => drafts::sign(node, visitor, read(body)?).await,
-        "nodes" => nodes::status(node, &visitor).await,
-        "stop" => nodes::stop(node, &visitor, read(body)?).await,
+        "waiting" => waiting::list(node, &user).await,
+        "request" => waiting::get(node, &user, parse_body(body)?).await,
+        "say" => waiting::submit_decisions(node, &user, parse_body(body)?).await,
+        "cancel" => waiting::cancel(node, &user, parse_body(body)?).await,
+        "search" => looking::search(node, user, parse_body(body)?).await,
+        "csv" => looking::csv(node, user, parse_body(body)?).await,
+        "report" => looking::report(node, user, parse_body(body)?).await,
+        "rules" => rules::active(node, &user),
+        "draft" => drafts::check(node, user, parse_body(body)?).await,
+        "replay" => drafts::replay(node, user, parse_body(body)?).await,
+        "sign" => drafts::sign(node, user, parse_body(body)?).await,
+        "nodes" => nodes::status(node, &user).await,
+        "stop" => nodes::stop(node, &user, parse_body(body)?).await,
         "logout" => {
-            console.sessions.end(&visitor);
+            console.sessions.log_out(&user);
             Ok(json!({}))
         }
-        _ => Err(Fault::NoSuchCall),
+        _ => Err(ApiError::NoSuchCall),
     }
 }

@@ -4,14 +4,14 @@
 pub mod failpoint;
 
 use crate::node::Node;
-use crate::node::lines::Taking;
+use crate::node::lines::BatchReservations;
 use crate::node::replicas::Replication;
 use crate::watch::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_audit::merkle::leaf_hash;
-use tally_domain::ports::store::{Step, Store, StoreError, Write};
-use tally_domain::restored::LastLeaf;
+use tally_domain::ports::store::{WriteBatch, Store, StoreError, Write};
+use tally_domain::restored::LastLogEntry;
 use tally_domain::{Reason, Refusal};
 
 /// The reason a write batch was not committed.
@@ -48,43 +48,43 @@ impl From<CommitError> for Refusal {
 ///
 /// # Errors
 /// An error for the caller. The details for the operator are in this node's own log.
-pub async fn commit(node: &Node, step: Step) -> Result<(), Refusal> {
-    Ok(write(node, step).await?)
+pub async fn commit(node: &Node, batch: WriteBatch) -> Result<(), Refusal> {
+    Ok(write(node, batch).await?)
 }
 
 /// Like [`commit`], with the precise error, for a caller that can resolve a conflict.
 ///
 /// # Errors
 /// [`CommitError`].
-pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
+pub async fn write(node: &Node, mut batch: WriteBatch) -> Result<(), CommitError> {
     if let Replication::Follower { owner, revision } = &node.replication {
-        return if owner.commit(&step, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
+        return if owner.commit(&batch, *revision).await { Ok(()) } else { Err(CommitError::NotTaken) };
     }
-    let failpoint = Failpoint::of(&step);
+    let failpoint = Failpoint::of(&batch);
     failpoint.pause(Moment::Before).await;
-    failpoint.pass(Moment::Before);
+    failpoint.crash_if_set(Moment::Before);
     failpoint.check_disk_space().map_err(CommitError::Store)?;
     // Stops sessions that were already open when this node found that it was restored from an older copy.
-    let binds = |write: &Write| matches!(write, Write::Vote { .. } | Write::Claim { .. } | Write::Release { .. });
-    if step.writes.iter().any(binds) && node.check_not_fenced().is_err() {
+    let is_binding = |write: &Write| matches!(write, Write::Vote { .. } | Write::ReserveBudget { .. } | Write::Release { .. });
+    if batch.writes.iter().any(is_binding) && node.check_not_fenced().is_err() {
         return Err(CommitError::Recovering);
     }
-    let taking = Taking::of(&step);
-    let last = step.leaves.last().map(|leaf| leaf_hash(leaf));
-    let others = (step.leaves.len() as u64).saturating_sub(1);
+    let bucket_changes = BatchReservations::of(&batch);
+    let last = batch.log_entries.last().map(|entry| leaf_hash(entry));
+    let others = (batch.log_entries.len() as u64).saturating_sub(1);
     let begin = Instant::now();
-    let (queued, kept) = node.fences.saving(|writes| {
-        step.writes.extend(writes);
-        node.store.commit(step)
+    let (queued, saved_peers) = node.fences.with_unsaved(|writes| {
+        batch.writes.extend(writes);
+        node.store.commit(batch)
     });
-    let committed = queued.await.inspect_err(|_| node.fences.not_saved(&kept)).map_err(CommitError::Store)?;
+    let committed = queued.await.inspect_err(|_| node.fences.mark_unsaved(&saved_peers)).map_err(CommitError::Store)?;
     if let Some(hash) = last {
-        node.last_written.note(LastLeaf { index: committed.first_leaf + others, hash });
+        node.last_written.record(LastLogEntry { index: committed.first_entry + others, hash });
     }
-    node.metrics.took(&names::COMMIT_SECONDS, &[], begin.elapsed());
-    node.lines.note(taking);
+    node.metrics.observe(&names::COMMIT_SECONDS, &[], begin.elapsed());
+    node.buckets.apply(bucket_changes);
     failpoint.pause(Moment::After).await;
-    failpoint.pass(Moment::After);
+    failpoint.crash_if_set(Moment::After);
     Ok(())
 }
 
@@ -93,10 +93,10 @@ pub async fn write(node: &Node, mut step: Step) -> Result<(), CommitError> {
 ///
 /// # Errors
 /// [`StoreError`].
-pub async fn commit_at_rest(store: &dyn Store, step: Step) -> Result<(), StoreError> {
-    let failpoint = Failpoint::of(&step);
-    failpoint.pass(Moment::Before);
-    store.commit(step).await?;
-    failpoint.pass(Moment::After);
+pub async fn commit_direct(store: &dyn Store, batch: WriteBatch) -> Result<(), StoreError> {
+    let failpoint = Failpoint::of(&batch);
+    failpoint.crash_if_set(Moment::Before);
+    store.commit(batch).await?;
+    failpoint.crash_if_set(Moment::After);
     Ok(())
 }

@@ -37,39 +37,39 @@ pub async fn start(node: &Arc<Node>) -> anyhow::Result<()> {
 /// An error message for the operator.
 pub async fn reload(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<()> {
     let all = prepare(node, sinks).await?;
-    if let Some((settings, Err(unfit))) = all.iter().find(|(_, place)| place.is_err()) {
-        anyhow::bail!("[[sink]] `{}`: {unfit}", settings.name);
+    if let Some((settings, Err(mismatch))) = all.iter().find(|(_, start_position)| start_position.is_err()) {
+        anyhow::bail!("[[sink]] `{}`: {mismatch}", settings.name);
     }
     stop(node).await;
     launch(node, all).await
 }
 
 /// A sink's new log position if its `since` has changed, or the reason its settings do not match this node.
-type Place = Result<Option<Position>, String>;
+type StartPosition = Result<Option<Position>, String>;
 
-async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, Place)>> {
+async fn prepare(node: &Arc<Node>, sinks: Vec<Sink>) -> anyhow::Result<Vec<(Settings, StartPosition)>> {
     let node = node.clone();
     let one = move |sink: &Sink| {
         let settings = Settings::read(sink, node.name())?;
-        let words = |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
-        let place = place(&node, &settings).map_err(words);
-        Ok((settings, place))
+        let describe = |refusal: Refusal| refusal.metadata.get("detail").cloned().unwrap_or_else(|| refusal.to_string());
+        let start_position = start_position(&node, &settings).map_err(describe);
+        Ok((settings, start_position))
     };
     tokio::task::spawn_blocking(move || sinks.iter().map(one).collect())
         .await
         .context("the task that reads the sink settings crashed")?
 }
 
-fn place(node: &Node, settings: &Settings) -> Result<Option<Position>, Refusal> {
+fn start_position(node: &Node, settings: &Settings) -> Result<Option<Position>, Refusal> {
     check_tenants(node, &settings.filter)?;
     let is_new = node.sinks.outbox.sink(&settings.name)?.is_none_or(|row| row.since != settings.since_text);
     settings.since.as_ref().filter(|_| is_new).map(|since| position(node, since)).transpose()
 }
 
-async fn launch(node: &Arc<Node>, all: Vec<(Settings, Place)>) -> anyhow::Result<()> {
-    for (settings, place) in all {
+async fn launch(node: &Arc<Node>, all: Vec<(Settings, StartPosition)>) -> anyhow::Result<()> {
+    for (settings, start_position) in all {
         let name = settings.name.clone();
-        let running = Publisher::start(node.clone(), settings, place).await;
+        let running = Publisher::start(node.clone(), settings, start_position).await;
         node.sinks.add(running.with_context(|| format!("cannot start sink `{name}`"))?);
     }
     Ok(())

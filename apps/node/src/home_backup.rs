@@ -14,7 +14,7 @@ use crate::node::Node;
 use std::time::Duration;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::home_backup::BackupWrite;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{KeyName, Reason, Refusal};
 
 /// How long a request waits for its backup, which takes three small files. This is below the ten-second limit of a card
@@ -26,11 +26,11 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 ///
 /// # Errors
 /// `BACKUP_FAILED`. The change stays in effect, and a retry succeeds once the backup directory works.
-pub async fn saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
+pub async fn wait_until_saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     if node.backups.target().is_none() {
         return Ok(());
     }
-    match tokio::time::timeout(WAIT_MAX, node.home_backups.wait(key)).await {
+    match tokio::time::timeout(WAIT_MAX, node.hsm_backups.wait(key)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) | Err(_) => Err(failed(node)),
     }
@@ -40,10 +40,10 @@ pub async fn saved(node: &Node, key: &KeyName) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// `BACKUP_FAILED`, `STORAGE`.
-pub async fn proven(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
-    if node.backups.target().is_some() && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, proven)| !proven) {
+pub async fn wait_until_verified(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Refusal> {
+    if node.backups.target().is_some() && node.vaults.store.key_copy(&version.0)?.is_some_and(|(_, is_verified)| !is_verified) {
         node.check_owner()?;
-        return saved(node, kek).await;
+        return wait_until_saved(node, kek).await;
     }
     Ok(())
 }
@@ -52,9 +52,9 @@ pub async fn proven(node: &Node, kek: &KeyName, version: KekId) -> Result<(), Re
 ///
 /// # Errors
 /// `BACKUP_FAILED`.
-pub fn check_medium(node: &Node) -> Result<(), Refusal> {
+pub fn check_backup_dir(node: &Node) -> Result<(), Refusal> {
     node.check_owner()?;
-    if node.backups.known().fault.is_some() { Err(failed(node)) } else { Ok(()) }
+    if node.backups.inventory().fault.is_some() { Err(failed(node)) } else { Ok(()) }
 }
 
 fn failed(node: &Node) -> Refusal {
@@ -62,5 +62,5 @@ fn failed(node: &Node) -> Refusal {
 }
 
 async fn record(node: &Node, write: BackupWrite) -> Result<(), Refusal> {
-    commit(node, Step { writes: vec![Write::from(write)], leaves: Vec::new() }).await
+    commit(node, WriteBatch { writes: vec![Write::from(write)], log_entries: Vec::new() }).await
 }

@@ -14,7 +14,7 @@ pub use key::read as intent_key;
 #[cfg(feature = "testing")]
 pub use call::Call;
 #[cfg(feature = "testing")]
-pub use message::{Body, Item, answer};
+pub use message::{Body, Item, response};
 
 use crate::config::Rpc;
 use crate::net::caller::{Caller, CallerStream};
@@ -66,8 +66,8 @@ impl Endpoint {
     pub async fn open(node: &Arc<Node>) -> anyhow::Result<Option<(Arc<Self>, TcpListener)>> {
         let Some(config) = node.config.rpc.clone() else { return Ok(None) };
         let key = key::read(&config.intent_key)?;
-        let known = node.bundle().roster().client(&config.client).map(|c| c.intent_key == key.verifying_key());
-        if known != Some(true) {
+        let key_matches = node.bundle().roster().client(&config.client).map(|c| c.intent_key == key.verifying_key());
+        if key_matches != Some(true) {
             // A later bundle may add the key. Until then, every call is rejected with the reason.
             tracing::warn!(client = %config.client, "[rpc] `intent_key` is not this client's intent key in the roster");
         }
@@ -80,8 +80,8 @@ impl Endpoint {
     }
 
     /// Serves until it is aborted. Connections are counted with those of gRPC.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener, tls: Tls, places: Arc<Connections>) {
-        let mut accepted = accept(listener, move || http1_only(&tls), places);
+    pub async fn serve(self: Arc<Self>, listener: TcpListener, tls: Tls, connections: Arc<Connections>) {
+        let mut accepted = accept(listener, move || http1_only(&tls), connections);
         while let Some(next) = accepted.next().await {
             if let Ok(stream) = next {
                 tokio::spawn(self.clone().connection(stream));
@@ -93,7 +93,7 @@ impl Endpoint {
         let caller = stream.connect_info();
         let service = service_fn(|request| {
             let (this, caller): (_, Caller) = (self.clone(), caller.clone());
-            async move { Ok::<_, Infallible>(http::answer(&this, &caller, request).await) }
+            async move { Ok::<_, Infallible>(http::handle(&this, &caller, request).await) }
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);

@@ -11,15 +11,15 @@ pub mod shown;
 
 use crate::backup;
 use crate::disk::commit;
-use crate::life::{self, Admitted, Call, Running, Turn, Work};
+use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::log::history;
-use crate::sign::drive::{Failed, deliver, drive};
+use crate::sign::drive::{FailedSession, deliver, drive};
 use crate::timings::timings;
 use crate::wire;
-use tally_signer::request::Started;
+use tally_signer::request::ClearedPermit;
 
-use crate::node::keys::Held;
-use crate::node::sessions::{Seat, SessionKey};
+use crate::node::keys::KeyEntry;
+use crate::node::sessions::{SessionHandle, SessionKey};
 use crate::node::{Node, fresh_rng, now};
 use futures_util::future::join_all;
 use prost::Message as _;
@@ -29,8 +29,8 @@ use std::time::{Duration, Instant};
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::{Action, Intent, KeyName, KeySpec, NodeName, PartyIndex, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{Opened, admit_create};
-use tally_signer::keygen_session::{Created, KeygenSession, Start, activate_step};
+use tally_signer::admit::{VerifiedIntent, admit_create};
+use tally_signer::keygen_session::{CreatedKey, KeygenSession, KeygenInputs, activate_batch};
 use tally_signer::session::{Members, SessionError};
 
 /// Longest time for one key generation; DKLs23 among 16 nodes computes for many seconds.
@@ -44,7 +44,7 @@ const ACTIVE_POLL: Duration = Duration::from_millis(10);
 /// # Errors
 /// A [`Refusal`].
 pub async fn create(call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
-    let request = call.open_any().await?;
+    let request = call.verify_any().await?;
     let node = request.node.clone();
     let (mut key, rule) = if request.opened.intent().action == Action::CreateHsmKey {
         hsm::create(request).await.map(|(held, rule)| (shown::hsm_key_out(&held), rule))?
@@ -52,68 +52,68 @@ pub async fn create(call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
         request.node.check_signer()?;
         life::run(request, admit).await.map(|(held, rule)| (shown::key_out(&held, None), rule))?
     };
-    backup::status::mark(&node, &mut key);
+    backup::status::set_backup_status(&node, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })
 }
 
-fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<CreateKey> {
-    let taken = taken(node, opened.intent());
-    Ok((admit_create(opened, taken, &node.freezes.known(), node.name(), &node.bundle(), now())?, CreateKey))
+fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<CreateKey> {
+    let name_conflict = name_conflict(node, opened.intent());
+    Ok((admit_create(opened, name_conflict, &node.freezes.ledger(), node.name(), &node.bundle(), now())?, CreateKey))
 }
 
 struct CreateKey;
 
 impl Work for CreateKey {
-    type Ask = KeySpec;
-    type Answer = (Held, String);
+    type Operation = KeySpec;
+    type Response = (KeyEntry, String);
 
     const TIME_MAX: Duration = CREATE_DEADLINE;
 
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
+    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
         sync_key(node, &intent.key).await;
         None
     }
 
-    fn repeat(node: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+    fn repeat(node: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         let held = node.keys.get(&intent.key).ok_or(Reason::Tampered)?;
-        Ok(Some((held, history::rule_of(node, &intent.tenant, intent.request_id)?)))
+        Ok(Some((held, history::permitting_rule(node, &intent.tenant, intent.request_id)?)))
     }
 
-    async fn work(self, node: &Arc<Node>, started: Started<Self::Ask>, _: &Running) -> Result<Self::Answer, Refusal> {
+    async fn work(self, node: &Arc<Node>, started: ClearedPermit<Self::Operation>, _: &RunningRequest) -> Result<Self::Response, Refusal> {
         let rule = started.rule().to_owned();
         Ok((lead(node, started).await?, rule))
     }
 }
 
 /// Leads a key generation. Its session records the key and completes the request.
-async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusal> {
+async fn lead(node: &Arc<Node>, permit: ClearedPermit<KeySpec>) -> Result<KeyEntry, Refusal> {
     let name = permit.intent().key.clone();
     let members = members(node)?;
     let mut key: SessionKey = [0; 16];
     fresh_rng().fill_bytes(&mut key);
-    let seat = node.sessions.open(key, &members)?;
+    let slot = node.sessions.open(key, &members)?;
     let request = v1::ProposeKeyRequest {
         session: key.to_vec(),
-        intent: Some(wire::envelope_out(permit.opened().envelope())),
+        intent: Some(wire::envelope_out(permit.verified().envelope())),
         participants: members.names().iter().map(ToString::to_string).collect(),
         bundle_digest: node.bundle().digest().0.to_vec(),
     };
     let others: Vec<NodeName> = members.others().map(|(_, n)| n.clone()).collect();
-    let answers = join_all(others.iter().map(|peer| {
+    let responses = join_all(others.iter().map(|peer| {
         let request = request.clone();
         node.peers.call(peer, |mut p| async move { p.propose_key(request).await })
     }))
     .await;
     let has_joined =
-        |answer: &Result<v1::ProposeKeyResponse, _>| answer.as_ref().is_ok_and(|a| a.certificate.is_empty());
-    if !answers.iter().all(has_joined) {
+        |reply: &Result<v1::ProposeKeyResponse, _>| reply.as_ref().is_ok_and(|a| a.certificate.is_empty());
+    if !responses.iter().all(has_joined) {
         // Dismiss the peers that joined. They would otherwise hold the request until it times out, and reject a retry.
-        let joined = others.iter().zip(&answers).filter(|(_, answer)| has_joined(answer));
+        let joined = others.iter().zip(&responses).filter(|(_, reply)| has_joined(reply));
         let dismiss = |(peer, _)| deliver(node, &name, peer, key, members.me().get(), SessionError::dismissal());
         join_all(joined.map(dismiss).collect::<Vec<_>>()).await;
     }
-    for answer in answers {
-        let response = answer.map_err(|refusal| match refusal.reason {
+    for reply in responses {
+        let response = reply.map_err(|refusal| match refusal.reason {
             Reason::Signers => Refusal { reason: Reason::Participants, ..refusal },
             _ => refusal,
         })?;
@@ -123,14 +123,14 @@ async fn lead(node: &Arc<Node>, permit: Started<KeySpec>) -> Result<Held, Refusa
             return adopt(node, &name, certificate).await;
         }
     }
-    let created = take_part(node, seat, members, permit).await.map_err(|f: Failed| f.refusal)?;
-    join_all(others.iter().map(|peer| active_at(node, peer, &name))).await;
-    Ok(Held { record: Arc::new(created.record), state: KeyState::Active })
+    let created = participate(node, slot, members, permit).await.map_err(|f: FailedSession| f.refusal)?;
+    join_all(others.iter().map(|peer| wait_until_active(node, peer, &name))).await;
+    Ok(KeyEntry { record: Arc::new(created.record), state: KeyState::Active })
 }
 
 /// Waits until a peer has activated the key too, so that the client finds the new key at every node. A peer that takes
 /// too long fetches the quorum certificate on the next request for the key.
-async fn active_at(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
+async fn wait_until_active(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
     let until = Instant::now() + timings().key_activation;
     while Instant::now() < until {
         let request = v1::FetchKeyRequest { name: name.to_string() };
@@ -142,11 +142,11 @@ async fn active_at(node: &Arc<Node>, peer: &NodeName, name: &KeyName) {
 }
 
 /// Returns an error if the intent's key name is taken. A name that this same request left pending counts as free.
-fn taken(node: &Node, intent: &Intent) -> Option<Refusal> {
+fn name_conflict(node: &Node, intent: &Intent) -> Option<Refusal> {
     if node.hsm_keys.get(&intent.key).is_some() {
         return Some(Reason::KeyExists.into());
     }
-    let Held { record, state } = node.keys.get(&intent.key)?;
+    let KeyEntry { record, state } = node.keys.get(&intent.key)?;
     let own = record.tenant == intent.tenant;
     match state {
         KeyState::Pending if own && record.request_id == intent.request_id => None,
@@ -175,18 +175,18 @@ pub fn members(node: &Node) -> Result<Members, Refusal> {
 /// Runs this node's side of a key generation.
 ///
 /// # Errors
-/// [`Failed`].
-pub async fn take_part(
+/// [`FailedSession`].
+pub async fn participate(
     node: &Arc<Node>,
-    seat: Seat,
+    slot: SessionHandle,
     members: Members,
-    permit: Started<KeySpec>,
-) -> Result<Created, Failed> {
+    permit: ClearedPermit<KeySpec>,
+) -> Result<CreatedKey, FailedSession> {
     let (me, names) = (members.me().get(), members.names());
     let key = permit.intent().key.clone();
-    let start = Start { permit, boot: node.boot.clone(), bundle: node.bundle(), members };
+    let start = KeygenInputs { permit, boot: node.boot.clone(), bundle: node.bundle(), members };
     let (session, actions) = KeygenSession::start(start, &mut fresh_rng());
-    let created = drive(node, seat.into(), key, me, names, session, actions).await?;
+    let created = drive(node, slot.into(), key, me, names, session, actions).await?;
     node.keys.put(created.record.clone(), KeyState::Active);
     tracing::info!(key = %created.record.name, scheme = %created.record.scheme, "key is active");
     Ok(created)
@@ -196,7 +196,7 @@ pub async fn take_part(
 ///
 /// # Errors
 /// `KEY_EXISTS` when another request created it.
-pub fn certificate_for(node: &Node, opened: &Opened, held: &Held) -> Result<v1::ProposeKeyResponse, Refusal> {
+pub fn certificate_for(node: &Node, opened: &VerifiedIntent, held: &KeyEntry) -> Result<v1::ProposeKeyResponse, Refusal> {
     let intent = opened.intent();
     if (&held.record.tenant, held.record.request_id) != (&intent.tenant, intent.request_id) {
         return Err(Reason::KeyExists.into());
@@ -204,20 +204,20 @@ pub fn certificate_for(node: &Node, opened: &Opened, held: &Held) -> Result<v1::
     let row = node.store.key(&held.record.name)?.ok_or(Reason::KeyNotFound)?;
     let certificate =
         KeyCertificate::decode(row.certificate.unwrap_or_default().as_slice()).map_err(|_| Reason::Tampered)?;
-    Ok(v1::ProposeKeyResponse { certificate: certificate.statements.iter().map(wire::statement_out).collect() })
+    Ok(v1::ProposeKeyResponse { certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect() })
 }
 
 /// Activates a pending key with a peer's quorum certificate, which proves that all nodes have signed the record.
-async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<Held, Refusal> {
+async fn adopt(node: &Arc<Node>, name: &KeyName, certificate: KeyCertificate) -> Result<KeyEntry, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "certify");
-    let record: KeyRecord = node.bundle().roster().open_past(|then| certificate.open(then)).map_err(|_| bad())?;
+    let record: KeyRecord = node.bundle().roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
     let row = node.store.key(name)?.ok_or(Reason::KeyNotFound)?;
     if record.name != *name || row.record != record.to_bytes() {
         return Err(bad());
     }
-    commit(node, activate_step(&Created { record: record.clone(), certificate }, &node.boot, now())).await?;
+    commit(node, activate_batch(&CreatedKey { record: record.clone(), certificate }, &node.boot, now())).await?;
     node.keys.put(record.clone(), KeyState::Active);
-    Ok(Held { record: Arc::new(record), state: KeyState::Active })
+    Ok(KeyEntry { record: Arc::new(record), state: KeyState::Active })
 }
 
 /// Fetches a key's quorum certificate from the peers if the key is pending on this node.
@@ -228,10 +228,10 @@ pub async fn sync_key(node: &Arc<Node>, name: &KeyName) {
     };
     for peer in node.peers.by_reachability() {
         let request = v1::FetchKeyRequest { name: name.to_string() };
-        let Ok(answer) = node.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
+        let Ok(reply) = node.peers.call(&peer, |mut p| async move { p.fetch_key(request).await }).await else {
             continue;
         };
-        let certificate = wire::key_certificate_in(answer.certificate);
+        let certificate = wire::key_certificate_in(reply.certificate);
         match adopt(node, name, certificate).await {
             Ok(_) => return,
             Err(refusal) => {

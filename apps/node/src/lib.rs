@@ -38,10 +38,10 @@ mod vault;
 mod watch;
 mod wire;
 
-pub use boot::memory::{keep_in_memory, would_be_swapped};
-pub use boot::moving::{Destination, Moved, move_store};
-pub use boot::restore::{Restored, request_restore, restore};
-pub use boot::{accept_restore, faults, init_identity, lift_ban, load_bundle, must_start_again, run};
+pub use boot::memory::{prevent_swapping, swap_risk};
+pub use boot::moving::{Destination, MoveReport, move_store};
+pub use boot::restore::{RestoreReport, request_restore, restore};
+pub use boot::{accept_restore, check_config, init_identity, lift_ban, load_bundle, needs_restart, run};
 pub use bundle::consents::{accept_change, withdraw_change};
 pub use key::shares::repair::{accept_repair, withdraw_repair};
 pub use watch::scrub::scrubbed_stderr;

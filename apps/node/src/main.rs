@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tally_domain::ports::hsm::HsmError;
-use tally_domain::quorum::{Consent, Seat, Tolerance};
+use tally_domain::quorum::{Consent, NodeAssignment, Tolerance};
 use tally_domain::{KeyName, NodeName};
 use tally_node::Destination;
 use tally_node::config::{Config, Isolation, LogFormat};
@@ -40,7 +40,7 @@ struct Args {
     ///
     /// You can use this option while this node is running.
     #[arg(long, value_name = "NODE=IDENTITY,TLS_SPKI_SHA256", group = "consent")]
-    accept_node: Vec<Seat>,
+    accept_node: Vec<NodeAssignment>,
     /// With --accept-node, consent even if the machine that is replaced or removed still responds.
     #[arg(long, requires = "accept_node")]
     even_if_alive: bool,
@@ -118,11 +118,11 @@ impl Args {
 const THREAD_STACK_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum wait for threads at shutdown. A thread that reads from a hung backup directory never returns.
-const THREADS_END_MAX: std::time::Duration = std::time::Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// `EX_NOPERM` of sysexits.h. The systemd unit does not restart the node after this exit code, because a few more wrong
 /// PINs would lock the HSM.
-const PIN_REFUSED: u8 = 77;
+const EXIT_PIN_REFUSED: u8 = 77;
 
 fn main() -> ExitCode {
     match start(&Args::parse()) {
@@ -132,15 +132,15 @@ fn main() -> ExitCode {
             let line = format!("tallyd: {error:#}\n");
             let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
             let is_pin = error.chain().any(|cause| matches!(cause.downcast_ref(), Some(HsmError::PinRefused)));
-            if is_pin { ExitCode::from(PIN_REFUSED) } else { ExitCode::FAILURE }
+            if is_pin { ExitCode::from(EXIT_PIN_REFUSED) } else { ExitCode::FAILURE }
         }
     }
 }
 
 fn start(args: &Args) -> anyhow::Result<()> {
-    let Some(file) = &args.config else { return described(args) };
+    let Some(file) = &args.config else { return print_completion_or_man(args) };
     if args.check_config {
-        return checked(file);
+        return check_config(file);
     }
     let config = Config::load(file)?;
     if !args.accept_node.is_empty() || !args.accept_voting.is_empty() {
@@ -151,7 +151,7 @@ fn start(args: &Args) -> anyhow::Result<()> {
         let consent = if args.withdraw { tally_node::withdraw_repair } else { tally_node::accept_repair };
         return print_line(&consent(&config, key.as_ref(), &node_name(node)?)?);
     }
-    with_module_environment(&config)?;
+    reexec_with_module_env(&config)?;
     // A core dump would hold shares, and a debugger of the same user could read them (S-3.1).
     rustix::process::setrlimit(
         rustix::process::Resource::Core,
@@ -160,13 +160,13 @@ fn start(args: &Args) -> anyhow::Result<()> {
     .context("cannot disable core dumps")?;
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
         .context("cannot prevent debuggers from attaching")?;
-    allow_descriptors();
+    raise_fd_limit();
     // Log only the location of a panic. Its message may contain the data that was being processed.
     std::panic::set_hook(Box::new(|info| {
         let place = info.location().map(ToString::to_string).unwrap_or_default();
         tracing::error!(place, "panic");
     }));
-    let Args { init: false, accept_restore: None, lift_ban: None, .. } = args else { return at_rest(args, &config) };
+    let Args { init: false, accept_restore: None, lift_ban: None, .. } = args else { return run_offline_command(args, &config) };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_stack_size(THREAD_STACK_BYTES)
@@ -176,15 +176,15 @@ fn start(args: &Args) -> anyhow::Result<()> {
         let _runtime = runtime.enter();
         config.traces.as_ref().map(|traces| Exporter::new(traces, &config.name)).transpose()?
     };
-    start_log(&config, traces.as_ref())?;
-    tally_node::keep_in_memory(&config)?;
+    init_logging(&config, traces.as_ref())?;
+    tally_node::prevent_swapping(&config)?;
     // Read the program's path now, because the running binary has none after an upgrade. A PIN passed by file
     // descriptor cannot be read twice, which rules out re-executing.
     let pin_fds = [config.hsm.pin_fd, config.hsm.standby.as_ref().and_then(|standby| standby.pin_fd)];
     let program = std::env::current_exe().ok().filter(|_| pin_fds == [None; 2] && args.runs_node());
-    let ended = runtime.block_on(with_secrets(args, config));
-    if let (Err(error), Some(program)) = (&ended, program)
-        && tally_node::must_start_again(error)
+    let result = runtime.block_on(run_with_secrets(args, config));
+    if let (Err(error), Some(program)) = (&result, program)
+        && tally_node::needs_restart(error)
     {
         // The sessions, caches and boot key date from an earlier term as owner. Re-executing discards them all.
         tracing::warn!(%error, "restarting as a follower");
@@ -194,27 +194,27 @@ fn start(args: &Args) -> anyhow::Result<()> {
     if let Some(traces) = traces {
         traces.shut_down();
     }
-    runtime.shutdown_timeout(THREADS_END_MAX);
-    ended
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    result
 }
 
 /// Records or withdraws the operator's consent to a change of nodes. Opens neither the store nor the HSM.
 fn consent_to_nodes(args: &Args, config: &Config) -> anyhow::Result<()> {
-    let mut all: Vec<_> = args.accept_node.iter().map(|seat| Consent::Seat(Box::new(seat.clone()))).collect();
-    if let [faulty, restored] = args.accept_voting[..] {
-        all.push(Consent::Voting(Tolerance { faulty, restored }));
+    let mut all: Vec<_> = args.accept_node.iter().map(|seat| Consent::NodeAssignment(Box::new(seat.clone()))).collect();
+    if let [faulty, report] = args.accept_voting[..] {
+        all.push(Consent::Voting(Tolerance { faulty, restored: report }));
     }
-    all.iter().try_for_each(|what| match args.withdraw {
-        true => print_line(&tally_node::withdraw_change(config, what)?),
-        false => print_line(&tally_node::accept_change(config, what, args.even_if_alive)?),
+    all.iter().try_for_each(|consent| match args.withdraw {
+        true => print_line(&tally_node::withdraw_change(config, consent)?),
+        false => print_line(&tally_node::accept_change(config, consent, args.even_if_alive)?),
     })
 }
 
 /// Runs the modes that hold secrets in memory: moving the store, restoring, or the node itself.
-async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
+async fn run_with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
     if let Some(to) = args.store_to {
-        let moved = tally_node::move_store(&config, to, args.dry_run).await?;
-        return print_line(&if args.json { moved.to_json().to_string() } else { moved.text() });
+        let report = tally_node::move_store(&config, to, args.dry_run).await?;
+        return print_line(&if args.json { report.to_json().to_string() } else { report.text() });
     }
     if let Some(out) = &args.restore_request {
         let (id, out) = (tally_node::request_restore(&config, out).await?, out.display());
@@ -224,9 +224,9 @@ async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
         ));
     }
     let Some(grant) = &args.restore else { return tally_node::run(config).await };
-    let restored = tally_node::restore(config, grant, args.restore_from.as_deref(), args.restore_older).await?;
-    restored.done.iter().try_for_each(|line| print_line(line))?;
-    let failed = restored.failed.join("\n- ");
+    let report = tally_node::restore(config, grant, args.restore_from.as_deref(), args.restore_older).await?;
+    report.succeeded.iter().try_for_each(|line| print_line(line))?;
+    let failed = report.failed.join("\n- ");
     anyhow::ensure!(
         failed.is_empty(),
         "the restore is incomplete; the restored items are kept, and the restore request is still open. \
@@ -236,7 +236,7 @@ async fn with_secrets(args: &Args, config: Config) -> anyhow::Result<()> {
 }
 
 /// Prints a completion script or the man page, generated from the argument definitions.
-fn described(args: &Args) -> anyhow::Result<()> {
+fn print_completion_or_man(args: &Args) -> anyhow::Result<()> {
     let mut text = Vec::new();
     match args.completion {
         Some(shell) => clap_complete::generate(shell, &mut Args::command(), "tallyd", &mut text),
@@ -245,24 +245,24 @@ fn described(args: &Args) -> anyhow::Result<()> {
     print_line(&String::from_utf8_lossy(&text))
 }
 
-fn checked(file: &std::path::Path) -> anyhow::Result<()> {
-    let (faults, shown) = (tally_node::faults(file), file.display());
+fn check_config(file: &std::path::Path) -> anyhow::Result<()> {
+    let (faults, path) = (tally_node::check_config(file), file.display());
     if faults.is_empty() {
-        print_line(&format!("{shown} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
+        print_line(&format!("{path} is valid; the HSM was not tested (run `tally hsm doctor` to test it)"))?;
         // Only a note, because it concerns this shell and not the configuration. A service may have other resource
         // limits.
-        let here = tally_node::would_be_swapped()
-            .map(|why| format!("a node started from this shell would not run in production: {why}"));
-        return here.map_or(Ok(()), |note| print_line(&note));
+        let swap_note = tally_node::swap_risk()
+            .map(|risk| format!("a node started from this shell would not run in production: {risk}"));
+        return swap_note.map_or(Ok(()), |note| print_line(&note));
     }
     let lines: Vec<_> = faults.iter().map(|fault| format!("\n- {fault}")).collect();
     let count = if lines.len() == 1 { "1 fault".to_owned() } else { format!("{} faults", lines.len()) };
-    anyhow::bail!("{shown}: {count}{}", lines.concat())
+    anyhow::bail!("{path}: {count}{}", lines.concat())
 }
 
 /// Runs the maintenance commands for a stopped node.
-fn at_rest(args: &Args, config: &Config) -> anyhow::Result<()> {
-    start_log(config, None)?;
+fn run_offline_command(args: &Args, config: &Config) -> anyhow::Result<()> {
+    init_logging(config, None)?;
     if args.init {
         let identity = tally_node::init_identity(config)?;
         let line = serde_json::json!({ "identity": identity.to_string() });
@@ -291,7 +291,7 @@ fn node_name(name: &str) -> anyhow::Result<NodeName> {
 }
 
 /// Raises the file descriptor limit to the hard limit, because a node under attack has many connections.
-fn allow_descriptors() {
+fn raise_fd_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     // If this is not permitted, the current limit stays.
@@ -300,7 +300,7 @@ fn allow_descriptors() {
 
 /// Re-executes this program with the environment variables that the PKCS#11 module needs, because a running process
 /// cannot change its environment safely. A module that runs in its own process gets them when that process starts.
-fn with_module_environment(config: &Config) -> anyhow::Result<()> {
+fn reexec_with_module_env(config: &Config) -> anyhow::Result<()> {
     let missing = config.hsm.env.iter().any(|(k, v)| std::env::var_os(k).as_deref() != Some(v.as_os_str()));
     if !missing || config.hsm.isolation == Isolation::Process {
         return Ok(());
@@ -310,7 +310,7 @@ fn with_module_environment(config: &Config) -> anyhow::Result<()> {
     Err(error).context("cannot start this program again with the environment for the PKCS#11 module")
 }
 
-fn start_log(config: &Config, traces: Option<&Exporter>) -> anyhow::Result<()> {
+fn init_logging(config: &Config, traces: Option<&Exporter>) -> anyhow::Result<()> {
     use tracing_subscriber::Layer as _;
     use tracing_subscriber::layer::SubscriberExt as _;
     use tracing_subscriber::util::SubscriberInitExt as _;

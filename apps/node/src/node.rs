@@ -50,25 +50,25 @@ use checkpoints::Checkpoints;
 use contents::Contents;
 use fences::Fences;
 use freezes::Freezes;
-use home_backups::HomeBackups;
+use home_backups::HsmBackups;
 use hsm_keys::HsmKeys;
 use inflight::Inflight;
 use keks::Keks;
-use key_ends::KeyEnds;
+use key_ends::KeyRetirements;
 use keys::Keys;
-use last_signed::{LastSigned, Part};
+use last_signed::{LastSigned, SigningRole};
 use last_written::LastWritten;
-use learning::Learning;
-use lines::Lines;
+use learning::StateSyncStatus;
+use lines::BucketCache;
 use logged_decisions::LoggedDecisions;
-use named_lines::NamedLines;
+use named_lines::NamedBuckets;
 use reload::LastReload;
 use replicas::Replication;
 use sessions::Sessions;
 use shares::Shares;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::ports::hsm::Hsm;
 use tally_domain::ports::store::Store;
 use tally_domain::restored::Start;
@@ -102,7 +102,7 @@ pub struct Node {
     /// Refreshes, repairs and reshares of keys.
     pub epochs: epochs::Epochs,
     /// Presignatures that were made ahead of time.
-    pub pool: Arc<Pool>,
+    pub presignatures: Arc<Pool>,
     /// Peers that this node has banned, each for a key.
     pub bans: Bans,
     /// Checks of peers' messages: interrupted ones and open ones.
@@ -118,11 +118,11 @@ pub struct Node {
     /// The vault of card numbers.
     pub vaults: Vaults,
     /// Requests that wait for the backup of a key in this node's HSM.
-    pub home_backups: HomeBackups,
+    pub hsm_backups: HsmBackups,
     /// Freezes, this node's own and those of others.
     pub freezes: Freezes,
     /// Retired and destroyed keys.
-    pub key_ends: KeyEnds,
+    pub retirements: KeyRetirements,
     /// Requests that wait for approvals.
     pub approvals: Approvals,
     /// This node's certificates.
@@ -137,7 +137,7 @@ pub struct Node {
     /// Which peers have sent which certificates of earlier rosters.
     pub vouchers: Vouchers,
     /// Whether this machine is new, and does not vote yet.
-    pub learning: Learning,
+    pub state_sync: StateSyncStatus,
     /// The last starts of this node before this one.
     pub earlier_starts: Vec<Start>,
     /// The last audit log entry.
@@ -149,13 +149,13 @@ pub struct Node {
     /// Requests that are being worked on.
     pub inflight: Arc<Inflight>,
     /// Serializes the searches for limit budget, for work that this node does alone.
-    pub room_search: tokio::sync::Mutex<()>,
+    pub budget_search: tokio::sync::Mutex<()>,
     /// Limit budget that this node's sessions are about to vote for.
     pub holds: Arc<Holds>,
     /// Cache of the reservations in limit buckets.
-    pub lines: Lines,
+    pub buckets: BucketCache,
     /// Limit buckets whose names are in the store.
-    pub named_lines: NamedLines,
+    pub named_buckets: NamedBuckets,
     /// The latest decisions logged since startup, so that repeats are not logged again.
     pub logged_decisions: LoggedDecisions,
     /// The log's checkpoints.
@@ -207,14 +207,14 @@ impl Node {
     }
 
     /// Notes that a key has signed, and this node's part in the signature.
-    pub fn note_signed(&self, key: &KeyName, part: Part) {
-        self.last_signed.note(key, now());
-        self.metrics.count(&names::SIGNATURES, &[part.as_str()]);
+    pub fn record_signature(&self, key: &KeyName, role: SigningRole) {
+        self.last_signed.record(key, now());
+        self.metrics.count(&names::SIGNATURES, &[role.as_str()]);
     }
 
     /// Returns the last durable audit log entry, signed. It accompanies votes, partial signatures and results, so that
     /// peers can detect if this node is later restored from an older copy.
-    pub fn last_leaf(&self) -> Option<v1::Statement> {
+    pub fn last_log_entry(&self) -> Option<v1::Statement> {
         self.last_written.signed(&self.boot)
     }
 
@@ -231,8 +231,8 @@ impl Node {
     ///
     /// # Errors
     /// `RECOVERING`, `LEARNING`.
-    pub fn check_takes_part(&self) -> Result<(), Refusal> {
-        self.check_not_fenced().and_then(|()| self.learning.check_over())
+    pub fn check_can_participate(&self) -> Result<(), Refusal> {
+        self.check_not_fenced().and_then(|()| self.state_sync.check_finished())
     }
 
     /// Fails on a follower, so that the call goes to the owner replica. Call this before contacting peers or updating
@@ -253,15 +253,15 @@ impl Node {
     }
 
     /// Encodes an event as an entry of this node's audit log, with the current time.
-    pub fn leaf(&self, what: What) -> Vec<u8> {
-        self.boot.leaf(now(), what)
+    pub fn log_entry(&self, body: EventBody) -> Vec<u8> {
+        self.boot.log_entry(now(), body)
     }
 
     /// Checks that a peer has the same active bundle: nodes with different rules do not sign together.
     ///
     /// # Errors
     /// `BUNDLE_MISMATCH` with both digests.
-    pub fn check_same_bundle(&self, peer: &NodeName, theirs: &[u8]) -> Result<(), Refusal> {
-        member::check_same_bundle(self.name(), self.bundle().digest(), peer, theirs)
+    pub fn check_same_bundle(&self, peer: &NodeName, peer_digest: &[u8]) -> Result<(), Refusal> {
+        member::check_same_bundle(self.name(), self.bundle().digest(), peer, peer_digest)
     }
 }

@@ -21,7 +21,7 @@ pub fn fresh_rng() -> StdRng {
 ///
 /// # Errors
 /// `BUG` when the operating system provides no randomness. The caller must not compute anything.
-pub fn for_this_turn() -> Result<StdRng, Refusal> {
+pub fn reseed_for_round() -> Result<StdRng, Refusal> {
     let seeded = rand::rng().reseed().and_then(|()| StdRng::try_from_rng(&mut SysRng));
     seeded.map_err(|_| Refusal::new(Reason::Bug).with("detail", "the operating system cannot provide random bytes"))
 }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
     use std::io::{Read as _, Write as _};
 
-    fn drawn(mut rng: impl rand::Rng) -> [u8; 32] {
+    fn draw_bytes(mut rng: impl rand::Rng) -> [u8; 32] {
         let mut bytes = [0; 32];
         rng.fill_bytes(&mut bytes);
         bytes
@@ -40,9 +40,9 @@ mod tests {
     /// Draws in this process and in a forked copy that begins with the same memory, as a virtual machine does that is
     /// restored from a snapshot.
     #[expect(unsafe_code, reason = "a copy of a process is what `fork` makes")]
-    fn twice(draw: impl Fn() -> [u8; 32]) -> [[u8; 32]; 2] {
+    fn draw_in_parent_and_child(draw: impl Fn() -> [u8; 32]) -> [[u8; 32]; 2] {
         // Initialize and use the thread's generator before the fork.
-        let _before = drawn(rand::rng());
+        let _before = draw_bytes(rand::rng());
         let (mut from_copy, mut to_first) = std::io::pipe().unwrap();
         // SAFETY: the child draws, writes to a pipe and exits. It has no other threads and waits for none.
         let copy = unsafe { libc::fork() };
@@ -60,16 +60,16 @@ mod tests {
 
     #[test]
     fn generators_with_the_same_state_diverge_after_reseeding() {
-        let [first, copy] = twice(|| drawn(rand::rng()));
+        let [first, copy] = draw_in_parent_and_child(|| draw_bytes(rand::rng()));
         assert_eq!(first, copy, "without a new seed they are the same: this test could not fail");
-        let [first, copy] = twice(|| {
-            for_this_turn().unwrap();
-            drawn(rand::rng())
+        let [first, copy] = draw_in_parent_and_child(|| {
+            reseed_for_round().unwrap();
+            draw_bytes(rand::rng())
         });
         assert_ne!(first, copy, "what libraries draw from");
-        let [first, copy] = twice(|| drawn(for_this_turn().unwrap()));
+        let [first, copy] = draw_in_parent_and_child(|| draw_bytes(reseed_for_round().unwrap()));
         assert_ne!(first, copy, "what FROST draws from");
-        let [first, copy] = twice(|| drawn(fresh_rng()));
+        let [first, copy] = draw_in_parent_and_child(|| draw_bytes(fresh_rng()));
         assert_ne!(first, copy, "what else is drawn");
     }
 }

@@ -10,8 +10,8 @@ mod payload;
 mod results;
 pub mod tenants;
 
-pub use aside::{aside, aside_for_row, aside_if};
-pub use payload::whole_result;
+pub use aside::{offload, offload_for_row, offload_if};
+pub use payload::full_result;
 pub use results::store_result;
 
 use crate::node::Node;
@@ -24,18 +24,18 @@ use tally_domain::dsse::Envelope;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::{KeyName, NodeName, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::recovery;
 
 /// Verifies a client's intent that a peer has sent. If that fails, logs the intent with the error.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn open(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Origin) -> Result<Opened, Refusal> {
+pub async fn verify_forwarded(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Origin) -> Result<VerifiedIntent, Refusal> {
     let envelope: Envelope = wire::envelope_in(envelope)?;
-    match content::open_with_content(node, envelope.clone(), origin).await {
+    match content::verify_with_content(node, envelope.clone(), origin).await {
         Ok(opened) => Ok(opened),
-        Err(refusal) => Err(decisions::refuse_unopened(node, &envelope, origin.clone(), refusal).await),
+        Err(refusal) => Err(decisions::refuse_unverified(node, &envelope, origin.clone(), refusal).await),
     }
 }
 
@@ -43,16 +43,16 @@ pub async fn open(node: &Arc<Node>, envelope: Option<v1::Envelope>, origin: &Ori
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent.
-pub fn stored_result(node: &Node, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
+pub fn stored_result(node: &Node, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
     let intent = opened.intent();
     recovery::stored_result(node.store.request(&intent.tenant, &intent.request_id)?, opened)
 }
 
 /// Asks peers for a key's record until one has it. A witness keeps records in memory only, and has none after a
 /// restart.
-pub async fn learn_key(node: &Arc<Node>, name: &KeyName) {
+pub async fn fetch_key_record(node: &Arc<Node>, name: &KeyName) {
     for peer in node.peers.by_reachability() {
-        if known_key(node, &peer, name).await.is_some() {
+        if get_or_fetch_key(node, &peer, name).await.is_some() {
             return;
         }
     }
@@ -64,24 +64,24 @@ pub async fn look_up_key(node: &Arc<Node>, name: &KeyName) {
     if node.hsm_keys.get(name).is_none() && matches!(node.store.key(name), Ok(None)) {
         let mut peers = node.peers.by_reachability();
         peers.retain(|peer| node.peers.status(peer).reachable);
-        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, known_key(node, peer, name))))
+        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().key_lookup, get_or_fetch_key(node, peer, name))))
             .await;
     }
 }
 
 /// The record and state of a key. A witness holds no shares and no records of its own: it asks the leader for the key's
 /// certificate, and checks it.
-pub async fn known_key(node: &Arc<Node>, leader: &NodeName, name: &KeyName) -> Option<(Arc<KeyRecord>, KeyState)> {
+pub async fn get_or_fetch_key(node: &Arc<Node>, leader: &NodeName, name: &KeyName) -> Option<(Arc<KeyRecord>, KeyState)> {
     if let Some(held) = node.keys.get(name) {
         return Some((held.record, held.state));
     }
     let request = v1::FetchKeyRequest { name: name.to_string() };
-    let answer = node.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
-    let certificate = wire::key_certificate_in(answer.certificate);
-    let opened = node.vouchers.open(node.bundle().roster(), leader, &certificate.statements, |r| certificate.open(r));
+    let response = node.peers.call(leader, |mut p| async move { p.fetch_key(request).await }).await.ok()?;
+    let certificate = wire::key_certificate_in(response.certificate);
+    let opened = node.vouchers.verify(node.bundle().roster(), leader, &certificate.signed_records, |r| certificate.verify(r));
     let record = opened.ok()??;
     (record.name == *name).then(|| {
-        let held = node.keys.put_unless_known(record);
+        let held = node.keys.put_if_absent(record);
         (held.record, held.state)
     })
 }

@@ -11,14 +11,14 @@ pub mod pending_checks;
 pub mod presign;
 
 use crate::node::Node;
-use crate::request::{aside_if, decisions};
+use crate::request::{offload_if, decisions};
 use host::NodeHost;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::{ClientId, Reason, Refusal};
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::lead;
 
 /// Longest time for one call, all attempts included.
@@ -29,18 +29,18 @@ const SIGN_DEADLINE: Duration = Duration::from_secs(20);
 /// # Errors
 /// A [`Refusal`].
 pub async fn sign(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<Vec<u8>, Refusal> {
-    let (opened, origin) = decisions::open_intent(node, caller, envelope).await?;
-    sign_opened(node, opened, origin).await
+    let (opened, origin) = decisions::verify_intent(node, caller, envelope).await?;
+    sign_verified(node, opened, origin).await
 }
 
 /// Signs a request whose intent is verified. Called by [`sign`], or without the client once the request is approved.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn sign_opened(node: &Arc<Node>, opened: Opened, origin: Origin) -> Result<Vec<u8>, Refusal> {
+pub async fn sign_verified(node: &Arc<Node>, opened: VerifiedIntent, origin: Origin) -> Result<Vec<u8>, Refusal> {
     let is_large = opened.intent().detached.is_some();
     let work = async {
-        match node.hsm_keys.of(&opened.intent().tenant, &opened.intent().key) {
+        match node.hsm_keys.get_for_tenant(&opened.intent().tenant, &opened.intent().key) {
             Some(held) => hsm::sign(node, opened, origin, held).await,
             None => {
                 node.check_owner()?;
@@ -48,5 +48,5 @@ pub async fn sign_opened(node: &Arc<Node>, opened: Opened, origin: Origin) -> Re
             }
         }
     };
-    tokio::time::timeout(SIGN_DEADLINE, aside_if(node, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
+    tokio::time::timeout(SIGN_DEADLINE, offload_if(node, is_large, work)).await.unwrap_or(Err(Reason::Deadline.into()))
 }

@@ -1,46 +1,46 @@
 //! Exposes this crate's private decoders to the fuzz targets.
 
 use crate::api::parse_cursor;
-use crate::json_rpc::{Body, Call, Item, answer};
+use crate::json_rpc::{Body, Call, Item, response};
 use crate::net::caller::Caller;
 use crate::vault;
 use serde_json::Value;
 use std::time::Duration;
 use tally_chains::TransactionRequest;
-use tally_domain::ports::store::tokens::Sealed;
+use tally_domain::ports::store::tokens::SealedCard;
 use tally_domain::roster::Roster;
-use tally_domain::token::{Token, TokenDomain};
+use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{ClientId, NodeName};
 use tally_tokenization::Pan;
 
 /// The result of parsing one call of a JSON-RPC body, before any signing.
-pub enum Spoken {
+pub enum ParsedCall {
     /// A transaction to sign.
     Transaction(Box<TransactionRequest>),
     /// Another valid call or notification, by its kind.
-    Understood(&'static str),
+    Valid(&'static str),
     /// The error response to an invalid call.
-    Told(Value),
+    Invalid(Value),
 }
 
 /// Reads a JSON-RPC body as an endpoint that signs for these chain ids does.
-pub fn rpc(body: &[u8], chains: &[u64]) -> Vec<Spoken> {
+pub fn rpc(body: &[u8], chains: &[u64]) -> Vec<ParsedCall> {
     let calls = match Body::read(body) {
         Body::One(call) => vec![call],
-        Body::Several(calls) => calls,
+        Body::Batch(calls) => calls,
     };
-    let spoken = |item: Item| match item {
-        Item::Not(invalid) => Spoken::Told(invalid.answer()),
-        Item::Notification => Spoken::Understood("notification"),
-        Item::Call(asked) => match Call::read(&asked.method, asked.params, chains) {
-            Ok(Call::Transaction { request, .. }) => Spoken::Transaction(request),
-            Ok(Call::Accounts) => Spoken::Understood("accounts"),
-            Ok(Call::ChainId) => Spoken::Understood("chain id"),
-            Ok(Call::Words { .. }) => Spoken::Understood("words"),
-            Err(fault) => Spoken::Told(answer(&asked.id, Err(fault))),
+    let parse = |item: Item| match item {
+        Item::Not(invalid) => ParsedCall::Invalid(invalid.response()),
+        Item::Notification => ParsedCall::Valid("notification"),
+        Item::Call(call) => match Call::read(&call.method, call.params, chains) {
+            Ok(Call::Transaction { request, .. }) => ParsedCall::Transaction(request),
+            Ok(Call::Accounts) => ParsedCall::Valid("accounts"),
+            Ok(Call::ChainId) => ParsedCall::Valid("chain id"),
+            Ok(Call::Message { .. }) => ParsedCall::Valid("words"),
+            Err(fault) => ParsedCall::Invalid(response(&call.id, Err(fault))),
         },
     };
-    calls.into_iter().map(spoken).collect()
+    calls.into_iter().map(parse).collect()
 }
 
 /// The index in the node's log that a cursor points to; none if the node did not make the cursor.
@@ -62,11 +62,11 @@ pub fn caller(certificate: &[u8], roster: &Roster) -> (Option<NodeName>, Option<
 }
 
 /// Encrypts a card number under this data key, as a hybrid domain stores it with its card token.
-pub fn vault_row(key: [u8; 32], domain: &TokenDomain, token: &Token, pan: &Pan) -> Option<Sealed> {
+pub fn vault_row(key: [u8; 32], domain: &TokenDomain, token: &CardToken, pan: &Pan) -> Option<SealedCard> {
     vault::testing::sealed(key, domain, token, pan)
 }
 
 /// Decrypts a card number that [`vault_row`] has encrypted; none if any input differs.
-pub fn open_vault_row(key: [u8; 32], domain: &TokenDomain, token: &Token, sealed: &Sealed) -> Option<Pan> {
-    vault::testing::opened(key, domain, token, sealed)
+pub fn open_vault_row(key: [u8; 32], domain: &TokenDomain, token: &CardToken, sealed: &SealedCard) -> Option<Pan> {
+    vault::testing::decrypted(key, domain, token, sealed)
 }

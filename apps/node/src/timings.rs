@@ -19,7 +19,7 @@ pub enum Task {
     /// Backups of shares. It runs only on a node with a recovery key.
     Backup,
     /// Backups of HSM keys, KEKs and cards.
-    HomeBackup,
+    HsmBackup,
     /// Erasure of destroyed keys.
     Erase,
     /// Follow-up work after a refresh, repair or reshare.
@@ -37,7 +37,7 @@ impl Task {
             Self::Housekeeping => "housekeeping",
             Self::Vault => "vault",
             Self::Backup => "backup",
-            Self::HomeBackup => "home_backup",
+            Self::HsmBackup => "home_backup",
             Self::Erase => "erase",
             Self::Epochs => "epochs",
             Self::Shares => "shares",
@@ -57,8 +57,8 @@ pub(crate) struct Timings {
     pub backup: Duration,
     /// The pause before a share that could not be backed up is tried again.
     pub backup_retry: Duration,
-    /// The period of [`Task::HomeBackup`] when no request wakes it.
-    pub home_backup: Duration,
+    /// The period of [`Task::HsmBackup`] when no request wakes it.
+    pub hsm_backup: Duration,
     /// The period of [`Task::Erase`].
     pub erase: Duration,
     /// The pause after an erasure has failed.
@@ -106,7 +106,7 @@ impl Timings {
         // Each attempt calls the HSM.
         backup_retry: Duration::from_secs(30),
         // Bounds how long a new card exists on one machine only.
-        home_backup: Duration::from_secs(1),
+        hsm_backup: Duration::from_secs(1),
         // Picks up destructions that peers reported, or that a freeze has delayed.
         erase: Duration::from_secs(2),
         // Repairing an HSM or a disk takes minutes, and each attempt adds a line to the log.
@@ -154,7 +154,7 @@ impl Timings {
             vault: period,
             backup: period,
             backup_retry: Duration::from_secs(2),
-            home_backup: period,
+            hsm_backup: period,
             erase: period,
             erase_retry: Duration::from_secs(2),
             epochs_retry: period,

@@ -11,18 +11,18 @@ pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use maintain::{destroy_doomed, retire_index, rewrap, rotations, run_maintenance};
-pub use make::{draw_kek, first_keys, new_data_key, new_index_key};
-pub use rows::{OpenedRow, fingerprints, open, seal};
+pub use maintain::{destroy_marked_keys, retire_index, rewrap, rotations, run_maintenance};
+pub use make::{new_kek, first_keys, new_data_key, new_index_key};
+pub use rows::{DecryptedRow, fingerprints, decrypt, encrypt};
 
 use crate::node::Node;
-use crate::node::vaults::Loaded;
+use crate::node::vaults::LoadedDomain;
 use std::sync::Arc;
 use tally_domain::ports::hsm::IndexKeyId;
 use tally_domain::ports::store::tokens::IndexKeyRow;
 use tally_domain::token::TokenDomain;
 use tally_domain::{DomainName, HsmKeyRecord, Reason, Refusal, SecretBytes};
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::tokens::DomainView;
 use tally_tokenization::{Pan, pan::Form};
 
@@ -36,14 +36,14 @@ pub fn domain_of(record: &HsmKeyRecord) -> Result<TokenDomain, Refusal> {
 /// any other node.
 fn with_domain<T>(
     node: &Node,
-    opened: Opened,
-    admit: impl FnOnce(Opened, DomainView<'_>, Option<&Loaded>) -> Result<T, Refusal>,
-) -> Result<(T, Arc<Loaded>), Refusal> {
+    opened: VerifiedIntent,
+    admit: impl FnOnce(VerifiedIntent, DomainView<'_>, Option<&LoadedDomain>) -> Result<T, Refusal>,
+) -> Result<(T, Arc<LoadedDomain>), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
     let is_home = held.record.home == *node.name();
     let loaded = if is_home { Some(node.vaults.load(&domain_of(&held.record)?)?) } else { None };
-    let (doing, freezes) = (loaded.as_ref().map(|loaded| loaded.doing), node.freezes.known());
-    let view = DomainView { record: &held.record, state: held.state(), doing, freezes: &freezes };
+    let (domain_state, freezes) = (loaded.as_ref().map(|loaded| loaded.state), node.freezes.ledger());
+    let view = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
     Ok((admit(opened, view, loaded.as_deref())?, loaded.ok_or(Reason::Bug)?))
 }
 
@@ -53,21 +53,21 @@ pub fn index_id(row: &IndexKeyRow) -> IndexKeyId {
 }
 
 /// A card number, or the part of it that `form` shows, as bytes that are wiped.
-pub fn shown(pan: Pan, form: Form) -> SecretBytes {
-    match pan.show(form) {
-        tally_tokenization::pan::Shown::Full(pan) => SecretBytes::new(pan.expose().to_vec()),
-        tally_tokenization::pan::Shown::Part(text) => SecretBytes::new(text.into_bytes()),
+pub fn revealed_bytes(pan: Pan, form: Form) -> SecretBytes {
+    match pan.reveal(form) {
+        tally_tokenization::pan::RevealedPan::Full(pan) => SecretBytes::new(pan.expose().to_vec()),
+        tally_tokenization::pan::RevealedPan::Masked(text) => SecretBytes::new(text.into_bytes()),
     }
 }
 
 /// Removes overwritten data from the store's write-ahead log. If a reader blocks this, the data can remain until a later call succeeds.
-pub async fn forget_log(node: &Arc<Node>) {
+pub async fn scrub_wal(node: &Arc<Node>) {
     let store = node.vaults.store.clone();
-    match tokio::task::spawn_blocking(move || store.forget()).await {
+    match tokio::task::spawn_blocking(move || store.purge_wal()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::warn!(%error, "deleted data remains in the write-ahead log");
-            node.vaults.work.notify_one();
+            node.vaults.wake.notify_one();
         }
         Err(_) => tracing::error!("the write-ahead log was not emptied"),
     }

@@ -9,13 +9,13 @@ pub use fence::*;
 pub use freeze::*;
 use tally_domain::activation::BundleCertificate;
 
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, Signature};
 use tally_domain::key::KeyCertificate;
 use tally_domain::ports::hsm::{HsmStatus, Latency};
 use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::spki::ethereum_signature;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Action, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
 pub use tally_signer::host::SessionKey;
@@ -46,29 +46,29 @@ pub fn envelopes_in(envelopes: Vec<v1::Envelope>) -> Vec<Envelope> {
 }
 
 /// Converts a node's signed message from the wire. The caller verifies its signatures.
-pub fn statement_in(s: v1::Statement) -> Statement {
+pub fn signed_message_in(s: v1::Statement) -> SignedMessage {
     let part = |e| envelope_in(e).ok();
-    Statement { signed: part(s.signed), boot_cert: part(s.boot_cert) }
+    SignedMessage { signed: part(s.signed), boot_cert: part(s.boot_cert) }
 }
 
 /// Converts a node's signed message to its wire form.
-pub fn statement_out(s: &Statement) -> v1::Statement {
+pub fn signed_message_out(s: &SignedMessage) -> v1::Statement {
     v1::Statement { signed: s.signed.as_ref().map(envelope_out), boot_cert: s.boot_cert.as_ref().map(envelope_out) }
 }
 
 /// Converts a quorum certificate from the wire. The caller verifies it.
-pub fn certificate_in(c: v1::Certificate) -> Certificate {
-    Certificate { votes: c.votes.into_iter().map(statement_in).collect() }
+pub fn certificate_in(c: v1::Certificate) -> QuorumCertificate {
+    QuorumCertificate { votes: c.votes.into_iter().map(signed_message_in).collect() }
 }
 
 /// Converts a quorum certificate to its wire form.
-pub fn certificate_out(c: &Certificate) -> v1::Certificate {
-    v1::Certificate { votes: c.votes.iter().map(statement_out).collect() }
+pub fn certificate_out(c: &QuorumCertificate) -> v1::Certificate {
+    v1::Certificate { votes: c.votes.iter().map(signed_message_out).collect() }
 }
 
 /// A key certificate from the wire; the caller checks it.
 pub fn key_certificate_in(statements: Vec<v1::Statement>) -> KeyCertificate {
-    KeyCertificate { statements: statements.into_iter().map(statement_in).collect() }
+    KeyCertificate { signed_records: statements.into_iter().map(signed_message_in).collect() }
 }
 
 /// Reads a session's id.
@@ -111,7 +111,7 @@ pub fn hsm_out(s: HsmStatus) -> v1::HsmStatus {
         queued: s.queued,
         hung: s.hung,
         pin: s.pin.to_string(),
-        proven_ms_ago: s.proven_ms_ago,
+        proven_ms_ago: s.last_signed_ms_ago,
         latencies: s.latencies.into_iter().map(latency).collect(),
         hardware: s.hardware,
         firmware: s.firmware,
@@ -132,8 +132,8 @@ pub fn result_out(result: &[u8]) -> Result<v1::SignResponse, prost::DecodeError>
     if let Some(signature) =
         signed.signature.as_ref().filter(|_| signed.signed_payload.is_empty() && signed.format.is_empty())
     {
-        let whole = ethereum_signature(&signed.public_key, &signature.bytes, signature.recovery_id);
-        signed.ethereum_signature = whole.map(Vec::from).unwrap_or_default();
+        let encoded = ethereum_signature(&signed.public_key, &signature.bytes, signature.recovery_id);
+        signed.ethereum_signature = encoded.map(Vec::from).unwrap_or_default();
     }
     Ok(signed)
 }
@@ -144,22 +144,22 @@ pub fn request_out(row: RequestRow) -> v1::Request {
         RequestState::Received => (v1::RequestState::Received, String::new(), None),
         RequestState::Refused(reason) => (v1::RequestState::Refused, reason, None),
         RequestState::Completed(bytes) => {
-            let signed = row.claim.action == Action::Sign;
+            let signed = row.reserved_id.action == Action::Sign;
             let result = signed.then(|| result_out(&bytes).ok()).flatten();
             (v1::RequestState::Completed, String::new(), result)
         }
     };
     v1::Request {
-        tenant: row.claim.tenant.to_string(),
-        request_id: row.claim.request.0.to_vec(),
-        client: row.claim.client.to_string(),
-        key: row.claim.key.to_string(),
-        action: row.claim.action.as_str().into(),
-        intent_digest: row.claim.intent_digest.0.to_vec(),
+        tenant: row.reserved_id.tenant.to_string(),
+        request_id: row.reserved_id.request.0.to_vec(),
+        client: row.reserved_id.client.to_string(),
+        key: row.reserved_id.key.to_string(),
+        action: row.reserved_id.action.as_str().into(),
+        intent_digest: row.reserved_id.intent_digest.0.to_vec(),
         state: state.into(),
         reason,
         result,
-        received_at_ms: row.claim.at.0,
+        received_at_ms: row.reserved_id.at.0,
         updated_at_ms: row.updated_at.0,
         pending: None,
         said: Vec::new(),
@@ -168,5 +168,5 @@ pub fn request_out(row: RequestRow) -> v1::Request {
 
 /// The votes that activate a bundle, from the wire; the caller checks them.
 pub fn bundle_certificate_in(votes: Vec<v1::Statement>) -> BundleCertificate {
-    BundleCertificate { votes: votes.into_iter().map(statement_in).collect() }
+    BundleCertificate { votes: votes.into_iter().map(signed_message_in).collect() }
 }

@@ -9,22 +9,22 @@ use tally_domain::key::KeyRecord;
 use tally_domain::{
     Attempt, DerivationPath, Digest, Epoch, NodeName, PartyIndex, Purpose, RequestId, Scheme, SignerSet, Threshold,
 };
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_mpc::{
     Keygen, KeygenOutput, Offline, Outgoing, Progress, Protocol, Reshare, ResharePlan, SessionContext, SessionId,
     SignInput,
 };
-use tally_recovery::{Backup, Kind, Opener, RecoveryKey, share};
+use tally_recovery::{Backup, Kind, Decryptor, RecoveryKey, share};
 
 const NAME: &str = "canary";
 
 /// Runs the rehearsal in `sandbox`, and returns a description of the key that signed.
-pub fn rehearse(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey, opener: &dyn Opener) -> anyhow::Result<String> {
-    let record = make(scheme, sandbox, key)?;
+pub fn rehearse(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey, decryptor: &dyn Decryptor) -> anyhow::Result<String> {
+    let record = generate_key(scheme, sandbox, key)?;
     let mut restored = BTreeMap::new();
     for (party, node) in record.threshold.parties().zip(&record.participants).take(record.threshold.t().into()) {
         let backup = sandbox.read(&share::label(Kind::Share, &record, node).file_name(key.id()))?;
-        restored.insert(party, check::open_share(&backup, opener)?);
+        restored.insert(party, check::decrypt_share(&backup, decryptor)?);
     }
     let dealers = restored.keys().map(|party| (*party, *party)).collect();
     let plan = ResharePlan { from: record.clone(), to: record.threshold, dealers };
@@ -39,7 +39,7 @@ pub fn rehearse(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey, opener: &dy
 }
 
 /// Generates the key and backs it up. Afterwards its shares exist only in the files.
-fn make(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey) -> anyhow::Result<KeyRecord> {
+fn generate_key(scheme: Scheme, sandbox: &BackupDir, key: &RecoveryKey) -> anyhow::Result<KeyRecord> {
     let threshold = Threshold::new(2, 3)?;
     let mut record = KeyRecord {
         cluster: NAME.parse()?,
@@ -58,8 +58,8 @@ fn make(scheme: Scheme, sandbox: &Medium, key: &RecoveryKey) -> anyhow::Result<K
     };
     let id = session(Protocol::Keygen, &record);
     let start = |me| Ok(Keygen::start(scheme, threshold, me, id, &mut rand::rng())?);
-    let made = run(threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes, &mut rand::rng()))?;
-    for (party, KeygenOutput { share, public_key, public_shares, chain_code, transcript }) in made {
+    let outputs = run(threshold.parties(), start, |machine, from, bytes| machine.message(from, bytes, &mut rand::rng()))?;
+    for (party, KeygenOutput { share, public_key, public_shares, chain_code, transcript }) in outputs {
         record = KeyRecord { public_key, public_shares, chain_code, transcript, ..record };
         let draft = share::draft(&record, record.node(party).context("a party has no name")?, share.bare().scalar());
         sandbox.write(&Backup::seal(draft, key, now(), &mut rand::rng())?)?;

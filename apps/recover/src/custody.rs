@@ -7,13 +7,13 @@ use std::io::{IsTerminal as _, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tally_domain::{Digest, NodeName, SecretBytes};
-use tally_hsm_adapter::{OfflineToken, read_pin_file};
-use tally_medium::Medium;
-use tally_recovery::{Opener, PART_FILE_MAX_BYTES, Part, RecoveryError, RecoveryKey};
+use tally_hsm_adapter::{OfflineHsm, read_pin_file};
+use tally_medium::BackupDir;
+use tally_recovery::{Decryptor, RECOVERY_SHARE_FILE_MAX_BYTES, RecoveryShare, RecoveryError, RecoveryKey};
 use zeroize::Zeroizing;
 
 /// Erases the screen and its scrollback, so that the next custodian does not see a recovery share.
-const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 /// The options that locate the private halves of recovery keys.
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub struct Custody {
     #[arg(long, value_name = "FILE")]
     part: Vec<PathBuf>,
     #[command(flatten)]
-    tokens: Tokens,
+    tokens: HsmArgs,
     /// The recovery key's public file. Defaults to the copy next to the backups.
     #[arg(long, value_name = "FILE")]
     pub recovery_key: Vec<PathBuf>,
@@ -32,7 +32,7 @@ pub struct Custody {
 
 /// The HSMs that hold recovery keys.
 #[derive(Debug, clap::Args)]
-pub struct Tokens {
+pub struct HsmArgs {
     /// The path of the HSM's PKCS#11 library. The library inherits this command's environment.
     #[arg(long, value_name = "FILE", requires_all = ["token", "pin_file"])]
     module: Vec<PathBuf>,
@@ -44,60 +44,60 @@ pub struct Tokens {
     pin_file: Vec<PathBuf>,
 }
 
-impl Tokens {
+impl HsmArgs {
     /// Logs in to each HSM.
-    pub fn connect(&self) -> anyhow::Result<Vec<Rc<OfflineToken>>> {
-        let even = self.module.len() == self.token.len() && self.token.len() == self.pin_file.len();
-        ensure!(even, "specify --module, --token and --pin-file once for each HSM");
+    pub fn connect(&self) -> anyhow::Result<Vec<Rc<OfflineHsm>>> {
+        let same_count = self.module.len() == self.token.len() && self.token.len() == self.pin_file.len();
+        ensure!(same_count, "specify --module, --token and --pin-file once for each HSM");
         let each = self.module.iter().zip(&self.token).zip(&self.pin_file);
-        each.map(|((module, label), pin)| Ok(Rc::new(OfflineToken::connect(module, label, read_pin_file(pin)?)?)))
+        each.map(|((module, label), pin)| Ok(Rc::new(OfflineHsm::connect(module, label, read_pin_file(pin)?)?)))
             .collect()
     }
 }
 
 /// A recovery key in its HSM.
-pub struct InToken(pub Rc<OfflineToken>, pub RecoveryKey);
+pub struct HsmRecoveryKey(pub Rc<OfflineHsm>, pub RecoveryKey);
 
-impl Opener for InToken {
+impl Decryptor for HsmRecoveryKey {
     fn id(&self) -> Digest {
         self.1.id()
     }
 
     fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, RecoveryError> {
-        self.0.decrypt(self.1.modulus(), ciphertext).map_err(|error| RecoveryError::Token { why: error.to_string() })
+        self.0.decrypt(self.1.modulus(), ciphertext).map_err(|error| RecoveryError::Hsm { why: error.to_string() })
     }
 }
 
 impl Custody {
     /// The file of the recovery key with this id.
-    pub fn key(&self, id: Digest, medium: &Medium) -> anyhow::Result<RecoveryKey> {
+    pub fn key(&self, id: Digest, backup_dir: &BackupDir) -> anyhow::Result<RecoveryKey> {
         let given = self.recovery_key.iter().map(|file| tally_medium::read_key(file)).collect::<Result<Vec<_>, _>>()?;
-        let key = given.into_iter().find(|key| key.id() == id).map_or_else(|| medium.recovery_key(id), Ok);
+        let key = given.into_iter().find(|key| key.id() == id).map_or_else(|| backup_dir.recovery_key(id), Ok);
         let key = key.with_context(|| format!("specify the public file of recovery key {id} with --recovery-key"))?;
         ensure!(key.id() == id, RecoveryError::OtherKey { needed: id, given: key.id() });
         Ok(key)
     }
 
     /// The private half of one node's key.
-    pub fn open(&self, node: &NodeName, key: &RecoveryKey) -> anyhow::Result<Box<dyn Opener>> {
-        self.open_all(&[(node.clone(), key.clone())])?.pop().context("no recovery key was unlocked")
+    pub fn unlock_key(&self, node: &NodeName, key: &RecoveryKey) -> anyhow::Result<Box<dyn Decryptor>> {
+        self.unlock_keys(&[(node.clone(), key.clone())])?.pop().context("no recovery key was unlocked")
     }
 
     /// Returns the private halves of several nodes' keys, in order. Each recovery share identifies the key that it
     /// belongs to.
-    pub fn open_all(&self, keys: &[(NodeName, RecoveryKey)]) -> anyhow::Result<Vec<Box<dyn Opener>>> {
-        let mut sorted: Vec<Vec<Part>> = keys.iter().map(|_| Vec::new()).collect();
+    pub fn unlock_keys(&self, keys: &[(NodeName, RecoveryKey)]) -> anyhow::Result<Vec<Box<dyn Decryptor>>> {
+        let mut shares_by_key: Vec<Vec<RecoveryShare>> = keys.iter().map(|_| Vec::new()).collect();
         for file in &self.part {
-            let part = read_part(file)?;
+            let part = read_recovery_share(file)?;
             // A recovery share that matches no key is checked against the first key, which produces the error.
-            let at = keys.iter().position(|(_, key)| part.is_of(key.id())).unwrap_or(0);
-            let ((_, key), parts) = keys.get(at).zip(sorted.get_mut(at)).context("there is no recovery key to unlock")?;
-            key.check_part(&part, parts).with_context(|| file.display().to_string())?;
-            parts.push(part);
+            let at = keys.iter().position(|(_, key)| part.belongs_to(key.id())).unwrap_or(0);
+            let ((_, key), recovery_shares) = keys.get(at).zip(shares_by_key.get_mut(at)).context("there is no recovery key to unlock")?;
+            key.check_recovery_share(&part, recovery_shares).with_context(|| file.display().to_string())?;
+            recovery_shares.push(part);
         }
         let tokens = self.tokens.connect()?;
-        let each = keys.iter().zip(sorted).map(|((node, key), parts)| {
-            unlock(node, key, parts, &tokens).with_context(|| format!("the recovery key of {node}"))
+        let each = keys.iter().zip(shares_by_key).map(|((node, key), recovery_shares)| {
+            unlock(node, key, recovery_shares, &tokens).with_context(|| format!("the recovery key of {node}"))
         });
         each.collect()
     }
@@ -106,51 +106,51 @@ impl Custody {
 fn unlock(
     node: &NodeName,
     key: &RecoveryKey,
-    mut parts: Vec<Part>,
-    tokens: &[Rc<OfflineToken>],
-) -> anyhow::Result<Box<dyn Opener>> {
-    for token in tokens {
-        if token.has(key.modulus())? {
-            return Ok(Box::new(InToken(token.clone(), key.clone())));
+    mut recovery_shares: Vec<RecoveryShare>,
+    hsms: &[Rc<OfflineHsm>],
+) -> anyhow::Result<Box<dyn Decryptor>> {
+    for hsm in hsms {
+        if hsm.has_key(key.modulus())? {
+            return Ok(Box::new(HsmRecoveryKey(hsm.clone(), key.clone())));
         }
     }
-    let Some(needed) = key.parts_needed() else {
+    let Some(needed) = key.shares_needed() else {
         bail!("the key is not in any of the specified HSMs: specify its HSM with --module, --token and --pin-file");
     };
-    while parts.len() < needed.into() && std::io::stdin().is_terminal() {
-        let prompt = format!("Custodian {} of {needed} for {node}", parts.len() + 1);
-        let Some(part) = ask(&prompt, key, &parts)? else { break };
-        parts.push(part);
+    while recovery_shares.len() < needed.into() && std::io::stdin().is_terminal() {
+        let prompt = format!("Custodian {} of {needed} for {node}", recovery_shares.len() + 1);
+        let Some(part) = prompt_for_share(&prompt, key, &recovery_shares)? else { break };
+        recovery_shares.push(part);
     }
-    Ok(Box::new(tally_recovery::unlock(key, &parts)?))
+    Ok(Box::new(tally_recovery::unlock(key, &recovery_shares)?))
 }
 
 /// Reads a recovery share from a file.
-pub fn read_part(file: &Path) -> anyhow::Result<Part> {
-    let is_part = Part::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotAPart);
+pub fn read_recovery_share(file: &Path) -> anyhow::Result<RecoveryShare> {
+    let looks_like_share = RecoveryShare::parse(file.as_os_str().as_encoded_bytes()).err() != Some(RecoveryError::NotARecoveryShare);
     ensure!(
-        !is_part || file.exists(),
+        !looks_like_share || file.exists(),
         "specify a file name, never the recovery share itself; remove the share from the shell history"
     );
-    let bytes = Zeroizing::new(tally_medium::read(file, PART_FILE_MAX_BYTES)?);
-    Part::parse(&bytes).with_context(|| file.display().to_string())
+    let bytes = Zeroizing::new(tally_medium::read(file, RECOVERY_SHARE_FILE_MAX_BYTES)?);
+    RecoveryShare::parse(&bytes).with_context(|| file.display().to_string())
 }
 
 /// Prompts at the terminal until a valid recovery share is entered. Returns `None` after an empty line.
-pub fn ask(whom: &str, key: &RecoveryKey, earlier: &[Part]) -> anyhow::Result<Option<Part>> {
+pub fn prompt_for_share(custodian: &str, key: &RecoveryKey, earlier: &[RecoveryShare]) -> anyhow::Result<Option<RecoveryShare>> {
     // Avoid standard input, whose buffer would retain the recovery share.
     let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty");
     let mut terminal =
         terminal.context("no terminal is available for entering the recovery share: pass it in a file with --part")?;
     loop {
-        write!(terminal, "{whom}, type your recovery share on one line (or an empty line to cancel):\n> ")?;
-        let mut room = Zeroizing::new(vec![0; PART_FILE_MAX_BYTES]);
-        let length = terminal.read(&mut room)?;
-        let line = room.get(..length).unwrap_or_default().trim_ascii();
-        match Part::parse(line).and_then(|part| key.check_part(&part, earlier).map(|()| part)) {
+        write!(terminal, "{custodian}, type your recovery share on one line (or an empty line to cancel):\n> ")?;
+        let mut buffer = Zeroizing::new(vec![0; RECOVERY_SHARE_FILE_MAX_BYTES]);
+        let length = terminal.read(&mut buffer)?;
+        let line = buffer.get(..length).unwrap_or_default().trim_ascii();
+        match RecoveryShare::parse(line).and_then(|part| key.check_recovery_share(&part, earlier).map(|()| part)) {
             Err(error) if !line.is_empty() => writeln!(terminal, "{error}")?,
             outcome => {
-                write!(terminal, "{CLEAR}")?;
+                write!(terminal, "{CLEAR_SCREEN}")?;
                 return Ok(outcome.ok());
             }
         }

@@ -2,17 +2,17 @@
 //! holds two shares of a real key.
 
 use crate::custody::Custody;
-use crate::homes::Homes;
-use crate::output::{Answer, check_new, failure, progress, sentence};
+use crate::homes::HsmBackups;
+use crate::output::{CommandOutput, check_new, error_json, progress, error_text};
 use crate::{canary, check, now};
 use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tally_domain::{Digest, KeyName, Scheme, UnixMillis};
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
-use tally_recovery::{Kind, Label, Opener, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Kind, Label, Decryptor, RecoveryError, RecoveryKey, share};
 
 /// `tally-recover drill`
 #[derive(Debug, clap::Args)]
@@ -38,24 +38,24 @@ struct Report {
     checks: Vec<Value>,
     faults: usize,
     /// The number of faults that only report an HSM key with copies under a former recovery key.
-    former_key: usize,
-    proven: BTreeSet<String>,
+    former_key_faults: usize,
+    verified: BTreeSet<String>,
 }
 
 impl Report {
-    fn add(&mut self, what: &str, digest: Option<Digest>, outcome: anyhow::Result<String>) {
+    fn add(&mut self, subject: &str, digest: Option<Digest>, outcome: anyhow::Result<String>) {
         let digest = digest.map(|digest| digest.to_string());
-        let (verdict, said, result) = match &outcome {
-            Ok(shown) => ("ok", shown.clone(), json!({ "ok": true, "message": shown })),
-            Err(error) => ("FAILED", sentence(error), failure(error)),
+        let (verdict, message, result) = match &outcome {
+            Ok(summary) => ("ok", summary.clone(), json!({ "ok": true, "message": summary })),
+            Err(error) => ("FAILED", error_text(error), error_json(error)),
         };
-        self.lines.push(format!("{verdict:<8}{what}\n        {said}"));
+        self.lines.push(format!("{verdict:<8}{subject}\n        {message}"));
         self.lines.extend(digest.iter().map(|digest| format!("        sha256 {digest}")));
-        self.checks.push(merged(result, json!({ "what": what, "sha256": digest })));
+        self.checks.push(merged(result, json!({ "what": subject, "sha256": digest })));
         self.faults += usize::from(outcome.is_err());
         let error = outcome.as_ref().err().and_then(|error| error.downcast_ref::<RecoveryError>());
-        self.former_key += usize::from(matches!(error, Some(RecoveryError::FormerKey { .. })));
-        self.proven.extend(digest.filter(|_| outcome.is_ok()));
+        self.former_key_faults += usize::from(matches!(error, Some(RecoveryError::FormerKey { .. })));
+        self.verified.extend(digest.filter(|_| outcome.is_ok()));
     }
 
     fn skip(&mut self, file: &str, digest: Digest, why: &str) {
@@ -67,93 +67,93 @@ impl Report {
 impl Drill {
     /// Runs the drill. The receipt is marked `unfinished` first, so that an interrupted drill never leaves an earlier
     /// success as the latest result.
-    pub fn run(&self) -> anyhow::Result<Answer> {
+    pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.report.iter().try_for_each(|file| check_new(file))?;
-        let (medium, mut report) = (Medium::at(&self.medium), Report::default());
-        let (owner, key) = check::owner(&medium, &self.custody)?;
-        let (earlier, unread) = medium.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));
-        let stopped = earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
+        let (backup_dir, mut report) = (BackupDir::at(&self.medium), Report::default());
+        let (owner, key) = check::owner(&backup_dir, &self.custody)?;
+        let (earlier, read_error) = backup_dir.receipt().map_or_else(|error| (None, Some(error)), |earlier| (earlier, None));
+        let interrupted_ms = earlier.as_ref().filter(|last| last.outcome == Outcome::Unfinished).map(|last| last.started_ms);
         report.lines.push(format!("drill of {} in cluster {}, recovery key {}", owner.node, owner.cluster, key.id()));
         report.lines.extend(
-            stopped.map(|ms| format!("the drill of {} was interrupted and does not count", UnixMillis(ms))),
+            interrupted_ms.map(|ms| format!("the drill of {} was interrupted and does not count", UnixMillis(ms))),
         );
         report
             .lines
-            .extend(unread.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")));
+            .extend(read_error.map(|error| format!("the last drill's receipt cannot be read and will be replaced: {error}")));
         let earlier = earlier.unwrap_or_default();
         let mut receipt =
             Receipt { outcome: Outcome::Unfinished, started_ms: now().0, only_former_key: false, ..earlier };
         // A read-only backup directory is still drilled. The final output explains how to deliver the receipt.
-        let _ = medium.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
+        let _ = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
         // `--recovery-key` may point elsewhere, so check that the backup directory has its own copy of the file.
-        if key.parts_needed().is_some() && !medium.recovery_key(key.id()).is_ok_and(|beside| beside == key) {
+        if key.shares_needed().is_some() && !backup_dir.recovery_key(key.id()).is_ok_and(|local_copy| local_copy == key) {
             let file = RecoveryKey::file_name(key.id());
-            report.add("recovery key", None, Err(RecoveryError::KeyNotBeside { file }.into()));
+            report.add("recovery key", None, Err(RecoveryError::KeyFileMissing { file }.into()));
         }
-        match self.custody.open(&owner.node, &key) {
-            Ok(opener) => {
-                files(&medium, &owner, &self.abandoned, &*opener, &mut report)?;
-                homes(&medium, &owner, &*opener, &mut report);
-                if report.faults == report.former_key {
-                    canaries(&key, &*opener, &mut report)?;
+        match self.custody.unlock_key(&owner.node, &key) {
+            Ok(decryptor) => {
+                check_files(&backup_dir, &owner, &self.abandoned, &*decryptor, &mut report)?;
+                hsm_backups(&backup_dir, &owner, &*decryptor, &mut report);
+                if report.faults == report.former_key_faults {
+                    run_canaries(&key, &*decryptor, &mut report)?;
                 }
             }
             Err(error) => report.add("recovery key", None, Err(error)),
         }
-        let Report { mut lines, checks, faults, former_key, proven } = report;
+        let Report { mut lines, checks, faults, former_key_faults: former_key, verified } = report;
         if faults == 0 {
-            lines.push(format!("passed: {} files decrypted, and a canary key of each scheme has signed", proven.len()));
+            lines.push(format!("passed: {} files decrypted, and a canary key of each scheme has signed", verified.len()));
             let recovery_key = key.id().to_string();
             receipt =
-                Receipt { outcome: Outcome::Passed, passed_ms: receipt.started_ms, recovery_key, proven, ..receipt };
+                Receipt { outcome: Outcome::Passed, passed_ms: receipt.started_ms, recovery_key, proven: verified, ..receipt };
         } else {
             lines.push(format!("FAILED: {faults} of {} checks", checks.len()));
             receipt.outcome = Outcome::Failed;
             if faults == former_key {
                 lines.push("The share backups are valid, and their old backups may be pruned.".into());
-                (receipt.only_former_key, receipt.proven) = (true, proven);
+                (receipt.only_former_key, receipt.proven) = (true, verified);
             }
         }
-        let left = medium.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
+        let receipt_result = backup_dir.put_receipt(&serde_json::to_vec_pretty(&receipt)?);
         let more = json!({
             "ok": faults == 0, "cluster": owner.cluster, "node": owner.node, "checks": checks,
-            "stopped_drill_ms": stopped, "receipt_written": left.is_ok(),
+            "stopped_drill_ms": interrupted_ms, "receipt_written": receipt_result.is_ok(),
         });
         lines.extend(
-            left.err().map(|e| format!("{e}; to report the result to the node, copy the --report file to its backup directory as {RECEIPT_FILE}")),
+            receipt_result.err().map(|e| format!("{e}; to report the result to the node, copy the --report file to its backup directory as {RECEIPT_FILE}")),
         );
         let json = merged(serde_json::to_value(&receipt)?, more);
         self.report.iter().try_for_each(|file| tally_medium::write_new(file, format!("{json:#}\n").as_bytes()))?;
-        Ok(Answer { good: faults == 0, text: lines.join("\n"), json })
+        Ok(CommandOutput { success: faults == 0, text: lines.join("\n"), json })
     }
 }
 
 /// Checks each file, and that each live key has a share of its latest epoch among them.
-fn files(
-    medium: &Medium,
+fn check_files(
+    backup_dir: &BackupDir,
     owner: &Label,
     abandoned: &[KeyName],
-    opener: &dyn Opener,
+    decryptor: &dyn Decryptor,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let (names, mut opened) = (medium.list()?, BTreeSet::new());
-    for (done, file) in names.keys().enumerate() {
-        progress(&format!("{} of {}: {file}", done + 1, names.len()));
-        match medium.read(file) {
+    let (names, mut decrypted) = (backup_dir.list()?, BTreeSet::new());
+    for (index, file) in names.keys().enumerate() {
+        progress(&format!("{} of {}: {file}", index + 1, names.len()));
+        match backup_dir.read(file) {
             Ok(backup) if backup.label.node != owner.node => report.skip(file, backup.digest(), "the file belongs to another node"),
-            Ok(backup) if backup.recovery_key != opener.id() => {
+            Ok(backup) if backup.recovery_key != decryptor.id() => {
                 report.skip(file, backup.digest(), "the file is encrypted to another recovery key");
             }
             Ok(backup) => {
-                report.add(file, Some(backup.digest()), check::file(&backup, opener));
-                opened.insert(backup.label);
+                report.add(file, Some(backup.digest()), check::file(&backup, decryptor));
+                decrypted.insert(backup.label);
             }
             Err(error) => report.add(file, None, Err(error.into())),
         }
     }
-    let (certified, ended) = (check::latest(medium, Kind::Certificate)?, check::latest(medium, Kind::End)?);
-    for record in certified.values().filter(|record| !ended.contains_key(&record.public_key)) {
-        if record.party(&owner.node).is_some() && !opened.contains(&share::label(Kind::Share, record, &owner.node)) {
+    let (certified, retired) = (check::latest_records(backup_dir, Kind::Certificate)?, check::latest_records(backup_dir, Kind::Retirement)?);
+    for record in certified.values().filter(|record| !retired.contains_key(&record.public_key)) {
+        if record.party(&owner.node).is_some() && !decrypted.contains(&share::label(Kind::Share, record, &owner.node)) {
             let missing = anyhow!(
                 "the backup directory has no share for epoch {} of this key: see `tally recovery status`",
                 record.epoch.0
@@ -161,10 +161,10 @@ fn files(
             report.add(&format!("key {}", record.name), None, Err(missing));
         }
     }
-    let known: BTreeSet<_> =
-        certified.values().chain(ended.values()).map(|record| &record.name).chain(abandoned).collect();
+    let known_keys: BTreeSet<_> =
+        certified.values().chain(retired.values()).map(|record| &record.name).chain(abandoned).collect();
     for name in
-        check::latest(medium, Kind::Share)?.values().map(|record| &record.name).filter(|name| !known.contains(name))
+        check::latest_records(backup_dir, Kind::Share)?.values().map(|record| &record.name).filter(|name| !known_keys.contains(name))
     {
         let missing = anyhow!(
             "the key's quorum certificate is required for a restore but is not here; if the key never became \
@@ -177,23 +177,23 @@ fn files(
 
 /// Checks each HSM key backup. A key that never had a backup is not a fault of the backup directory; `tally recovery
 /// status` reports it.
-fn homes(medium: &Medium, owner: &Label, opener: &dyn Opener, report: &mut Report) {
-    match Homes::read(medium, &owner.node, opener) {
-        Ok(homes) => {
-            for name in &homes.names {
+fn hsm_backups(backup_dir: &BackupDir, owner: &Label, decryptor: &dyn Decryptor, report: &mut Report) {
+    match HsmBackups::read(backup_dir, &owner.node, decryptor) {
+        Ok(hsm_backups) => {
+            for name in &hsm_backups.names {
                 progress(&format!("key {name}"));
-                report.add(&format!("key {name}"), None, homes.check(name).map(|shown| shown.text));
+                report.add(&format!("key {name}"), None, hsm_backups.check(name).map(|summary| summary.text));
             }
         }
         Err(error) => report.add("manifest", None, Err(error)),
     }
 }
 
-fn canaries(key: &RecoveryKey, opener: &dyn Opener, report: &mut Report) -> anyhow::Result<()> {
+fn run_canaries(key: &RecoveryKey, decryptor: &dyn Decryptor, report: &mut Report) -> anyhow::Result<()> {
     let sandbox = tempfile::tempdir().context("cannot make a directory for the canary keys")?;
     for scheme in [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot] {
         progress(&format!("canary of {scheme}"));
-        let signed = canary::rehearse(scheme, &Medium::at(sandbox.path()), key, opener);
+        let signed = canary::rehearse(scheme, &BackupDir::at(sandbox.path()), key, decryptor);
         report.add(&format!("canary {scheme}"), None, signed);
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! `sign`: Ed25519 from a bare scalar. RFC 8032 hashes a seed into the scalar; a threshold key never had one, and wallets
 //! import only seeds. The signatures are ordinary ones.
 
-use crate::output::Answer;
+use crate::output::CommandOutput;
 use anyhow::{Context as _, ensure};
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use serde_json::json;
@@ -28,7 +28,7 @@ pub struct Sign {
 
 impl Sign {
     /// Signs according to RFC 8032, 5.1.6.
-    pub fn run(&self) -> anyhow::Result<Answer> {
+    pub fn run(&self) -> anyhow::Result<CommandOutput> {
         let scalar =
             self.scalar().with_context(|| format!("{} is not a valid exported Ed25519 key", self.key.display()))?;
         let (public_key, message) = (public(&scalar), tally_medium::read(&self.message, FILE_MAX_BYTES)?);
@@ -40,22 +40,22 @@ impl Sign {
         PublicKey::from_threshold(&public_key)?.verify(&message, &signature)?;
         let (public_key, signature) = (hex::encode(public_key), hex::encode(signature));
         let text = format!("public key  {public_key}\nsignature   {signature}");
-        Ok(Answer { good: true, text, json: json!({ "ok": true, "public_key": public_key, "signature": signature }) })
+        Ok(CommandOutput { success: true, text, json: json!({ "ok": true, "public_key": public_key, "signature": signature }) })
     }
 
     fn scalar(&self) -> anyhow::Result<Zeroizing<Scalar>> {
         let bytes = Zeroizing::new(tally_medium::read(&self.key, FILE_MAX_BYTES)?);
         let text = Zeroizing::new(tally_domain::text::read(&bytes)?.into_owned());
         // The root key comes first in the file.
-        let first = |name: &str| {
+        let first_field = |name: &str| {
             let mut value = Zeroizing::new([0; 32]);
             let digits = text.split(['\n', '\r']).find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(':'));
             let read = digits.and_then(|digits| hex::decode_to_slice(digits.trim(), &mut *value).ok());
             read.map(|()| value).with_context(|| format!("it has no line `{name}` with 64 hex digits"))
         };
-        let (root, chain_code) = (first("scalar")?, Digest(*first("chain-code")?));
-        let fits = public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first("public-key")?;
-        ensure!(fits, "the scalar in the file does not match the public key");
+        let (root, chain_code) = (first_field("scalar")?, Digest(*first_field("chain-code")?));
+        let matches_public_key = public(&*child(&*root, &chain_code, &DerivationPath::default())?) == *first_field("public-key")?;
+        ensure!(matches_public_key, "the scalar in the file does not match the public key");
         child(&*root, &chain_code, &self.path)
     }
 }

@@ -1,7 +1,7 @@
 //! `export`: combines t shares into the private key. No other code in this project does that.
 
 use crate::custody::Custody;
-use crate::output::{Answer, check_new, folder_of};
+use crate::output::{CommandOutput, check_new, folder_of};
 use crate::{check, wallet};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tally_domain::key::KeyRecord;
 use tally_domain::{DerivationPath, Digest, KeyName, NodeName, SecretBytes};
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::{Backup, Kind, RecoveryError, share};
 
 /// `tally-recover export`
@@ -37,17 +37,17 @@ pub struct Export {
 }
 
 /// The backups of one key record: each node's newest, with its backup directory.
-struct Found {
+struct ShareSet {
     record: KeyRecord,
-    shares: BTreeMap<NodeName, (Backup, Medium)>,
+    shares: BTreeMap<NodeName, (Backup, BackupDir)>,
 }
 
 impl Export {
     /// Exports the key.
-    pub fn run(&self) -> anyhow::Result<Answer> {
+    pub fn run(&self) -> anyhow::Result<CommandOutput> {
         self.out.iter().try_for_each(|file| check_new(file))?;
         let found = self.choose()?;
-        let Found { record, shares } = &found;
+        let ShareSet { record, shares } = &found;
         let (public_key, address) = wallet::public(record, &DerivationPath::default(), self.testnet)?;
         let files: Vec<_> = shares.values().map(|(backup, _)| backup.file_name()).collect();
         let mut lines = vec![format!(
@@ -66,7 +66,7 @@ impl Export {
         let out = self.out.as_ref().filter(|_| !self.dry_run);
         lines.push(match out {
             Some(out) => {
-                let text = wallet::file(record, &self.join(&found)?, &self.path, self.testnet)?;
+                let text = wallet::file(record, &self.reconstruct(&found)?, &self.path, self.testnet)?;
                 tally_medium::write_new(out, text.expose())?;
                 format!(
                     "{} holds the whole private key. Move the funds to a new key, then destroy the file.",
@@ -79,39 +79,39 @@ impl Export {
             "ok": true, "key": record.name, "scheme": record.scheme.as_str(), "epoch": record.epoch.0,
             "public_key": public_key, "address": address, "children": children, "files": files, "written": out.is_some(),
         });
-        Ok(Answer { good: true, text: lines.join("\n"), json })
+        Ok(CommandOutput { success: true, text: lines.join("\n"), json })
     }
 
-    fn find(&self) -> anyhow::Result<Vec<Found>> {
+    fn find(&self) -> anyhow::Result<Vec<ShareSet>> {
         let mut backups = Vec::new();
         let is_wanted = |backup: &Backup| backup.label.kind == Kind::Share && backup.label.name == self.key.as_str();
         for path in &self.backups {
-            let medium = Medium::at(if path.is_dir() { path } else { folder_of(path) });
-            let here: Vec<_> = if path.is_dir() {
-                check::of_kind(&medium, Kind::Share)?.filter(is_wanted).collect()
+            let backup_dir = BackupDir::at(if path.is_dir() { path } else { folder_of(path) });
+            let matching: Vec<_> = if path.is_dir() {
+                check::backups_of_kind(&backup_dir, Kind::Share)?.filter(is_wanted).collect()
             } else {
                 Some(tally_medium::read_backup(path)?).into_iter().filter(is_wanted).collect()
             };
-            ensure!(!here.is_empty(), "{} has no readable share of `{}`", path.display(), self.key);
-            backups.extend(here.into_iter().map(|backup| (backup, medium.clone())));
+            ensure!(!matching.is_empty(), "{} has no readable share of `{}`", path.display(), self.key);
+            backups.extend(matching.into_iter().map(|backup| (backup, backup_dir.clone())));
         }
-        backups.sort_by_key(|(backup, _)| backup.made);
-        let mut found: BTreeMap<(u64, Digest), Found> = BTreeMap::new();
-        for (backup, medium) in backups {
-            let empty = Found { record: share::record(&backup)?, shares: BTreeMap::new() };
+        backups.sort_by_key(|(backup, _)| backup.created_at);
+        let mut found: BTreeMap<(u64, Digest), ShareSet> = BTreeMap::new();
+        for (backup, backup_dir) in backups {
+            let empty = ShareSet { record: share::record(&backup)?, shares: BTreeMap::new() };
             let shares = &mut found.entry((backup.label.version, backup.label.id)).or_insert(empty).shares;
-            shares.insert(backup.label.node.clone(), (backup, medium));
+            shares.insert(backup.label.node.clone(), (backup, backup_dir));
         }
         Ok(found.into_values().collect())
     }
 
     /// Chooses the latest epoch that has t backups. Every epoch yields the same key, but shares of different epochs
     /// cannot be combined.
-    fn choose(&self) -> anyhow::Result<Found> {
-        let (mut enough, few): (Vec<_>, Vec<_>) =
+    fn choose(&self) -> anyhow::Result<ShareSet> {
+        let (mut complete, incomplete): (Vec<_>, Vec<_>) =
             self.find()?.into_iter().partition(|found| found.shares.len() >= found.record.threshold.t().into());
-        if let Some(latest) = enough.pop() {
-            let one_key = enough.iter().all(|other| other.record.public_key == latest.record.public_key);
+        if let Some(latest) = complete.pop() {
+            let one_key = complete.iter().all(|other| other.record.public_key == latest.record.public_key);
             ensure!(
                 one_key,
                 "several keys were created with the name `{}`: specify the backup files whose `about-public-key` \
@@ -120,8 +120,8 @@ impl Export {
             );
             return Ok(latest);
         }
-        let (key, Found { record, shares }) = (self.key.clone(), few.last().context("no backup was found")?);
-        let older = few.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
+        let (key, ShareSet { record, shares }) = (self.key.clone(), incomplete.last().context("no backup was found")?);
+        let older = incomplete.iter().filter(|f| f.record.public_key == record.public_key && f.record.epoch < record.epoch);
         for found in older.rev() {
             if let Some(node) = found.shares.keys().find(|node| !shares.contains_key(node)) {
                 let older = RecoveryError::OlderEpoch { key, found: found.record.epoch.0, current: record.epoch.0 };
@@ -131,19 +131,19 @@ impl Export {
         bail!(RecoveryError::TooFewShares { key, given: shares.len(), needed: record.threshold.t() })
     }
 
-    fn join(&self, Found { record, shares }: &Found) -> anyhow::Result<SecretBytes> {
+    fn reconstruct(&self, ShareSet { record, shares }: &ShareSet) -> anyhow::Result<SecretBytes> {
         let mut keys = BTreeMap::new();
-        for (node, (backup, medium)) in shares {
-            keys.insert(backup.recovery_key, (node.clone(), self.custody.key(backup.recovery_key, medium)?));
+        for (node, (backup, backup_dir)) in shares {
+            keys.insert(backup.recovery_key, (node.clone(), self.custody.key(backup.recovery_key, backup_dir)?));
         }
-        let openers = self.custody.open_all(&keys.into_values().collect::<Vec<_>>())?;
-        let opened = shares.values().map(|(backup, _)| {
-            let opener = openers
+        let decryptors = self.custody.unlock_keys(&keys.into_values().collect::<Vec<_>>())?;
+        let decrypted = shares.values().map(|(backup, _)| {
+            let decryptor = decryptors
                 .iter()
-                .find(|opener| opener.id() == backup.recovery_key)
+                .find(|decryptor| decryptor.id() == backup.recovery_key)
                 .context("a key needed to decrypt a backup is not loaded")?;
-            check::open_share(backup, &**opener).with_context(|| backup.file_name())
+            check::decrypt_share(backup, &**decryptor).with_context(|| backup.file_name())
         });
-        Ok(tally_mpc::join(record, &opened.collect::<Result<Vec<_>, _>>()?)?)
+        Ok(tally_mpc::reconstruct_key(record, &decrypted.collect::<Result<Vec<_>, _>>()?)?)
     }
 }

@@ -1,12 +1,12 @@
 //! `grant`: lets one new machine decrypt the files of one backup directory.
 
 use crate::custody::Custody;
-use crate::output::{Answer, check_new, progress, sentence};
+use crate::output::{CommandOutput, check_new, progress, error_text};
 use crate::{check, now};
 use anyhow::ensure;
 use serde_json::json;
 use std::path::PathBuf;
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::{Backup, Kind, Label, share};
 
 /// `tally-recover grant`
@@ -32,38 +32,38 @@ pub struct Grant {
 
 impl Grant {
     /// Creates the grant. A damaged file does not block the others, but causes a non-zero exit code.
-    pub fn run(&self) -> anyhow::Result<Answer> {
+    pub fn run(&self) -> anyhow::Result<CommandOutput> {
         check_new(&self.out)?;
-        let (machine, medium) = (tally_medium::read_key(&self.request)?, Medium::at(&self.medium));
+        let (machine, backup_dir) = (tally_medium::read_key(&self.request)?, BackupDir::at(&self.medium));
         let id: String = self.request_id.split_whitespace().collect();
         ensure!(
             id.eq_ignore_ascii_case(&machine.id().to_string()),
             "{} is not the request with that ID, and may have been substituted: confirm the ID with the operator",
             self.request.display()
         );
-        let (Label { cluster, node, .. }, key) = check::owner(&medium, &self.custody)?;
-        let opener = self.custody.open(&node, &key)?;
-        let (certified, ended) = (check::latest(&medium, Kind::Certificate)?, check::latest(&medium, Kind::End)?);
+        let (Label { cluster, node, .. }, key) = check::owner(&backup_dir, &self.custody)?;
+        let decryptor = self.custody.unlock_key(&node, &key)?;
+        let (certified, retired) = (check::latest_records(&backup_dir, Kind::Certificate)?, check::latest_records(&backup_dir, Kind::Retirement)?);
         // The new machine gets no share that the old one had erased.
-        let is_past = |backup: &Backup| {
+        let is_obsolete = |backup: &Backup| {
             share::record(backup).is_ok_and(|record| {
                 let later = certified.get(&record.public_key).is_some_and(|latest| latest.epoch > record.epoch);
-                later || ended.contains_key(&record.public_key)
+                later || retired.contains_key(&record.public_key)
             })
         };
         let (mut grant, mut files, mut faults) = (tally_recovery::Grant::new(key.id()), Vec::new(), Vec::new());
-        for file in medium.list()?.into_keys() {
+        for file in backup_dir.list()?.into_keys() {
             progress(&file);
             let mut add = || {
-                let backup = medium.read(&file)?;
-                if backup.label.node == node && backup.recovery_key == key.id() && !is_past(&backup) {
-                    grant.add(&backup, &*opener)?;
+                let backup = backup_dir.read(&file)?;
+                if backup.label.node == node && backup.recovery_key == key.id() && !is_obsolete(&backup) {
+                    grant.add(&backup, &*decryptor)?;
                     check::file(&backup, &grant)?;
                     files.push(file.clone());
                 }
                 Ok(())
             };
-            faults.extend(add().err().map(|error| format!("{file}: {}", sentence(&error))));
+            faults.extend(add().err().map(|error| format!("{file}: {}", error_text(&error))));
         }
         let sealed = Backup::seal(grant.to_draft(cluster, node.clone()), &machine, now(), &mut rand::rng())?;
         tally_medium::write_new(&self.out, sealed.to_text().as_bytes())?;
@@ -74,6 +74,6 @@ impl Grant {
             files.len()
         ));
         let json = json!({ "ok": faults.is_empty(), "node": node, "files": files, "faults": faults });
-        Ok(Answer { good: faults.is_empty(), text: lines.join("\n"), json })
+        Ok(CommandOutput { success: faults.is_empty(), text: lines.join("\n"), json })
     }
 }

@@ -20,7 +20,7 @@ mod wallet;
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
-use output::Answer;
+use output::CommandOutput;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -69,7 +69,7 @@ fn main() -> ExitCode {
     output::finish(run(command), json)
 }
 
-fn run(command: Command) -> anyhow::Result<Answer> {
+fn run(command: Command) -> anyhow::Result<CommandOutput> {
     // A core dump would hold keys, and a debugger of the same user could read them (S-3.1).
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).context("cannot disable core dumps")?;
     set_dumpable_behavior(DumpableBehavior::NotDumpable).context("cannot prevent debuggers from attaching")?;
@@ -84,8 +84,8 @@ fn run(command: Command) -> anyhow::Result<Answer> {
         Command::Man { dir } => {
             let written = std::fs::create_dir_all(&dir).and_then(|()| clap_mangen::generate_to(Args::command(), &dir));
             written.with_context(|| format!("cannot write man pages to {}", dir.display()))?;
-            Ok(Answer {
-                good: true,
+            Ok(CommandOutput {
+                success: true,
                 text: format!("the man pages are in {}", dir.display()),
                 json: serde_json::json!({ "dir": dir }),
             })

@@ -6,13 +6,13 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use tally_domain::ports::hsm::HsmError;
-use tally_medium::MediumError;
+use tally_medium::BackupDirError;
 use tally_recovery::RecoveryError;
 
 /// A command's result.
-pub struct Answer {
+pub struct CommandOutput {
     /// Whether the exit code is 0.
-    pub good: bool,
+    pub success: bool,
     /// The human-readable output.
     pub text: String,
     /// The output for scripts.
@@ -20,32 +20,32 @@ pub struct Answer {
 }
 
 /// Prints the outcome and returns the exit code.
-pub fn finish(outcome: anyhow::Result<Answer>, as_json: bool) -> ExitCode {
+pub fn finish(outcome: anyhow::Result<CommandOutput>, as_json: bool) -> ExitCode {
     let printed = match (&outcome, as_json) {
-        (Ok(answer), false) => writeln!(std::io::stdout(), "{}", answer.text),
-        (Ok(answer), true) => writeln!(std::io::stdout(), "{:#}", answer.json),
-        (Err(error), false) => writeln!(std::io::stderr(), "error: {}", sentence(error)),
-        (Err(error), true) => writeln!(std::io::stdout(), "{:#}", failure(error)),
+        (Ok(output), false) => writeln!(std::io::stdout(), "{}", output.text),
+        (Ok(output), true) => writeln!(std::io::stdout(), "{:#}", output.json),
+        (Err(error), false) => writeln!(std::io::stderr(), "error: {}", error_text(error)),
+        (Err(error), true) => writeln!(std::io::stdout(), "{:#}", error_json(error)),
     };
-    if printed.is_ok() && outcome.is_ok_and(|answer| answer.good) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if printed.is_ok() && outcome.is_ok_and(|output| output.success) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Formats an error as text.
-pub fn sentence(error: &anyhow::Error) -> String {
-    format!("{error:#}{}", word(error).map(|word| format!(" ({word})")).unwrap_or_default())
+pub fn error_text(error: &anyhow::Error) -> String {
+    format!("{error:#}{}", error_code(error).map(|error_code| format!(" ({error_code})")).unwrap_or_default())
 }
 
 /// Formats an error as JSON.
-pub fn failure(error: &anyhow::Error) -> Value {
-    json!({ "ok": false, "reason": word(error).unwrap_or("FAILED"), "message": format!("{error:#}") })
+pub fn error_json(error: &anyhow::Error) -> Value {
+    json!({ "ok": false, "reason": error_code(error).unwrap_or("FAILED"), "message": format!("{error:#}") })
 }
 
-fn word(error: &anyhow::Error) -> Option<&'static str> {
-    match error.downcast_ref::<MediumError>() {
-        Some(MediumError::Content { error, .. }) => Some(error.word()),
+fn error_code(error: &anyhow::Error) -> Option<&'static str> {
+    match error.downcast_ref::<BackupDirError>() {
+        Some(BackupDirError::Content { error, .. }) => Some(error.code()),
         Some(_) => Some("FILE"),
         None if error.is::<HsmError>() => Some("HSM"),
-        None => error.downcast_ref().map(RecoveryError::word),
+        None => error.downcast_ref().map(RecoveryError::code),
     }
 }
 

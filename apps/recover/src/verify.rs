@@ -1,14 +1,14 @@
 //! `verify`: decrypts and checks one backup, and answers yes or no.
 
 use crate::custody::Custody;
-use crate::output::{Answer, failure, folder_of, sentence};
+use crate::output::{CommandOutput, error_json, folder_of, error_text};
 use crate::{check, homes, wallet};
 use anyhow::{bail, ensure};
 use serde_json::json;
 use std::path::PathBuf;
 use tally_domain::DerivationPath;
 use tally_domain::key::KeyRecord;
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::{Kind, Label, RecoveryError, home, share};
 
 /// `tally-recover verify`
@@ -22,27 +22,27 @@ pub struct Verify {
 
 impl Verify {
     /// Verifies the backup.
-    pub fn run(&self) -> Answer {
-        let no = |error| Answer { good: false, text: format!("no: {}", sentence(&error)), json: failure(&error) };
-        self.check().unwrap_or_else(no)
+    pub fn run(&self) -> CommandOutput {
+        let failure_output = |error| CommandOutput { success: false, text: format!("no: {}", error_text(&error)), json: error_json(&error) };
+        self.check().unwrap_or_else(failure_output)
     }
 
-    fn check(&self) -> anyhow::Result<Answer> {
+    fn check(&self) -> anyhow::Result<CommandOutput> {
         ensure!(!self.file.is_dir(), "{} is a directory: specify a single file, or run a drill", self.file.display());
-        let (backup, medium) = (tally_medium::read_backup(&self.file)?, Medium::at(folder_of(&self.file)));
+        let (backup, backup_dir) = (tally_medium::read_backup(&self.file)?, BackupDir::at(folder_of(&self.file)));
         let Label { kind, cluster, node, name, version, .. } = &backup.label;
         let record = (*kind == Kind::Share).then(|| share::record(&backup)).transpose()?;
-        let certified = record.as_ref().map(|record| is_certified(record, &medium)).transpose()?;
-        let opener = self.custody.open(node, &self.custody.key(backup.recovery_key, &medium)?)?;
-        let shown = if home::is_of_home(*kind) {
-            homes::verify(&backup, &medium, &*opener)?
+        let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;
+        let decryptor = self.custody.unlock_key(node, &self.custody.key(backup.recovery_key, &backup_dir)?)?;
+        let summary = if home::is_hsm_backup(*kind) {
+            homes::verify(&backup, &backup_dir, &*decryptor)?
         } else {
-            check::file(&backup, &*opener)?
+            check::file(&backup, &*decryptor)?
         };
         let public = record.map(|record| wallet::public(&record, &DerivationPath::default(), false)).transpose()?;
         let (public_key, address) = public.map_or((None, None), |(key, address)| (Some(key), address));
-        let mut lines = vec![format!("yes: {shown}"), format!("  sha256      {}", backup.digest())];
-        lines.push(format!("  made        {}", backup.made));
+        let mut lines = vec![format!("yes: {summary}"), format!("  sha256      {}", backup.digest())];
+        lines.push(format!("  made        {}", backup.created_at));
         lines.extend(public_key.iter().map(|key| format!("  public key  {key}")));
         lines.extend(address.iter().map(|address| format!("  address     {address}")));
         if certified == Some(false) {
@@ -50,16 +50,16 @@ impl Verify {
         }
         let json = json!({
             "ok": true, "kind": kind.as_str(), "cluster": cluster, "node": node, "name": name, "version": version,
-            "sha256": backup.digest().to_string(), "made_ms": backup.made.0, "message": shown,
+            "sha256": backup.digest().to_string(), "made_ms": backup.created_at.0, "message": summary,
             "public_key": public_key, "address": address, "certified": certified,
         });
-        Ok(Answer { good: true, text: lines.join("\n"), json })
+        Ok(CommandOutput { success: true, text: lines.join("\n"), json })
     }
 }
 
 /// Whether the backup directory has the record's quorum certificate. Fails if it has one for a later epoch.
-fn is_certified(record: &KeyRecord, medium: &Medium) -> anyhow::Result<bool> {
-    match check::latest(medium, Kind::Certificate)?.remove(&record.public_key) {
+fn is_certified(record: &KeyRecord, backup_dir: &BackupDir) -> anyhow::Result<bool> {
+    match check::latest_records(backup_dir, Kind::Certificate)?.remove(&record.public_key) {
         Some(latest) if latest.epoch > record.epoch => {
             bail!(RecoveryError::OlderEpoch { key: latest.name, found: record.epoch.0, current: latest.epoch.0 })
         }

@@ -5,13 +5,13 @@
 #[test]
 fn format_1_files_recover_the_keys_that_a_wallet_imported() {
     let dir = tempfile::tempdir().unwrap();
-    let done = std::process::Command::new(env!("CARGO_BIN_EXE_tally-recover"))
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_tally-recover"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/format-1"))
         .args("export tap . --testnet --path m/0/7 --out".split(' '))
         .arg(dir.path().join("key"))
         .args(["1.part-1", "2.part-2", "2.part-1", "1.part-2"].map(|part| format!("--part=node-{part}")))
         .output()
         .unwrap();
-    assert!(done.status.success(), "{done:?}");
+    assert!(output.status.success(), "{output:?}");
     assert_eq!(std::fs::read_to_string(dir.path().join("key")).unwrap(), include_str!("format-1/exported.txt"));
 }

@@ -3,8 +3,8 @@
 use crate::answer::{self, BadField, RequestInfo};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::pulse::Patience;
-use crate::times::{Limits, READ};
+use crate::pulse::ProbeTimeouts;
+use crate::times::{Timeouts, READ};
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -13,10 +13,10 @@ use tally_proto::v1::activity_service_client::ActivityServiceClient;
 pub use v1::{ReportTable, RequestDetails, RequestFilter, RequestPayment};
 
 /// The timeouts are long, because a report reads all events of its period.
-const LOOK: Limits = Limits::of(60, 120, Patience::LONG);
+const QUERY: Timeouts = Timeouts::new(60, 120, ProbeTimeouts::LONG);
 
 /// The maximum response size. It fits the CSV of the largest payroll, which is returned in one part.
-const ANSWER_MAX_BYTES: usize = 32 * 1024 * 1024;
+const RESPONSE_MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// A response from a node's audit log index. The node starts building the index at the first query.
 #[derive(Debug, Clone, PartialEq)]
@@ -66,16 +66,16 @@ impl Client {
         limit: u32,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<(RequestInfo, Option<RequestDetails>)>>, ClientError> {
-        let (tenant, page_token) = (self.whose(Tenants::Own), page.unwrap_or_default().into());
+        let (tenant, page_token) = (self.tenant_filter(Tenants::Own), page.unwrap_or_default().into());
         let request = v1::SearchRequestsRequest { tenant, filter: Some(filter), page_size: limit, page_token };
         let send = |c, r: v1::SearchRequestsRequest| async move {
-            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).search_requests(r).await
+            ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).search_requests(r).await
         };
         let read = |page: v1::SearchRequestsResponse| {
             let found = page.requests.into_iter().map(|one| Ok((answer::request(one.request)?, one.details)));
             indexed(found.collect::<Result<_, BadField>>()?, page.next_page_token, page.behind_leaves)
         };
-        self.call(LOOK, request, send, read).await
+        self.call(QUERY, request, send, read).await
     }
 
     /// Returns one part of the CSV export of the requests that match a filter. `language` is `en` or `zh`.
@@ -89,12 +89,12 @@ impl Client {
         language: &str,
         page: Option<&str>,
     ) -> Result<Indexed<Vec<u8>>, ClientError> {
-        let (tenant, page_token) = (self.whose(tenants), page.unwrap_or_default().into());
+        let (tenant, page_token) = (self.tenant_filter(tenants), page.unwrap_or_default().into());
         let request = v1::ExportRequestsRequest { tenant, filter: Some(filter), language: language.into(), page_token };
         let send = |c, r: v1::ExportRequestsRequest| async move {
-            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).export_requests(r).await
+            ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).export_requests(r).await
         };
-        self.call(LOOK, request, send, |part| indexed(part.csv, part.next_page_token, part.behind_leaves)).await
+        self.call(QUERY, request, send, |part| indexed(part.csv, part.next_page_token, part.behind_leaves)).await
     }
 
     /// The report of a period, from the log of the first node that answers.
@@ -108,18 +108,18 @@ impl Client {
         language: &str,
     ) -> Result<Indexed<Report>, ClientError> {
         let request = v1::GetReportRequest {
-            tenant: self.whose(tenants),
+            tenant: self.tenant_filter(tenants),
             since_ms: period.start.0,
             until_ms: period.end.0,
             language: language.into(),
         };
         let send = |c, r: v1::GetReportRequest| async move {
-            ActivityServiceClient::new(c).max_decoding_message_size(ANSWER_MAX_BYTES).get_report(r).await
+            ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).get_report(r).await
         };
         let read = |v1::GetReportResponse { title, tables, html, behind_leaves }| {
             indexed(Report { title, tables, html }, String::new(), behind_leaves)
         };
-        self.call(LOOK, request, send, read).await
+        self.call(QUERY, request, send, read).await
     }
 
     /// Reports the outcome of a signed request to every node. Returns the endpoints that did not accept it, with their
@@ -153,19 +153,19 @@ impl Client {
             v1::ReportOutcomeRequest { outcome: Some(crate::order::to_wire(&outcome.sign(profile.intent_key()?))) };
         let send =
             |c, r: v1::ReportOutcomeRequest| async move { ActivityServiceClient::new(c).report_outcome(r).await };
-        let mut untold = Vec::new();
+        let mut failures = Vec::new();
         for (endpoint, one) in self.endpoints().zip((0..).map_while(|index| self.only(index))) {
-            let told = one.once().call(READ, request.clone(), send, |_| Ok(())).await;
-            untold.extend(told.err().map(|error| (endpoint.to_owned(), error)));
+            let result = one.once().call(READ, request.clone(), send, |_| Ok(())).await;
+            failures.extend(result.err().map(|error| (endpoint.to_owned(), error)));
         }
-        if untold.len() < self.endpoints().count() {
-            Ok(untold)
+        if failures.len() < self.endpoints().count() {
+            Ok(failures)
         } else {
-            untold.into_iter().next().map_or(Ok(Vec::new()), |(_, error)| Err(error))
+            failures.into_iter().next().map_or(Ok(Vec::new()), |(_, error)| Err(error))
         }
     }
 
-    fn whose(&self, tenants: Tenants) -> String {
+    fn tenant_filter(&self, tenants: Tenants) -> String {
         match tenants {
             Tenants::Own => self.profile().tenant.to_string(),
             Tenants::All => "*".into(),

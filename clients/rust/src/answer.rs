@@ -15,23 +15,23 @@ mod sink;
 mod token;
 mod wrap;
 
-pub use approval::{PathInfo, PendingInfo, SaidInfo};
-pub(crate) use approval::{pending, said};
+pub use approval::{PathInfo, PendingInfo, ApprovalInfo};
+pub(crate) use approval::{pending, approvals};
 pub use bundle::{ChangeInfo, NotActive, ProposalInfo, Proposed, VetoedBundle};
 pub(crate) use bundle::{history, proposal, proposed, vetoed};
-pub use freeze::{FreezeInfo, Frozen, Told, Unfrozen};
+pub use freeze::{FreezeInfo, Frozen, Acknowledgements, Unfrozen};
 pub(crate) use freeze::{freezes, frozen, unfrozen};
 pub use judgement::{
-    DecidedInfo, ExplainedInfo, HeardInfo, JudgementInfo, LimitChargeInfo, OutcomeInfo, ReplayCounts, ReplayedChange,
-    Stands,
+    DecisionInfo, ExplanationInfo, LoggedApproval, EvaluationInfo, LimitChargeInfo, OutcomeInfo, ReplayCounts, ReplayedChange,
+    BucketUsage,
 };
-pub(crate) use judgement::{counts, explained, judgement, replayed};
-pub use learning::{LearningInfo, TellerInfo};
+pub(crate) use judgement::{counts, explanation, evaluation, replayed};
+pub use learning::{StateSyncInfo, SyncSourceInfo};
 pub(crate) use limit::limits;
-pub use limit::{LimitInfo, LimitsInfo, LineInfo, together};
+pub use limit::{LimitInfo, LimitsInfo, BucketInfo, together};
 pub use load::{KeyUse, PresignatureStock, StageInfo, WorkInfo};
 pub use node::{
-    ActiveRule, BanInfo, HeardBan, HsmInfo, InterruptedCheckInfo, LatencyInfo, NodeInfo, PeerInfo, PolicyInfo,
+    ActiveRule, BanInfo, ReportedBan, HsmInfo, InterruptedCheckInfo, LatencyInfo, NodeInfo, PeerInfo, PolicyInfo,
     QuorumInfo, Suspicions,
 };
 pub(crate) use node::{node, policy};
@@ -40,7 +40,7 @@ pub use request::{ListedSignature, RequestInfo, RequestPage, RequestState, Signe
 pub(crate) use request::{page, request, signed};
 pub use signers::{CertificateInfo, KeySigner, KeySigners};
 pub use sink::SinkInfo;
-pub use token::{Deleted, DomainInfo, DomainKeyInfo, DoneBy, Found, Revealed, RotationInfo, TokenInfo, Tokenized};
+pub use token::{Deleted, DomainInfo, DomainKeyInfo, DoneBy, FoundTokens, Revealed, RotationInfo, TokenInfo, Tokenized};
 pub(crate) use token::{deleted, domain, done_by, found, revealed, token, token_info, tokenized};
 pub use wrap::{ChangedKek, CreatedKek, DataKey, KekInfo, KekVersionInfo, Unwrapped, Wrapped, WrappedBy};
 pub(crate) use wrap::{changed_kek, created_kek, data_key, kek, rewrapped, unwrapped, wrapped};
@@ -185,7 +185,7 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
                 threshold: Threshold::new(k.t, k.n).map_err(|_| BadField("key.t"))?,
                 epoch: Epoch(k.epoch),
                 participants: participants.map_err(|_| BadField("key.participants"))?,
-                xpub: some(k.xpub),
+                xpub: non_empty(k.xpub),
                 chain_code: Digest::from_slice(&k.chain_code),
             }
         }
@@ -211,16 +211,16 @@ pub(crate) fn key(k: Option<v1::Key>) -> Result<KeyInfo, BadField> {
         purpose: Purpose::parse(&k.purpose).map_err(|_| BadField("key.purpose"))?,
         state: k.state,
         public_key: k.public_key,
-        evm_address: some(k.evm_address),
-        not_backed_up_at: some(k.backup).map(|_| k.not_backed_up_at),
-        network: some(k.network),
+        evm_address: non_empty(k.evm_address),
+        not_backed_up_at: non_empty(k.backup).map(|_| k.not_backed_up_at),
+        network: non_empty(k.network),
     })
 }
 
 pub(crate) fn child(c: v1::DeriveKeyResponse) -> Child {
-    Child { public_key: c.public_key, evm_address: some(c.evm_address) }
+    Child { public_key: c.public_key, evm_address: non_empty(c.evm_address) }
 }
 
-fn some(text: String) -> Option<String> {
+fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }

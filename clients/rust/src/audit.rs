@@ -9,10 +9,10 @@ use tally_proto::v1::audit_service_client::AuditServiceClient;
 use tokio::time::timeout;
 
 /// Timeout for the next chunk of a log.
-const PART_TIMEOUT: Duration = Duration::from_secs(15);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The maximum accepted chunk size. The transport's own message limit is 4 MiB, and one audit log entry can be 1 MiB.
-const PART_MAX_BYTES: usize = 8 * 1024 * 1024;
+const CHUNK_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// A node's signature over the size and root hash of its audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,36 +35,36 @@ impl Client {
         self.call(READ, v1::GetCheckpointRequest {}, send, read).await
     }
 
-    /// Passes the first `size` entries of the first endpoint's audit log to `take`, in order and without gaps. There is
+    /// Passes the first `size` entries of the first endpoint's audit log to `on_entry`, in order and without gaps. There is
     /// no retry or failover, because the logs of different nodes cannot be mixed.
     ///
     /// # Errors
-    /// [`ClientError`]. Some entries may already have been passed to `take`.
-    pub async fn read_log(&self, size: u64, mut take: impl FnMut(Vec<u8>)) -> Result<(), ClientError> {
+    /// [`ClientError`]. Some entries may already have been passed to `on_entry`.
+    pub async fn read_log(&self, size: u64, mut on_entry: impl FnMut(Vec<u8>)) -> Result<(), ClientError> {
         let Some(link) = self.first() else { return Ok(()) };
         if size == 0 {
             return Ok(());
         }
         let status = |s: tonic::Status| ClientError::from_status(&link.endpoint, &s);
-        let mut service = AuditServiceClient::new(link.channel.clone()).max_decoding_message_size(PART_MAX_BYTES);
+        let mut service = AuditServiceClient::new(link.channel.clone()).max_decoding_message_size(CHUNK_MAX_BYTES);
         let opening = service.read_entries(v1::ReadEntriesRequest { from: 0, limit: size });
-        let opened = timeout(PART_TIMEOUT, opening).await.map_err(|_| link.deadline())?;
-        let mut parts = opened.map_err(status)?.into_inner();
-        let mut taken = 0_u64;
+        let opened = timeout(CHUNK_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?;
+        let mut chunks = opened.map_err(status)?.into_inner();
+        let mut received = 0_u64;
         loop {
-            let part = timeout(PART_TIMEOUT, parts.message()).await.map_err(|_| link.deadline())?;
-            let Some(part) = part.map_err(status)? else { break };
-            if part.first != taken {
-                return Err(link.wrong("first"));
+            let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| link.deadline_error())?;
+            let Some(chunk) = chunk.map_err(status)? else { break };
+            if chunk.first != received {
+                return Err(link.invalid_field("first"));
             }
-            for leaf in part.leaves {
-                if taken == size {
-                    return Err(link.wrong("leaves"));
+            for entry in chunk.leaves {
+                if received == size {
+                    return Err(link.invalid_field("leaves"));
                 }
-                taken += 1;
-                take(leaf);
+                received += 1;
+                on_entry(entry);
             }
         }
-        if taken == size { Ok(()) } else { Err(link.wrong("leaves")) }
+        if received == size { Ok(()) } else { Err(link.invalid_field("leaves")) }
     }
 }

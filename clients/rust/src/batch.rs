@@ -4,8 +4,8 @@ use crate::answer::{self, BadField, Signed};
 use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SealedIntent;
-use crate::pulse::Patience;
+use crate::order::SignedIntent;
+use crate::pulse::ProbeTimeouts;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tally_domain::Reason;
@@ -18,42 +18,42 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 /// Timeout for the next response. A node never takes longer for a request that it is processing.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The outcome of one intent.
 type OneOutcome = Result<Signed, ClientError>;
 
 impl Client {
     /// Signs many intents, as [`Client::batch_sign_each`]. The answers are in the order of the intents.
-    pub async fn batch_sign(&self, intents: &[SealedIntent]) -> Vec<Result<Signed, ClientError>> {
+    pub async fn batch_sign(&self, intents: &[SignedIntent]) -> Vec<Result<Signed, ClientError>> {
         let mut outcomes: Vec<_> = intents.iter().map(|_| None).collect();
-        let keep = |at: usize, outcome| {
-            if let Some(kept) = outcomes.get_mut(at) {
-                *kept = Some(outcome);
+        let store = |at: usize, outcome| {
+            if let Some(slot) = outcomes.get_mut(at) {
+                *slot = Some(outcome);
             }
         };
-        self.batch_sign_each(intents, keep).await;
-        outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(nobody()))).collect()
+        self.batch_sign_each(intents, store).await;
+        outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| Err(not_sent()))).collect()
     }
 
     /// Signs many intents over one stream to the first node, and fails over to the next node if the stream breaks.
     /// Remaining intents are then sent one by one with [`Client::sign`]. If no node can answer one of those, the rest
     /// are not sent.
     ///
-    /// Each outcome is passed to `take` as soon as it arrives, with the index of its intent.
-    pub async fn batch_sign_each(&self, intents: &[SealedIntent], mut take: impl FnMut(usize, OneOutcome)) {
+    /// Each outcome is passed to `on_outcome` as soon as it arrives, with the index of its intent.
+    pub async fn batch_sign_each(&self, intents: &[SignedIntent], mut on_outcome: impl FnMut(usize, OneOutcome)) {
         let mut open: BTreeSet<usize> = (0..intents.len()).collect();
         for link in self.in_order() {
-            if open.is_empty() || self.stream(link, intents, &mut open, &mut take).await.is_ok() {
+            if open.is_empty() || self.stream(link, intents, &mut open, &mut on_outcome).await.is_ok() {
                 break;
             }
         }
         let mut down = false;
         for at in open {
             let Some(intent) = intents.get(at) else { continue };
-            let outcome = if down { Err(nobody()) } else { self.sign(intent).await };
+            let outcome = if down { Err(not_sent()) } else { self.sign(intent).await };
             down |= outcome.as_ref().is_err_and(ClientError::is_transient);
-            take(at, outcome);
+            on_outcome(at, outcome);
         }
     }
 
@@ -62,64 +62,64 @@ impl Client {
     async fn stream(
         &self,
         link: &Link,
-        intents: &[SealedIntent],
+        intents: &[SignedIntent],
         open: &mut BTreeSet<usize>,
-        take: &mut impl FnMut(usize, OneOutcome),
+        on_outcome: &mut impl FnMut(usize, OneOutcome),
     ) -> Result<(), ClientError> {
-        let broken = |status: Status| ClientError::from_status(&link.endpoint, &status);
+        let to_error = |status: Status| ClientError::from_status(&link.endpoint, &status);
         // Detached content has to be sent first, so those intents stay open for `sign`.
-        let is_whole = |at: &usize| intents.get(*at).is_some_and(|sealed| sealed.intent().detached.is_none());
-        let sent: Vec<usize> = open.iter().copied().filter(is_whole).collect();
+        let is_inline = |at: &usize| intents.get(*at).is_some_and(|sealed| sealed.intent().detached.is_none());
+        let sent: Vec<usize> = open.iter().copied().filter(is_inline).collect();
         let sealed = sent.iter().filter_map(|at| intents.get(*at));
         let requests: Vec<_> = sealed.map(|i| v1::BatchSignRequest { intent: Some(i.to_wire()) }).collect();
         let mut service = SigningServiceClient::new(link.channel.clone());
-        let opened = self.answered(link, Patience::USUAL, service.batch_sign(tokio_stream::iter(requests))).await?;
-        let mut answers = opened.map_err(broken)?.into_inner();
+        let opened = self.await_response(link, ProbeTimeouts::DEFAULT, service.batch_sign(tokio_stream::iter(requests))).await?;
+        let mut responses = opened.map_err(to_error)?.into_inner();
         loop {
             // Wait longer than usual. A node that is processing many requests is busy, and another node would have to
             // restart them all.
-            let answer = self.answered(link, Patience::LONG, answers.message()).await?;
-            let Some(answer) = answer.map_err(broken)? else { return Ok(()) };
-            let at = usize::try_from(answer.index).ok().and_then(|index| sent.get(index));
-            let at = *at.ok_or_else(|| link.wrong("index"))?;
-            let outcome = match answer.outcome {
-                Some(Outcome::Signed(signed)) => answer::signed(signed).map_err(|BadField(field)| link.wrong(field)),
+            let response = self.await_response(link, ProbeTimeouts::LONG, responses.message()).await?;
+            let Some(response) = response.map_err(to_error)? else { return Ok(()) };
+            let at = usize::try_from(response.index).ok().and_then(|index| sent.get(index));
+            let at = *at.ok_or_else(|| link.invalid_field("index"))?;
+            let outcome = match response.outcome {
+                Some(Outcome::Signed(signed)) => answer::signed(signed).map_err(|BadField(field)| link.invalid_field(field)),
                 Some(Outcome::Failure(failure)) => Err(failed(link, failure)),
-                None => Err(link.wrong("outcome")),
+                None => Err(link.invalid_field("outcome")),
             };
-            if !is_open(&outcome) && open.remove(&at) {
-                take(at, outcome);
+            if !is_retriable(&outcome) && open.remove(&at) {
+                on_outcome(at, outcome);
             }
         }
     }
 
     /// Waits for the next response on a stream. Fails if the node times out or hangs.
-    async fn answered<T>(
+    async fn await_response<T>(
         &self,
         link: &Link,
-        patience: Patience,
-        answer: impl Future<Output = T>,
+        timeouts: ProbeTimeouts,
+        response: impl Future<Output = T>,
     ) -> Result<T, ClientError> {
         tokio::select! {
             biased;
-            answer = timeout(ANSWER_TIMEOUT, answer) => answer.map_err(|_| link.deadline()),
-            () = self.hangs(link, patience) => {
-                self.note_hung(link);
-                Err(link.deadline())
+            response = timeout(RESPONSE_TIMEOUT, response) => response.map_err(|_| link.deadline_error()),
+            () = self.detect_hang(link, timeouts) => {
+                self.mark_hung(link);
+                Err(link.deadline_error())
             }
         }
     }
 }
 
 /// The error for intents that were not sent.
-fn nobody() -> ClientError {
+fn not_sent() -> ClientError {
     ClientError::Deadline { endpoint: "the cluster".into() }
 }
 
 /// Returns whether another node might respond differently.
-fn is_open(outcome: &OneOutcome) -> bool {
-    let elsewhere = |e: &ClientError| e.refused().is_some_and(|r| matches!(r.reason, Reason::HomeNode));
-    outcome.as_ref().is_err_and(|e| e.is_transient() || e.retry_after().is_some() || elsewhere(e))
+fn is_retriable(outcome: &OneOutcome) -> bool {
+    let is_redirect = |e: &ClientError| e.refused().is_some_and(|r| matches!(r.reason, Reason::HomeNode));
+    outcome.as_ref().is_err_and(|e| e.is_transient() || e.retry_after().is_some() || is_redirect(e))
 }
 
 /// Converts a stream failure to the error that a single call would return.

@@ -1,6 +1,6 @@
 //! Mutual TLS connections to nodes. They are opened on first use, and reopened when they break.
 
-use crate::dial::Dial;
+use crate::dial::Dialer;
 use crate::error::ClientError;
 use crate::profile::{Profile, ProfileError};
 use std::sync::Arc;
@@ -29,12 +29,12 @@ pub(crate) struct Link {
 /// A connection whose calls carry their timeout (`grpc-timeout`), so that a node starts no new work for a caller that
 /// has given up.
 #[derive(Clone)]
-pub(crate) struct Timed {
+pub(crate) struct TimedChannel {
     channel: Channel,
     max: Duration,
 }
 
-impl Service<http::Request<Body>> for Timed {
+impl Service<http::Request<Body>> for TimedChannel {
     type Response = http::Response<Body>;
     type Error = tonic::transport::Error;
     type Future = ResponseFuture;
@@ -54,15 +54,15 @@ impl Service<http::Request<Body>> for Timed {
 
 impl Link {
     /// The connection for a call with this time limit.
-    pub(crate) fn timed(&self, max: Duration) -> Timed {
-        Timed { channel: self.channel.clone(), max }
+    pub(crate) fn timed(&self, max: Duration) -> TimedChannel {
+        TimedChannel { channel: self.channel.clone(), max }
     }
 
-    pub(crate) fn deadline(&self) -> ClientError {
+    pub(crate) fn deadline_error(&self) -> ClientError {
         ClientError::Deadline { endpoint: self.endpoint.to_string() }
     }
 
-    pub(crate) fn wrong(&self, field: &'static str) -> ClientError {
+    pub(crate) fn invalid_field(&self, field: &'static str) -> ClientError {
         ClientError::Answer { endpoint: self.endpoint.to_string(), field }
     }
 }
@@ -81,7 +81,7 @@ pub(crate) fn links(profile: &Profile) -> Result<Vec<Link>, ClientError> {
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .connect_with_connector_lazy(Dial::new());
+            .connect_with_connector_lazy(Dialer::new());
         Ok(Link { endpoint: url.as_str().into(), channel })
     };
     let links: Result<Vec<_>, tonic::transport::Error> = profile.endpoints.iter().map(link).collect();

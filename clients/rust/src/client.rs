@@ -1,17 +1,17 @@
 //! The client: one method for each call, all with the same failover rules.
 
 use crate::answer::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
-use crate::channel::{self, Link, Timed};
+use crate::channel::{self, Link, TimedChannel};
 use crate::clock;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::expiry;
-use crate::homes::Homes;
-use crate::order::{Order, SealedIntent};
+use crate::homes::HomeCache;
+use crate::order::{RequestParams, SignedIntent};
 use crate::profile::Profile;
-use crate::pulse::{Hung, Patience, hangs};
-use crate::retry::{ATTEMPTS_MAX, Plan};
-use crate::times::{CREATE_KEY, Limits, READ, SIGN};
+use crate::pulse::{HungNodes, ProbeTimeouts, detect_hang};
+use crate::retry::{ATTEMPTS_MAX, RetryPlan};
+use crate::times::{CREATE_KEY, Timeouts, READ, SIGN};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId};
@@ -25,7 +25,7 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_client::H
 
 /// The call fails once this many nodes report too few voters. One such node may be partitioned from the rest, but two
 /// are assumed not to be.
-const VOTERS_ASKED_MAX: u32 = 2;
+const QUORUM_FAILURES_MAX: u32 = 2;
 
 /// The call fails once a key's home node has hung this many times. No other node can serve the key.
 const HOME_HANGS_MAX: u32 = 2;
@@ -38,9 +38,9 @@ pub struct Client {
     /// All endpoints of the profile, including those that this client does not call. A response from another node shows
     /// that the called one hangs.
     all: Arc<[Link]>,
-    homes: Homes,
+    homes: HomeCache,
     witnesses: Witnesses,
-    hung: Hung,
+    hung: HungNodes,
     attempts_max: u32,
 }
 
@@ -55,9 +55,9 @@ impl Client {
             profile: Arc::new(profile),
             all: links.clone().into(),
             links,
-            homes: Homes::default(),
+            homes: HomeCache::default(),
             witnesses: Witnesses::default(),
-            hung: Hung::default(),
+            hung: HungNodes::default(),
             attempts_max: ATTEMPTS_MAX,
         })
     }
@@ -104,7 +104,7 @@ impl Client {
     /// so that the caller gets their error.
     pub(crate) fn signers(&self) -> Self {
         let mut links = self.links.clone();
-        links.retain(|link| !self.witnesses.has(&link.endpoint));
+        links.retain(|link| !self.witnesses.contains(&link.endpoint));
         if links.is_empty() { self.clone() } else { Self { links, ..self.clone() } }
     }
 
@@ -112,7 +112,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
-    pub fn seal(&self, order: Order) -> Result<SealedIntent, ClientError> {
+    pub fn seal(&self, order: RequestParams) -> Result<SignedIntent, ClientError> {
         order.seal(&self.profile)
     }
 
@@ -120,7 +120,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`]; after [`ClientError::Deadline`] or [`ClientError::Unreachable`] the request may still complete.
-    pub async fn sign(&self, intent: &SealedIntent) -> Result<Signed, ClientError> {
+    pub async fn sign(&self, intent: &SignedIntent) -> Result<Signed, ClientError> {
         let request = v1::SignRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::SignRequest| async move {
             upload(&c, intent.intent()).await?;
@@ -130,7 +130,7 @@ impl Client {
         let signers = self.signers();
         let (signed, by) = signers.call_from(signers.home_of(key), SIGN, request, send, answer::signed).await?;
         if signed.home.is_some() {
-            self.homes.note(key, &by);
+            self.homes.insert(key, &by);
         }
         Ok(signed)
     }
@@ -139,7 +139,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`], as for [`Client::sign`].
-    pub async fn create_key(&self, intent: &SealedIntent) -> Result<CreatedKey, ClientError> {
+    pub async fn create_key(&self, intent: &SignedIntent) -> Result<CreatedKey, ClientError> {
         let request = v1::CreateKeyRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateKeyRequest| async move { KeyServiceClient::new(c).create_key(r).await };
         let read = |r: v1::CreateKeyResponse| Ok(CreatedKey { key: answer::key(r.key)?, rule: r.rule });
@@ -167,23 +167,23 @@ impl Client {
     /// [`ClientError`]; `REQUEST_NOT_FOUND` only if no node that answers knows the request.
     pub async fn find_request(&self, id: RequestId) -> Result<RequestInfo, ClientError> {
         let mut unknown = None;
-        let mut trouble = None;
+        let mut failure = None;
         let mut best: Option<RequestInfo> = None;
         for index in 0..self.links.len() {
             let Some(one) = self.only(index) else { continue };
             match one.once().request(id).await {
                 Err(e) if e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound) => unknown = Some(e),
-                Err(e) if e.is_transient() => trouble = Some(e),
+                Err(e) if e.is_transient() => failure = Some(e),
                 Err(e) => return Err(e),
-                Ok(told) if told.state.is_final() => return Ok(told),
-                Ok(told) if best.as_ref().is_none_or(|best| told.tells_more_than(best)) => best = Some(told),
+                Ok(info) if info.state.is_final() => return Ok(info),
+                Ok(info) if best.as_ref().is_none_or(|best| info.is_more_informative_than(best)) => best = Some(info),
                 Ok(_) => {}
             }
         }
         if let Some(best) = best {
             return Ok(best);
         }
-        Err(unknown.or(trouble).unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
+        Err(unknown.or(failure).unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
     }
 
     /// The tenant's requests, newest first, from `page` on.
@@ -253,16 +253,16 @@ impl Client {
     /// Sends a call to each node in turn, until one returns a result or a non-transient error.
     pub(crate) async fn call<Q, W, T, Answer>(
         &self,
-        limits: Limits,
+        timeouts: Timeouts,
         request: Q,
-        send: impl Fn(Timed, Q) -> Answer,
+        send: impl Fn(TimedChannel, Q) -> Answer,
         read: impl Fn(W) -> Result<T, BadField>,
     ) -> Result<T, ClientError>
     where
         Q: Clone,
         Answer: Future<Output = Result<tonic::Response<W>, tonic::Status>>,
     {
-        self.call_from(None, limits, request, send, read).await.map(|(answer, _)| answer)
+        self.call_from(None, timeouts, request, send, read).await.map(|(response, _)| response)
     }
 
     /// As [`Client::call`], for a key in an HSM: begins with the node that last answered for the key, and remembers
@@ -270,18 +270,18 @@ impl Client {
     pub(crate) async fn call_home<Q, W, T, Answer>(
         &self,
         key: &KeyName,
-        limits: Limits,
+        timeouts: Timeouts,
         request: Q,
-        send: impl Fn(Timed, Q) -> Answer,
+        send: impl Fn(TimedChannel, Q) -> Answer,
         read: impl Fn(W) -> Result<T, BadField>,
     ) -> Result<T, ClientError>
     where
         Q: Clone,
         Answer: Future<Output = Result<tonic::Response<W>, tonic::Status>>,
     {
-        let (answer, by) = self.call_from(self.home_of(key), limits, request, send, read).await?;
-        self.homes.note(key, &by);
-        Ok(answer)
+        let (response, by) = self.call_from(self.home_of(key), timeouts, request, send, read).await?;
+        self.homes.insert(key, &by);
+        Ok(response)
     }
 
     /// All nodes, beginning with the one that answered for a key before.
@@ -295,7 +295,7 @@ impl Client {
 
     /// The endpoint that answered for a key before.
     fn home_of(&self, key: &KeyName) -> Option<usize> {
-        let home = self.homes.of(key)?;
+        let home = self.homes.get(key)?;
         self.links.iter().position(|link| link.endpoint == home)
     }
 
@@ -304,20 +304,20 @@ impl Client {
     async fn call_from<Q, W, T, Answer>(
         &self,
         mut home: Option<usize>,
-        limits: Limits,
+        timeouts: Timeouts,
         request: Q,
-        send: impl Fn(Timed, Q) -> Answer,
+        send: impl Fn(TimedChannel, Q) -> Answer,
         read: impl Fn(W) -> Result<T, BadField>,
     ) -> Result<(T, Arc<str>), ClientError>
     where
         Q: Clone,
         Answer: Future<Output = Result<tonic::Response<W>, tonic::Status>>,
     {
-        let until = Instant::now() + limits.total;
-        let mut plan = Plan::over(self.links.len(), self.attempts_max);
-        let order = self.hung.last(&self.links);
-        let mut trouble: Option<ClientError> = None;
-        let (mut without_voters, mut home_hangs) = (0, 0);
+        let until = Instant::now() + timeouts.total;
+        let mut plan = RetryPlan::new(self.links.len(), self.attempts_max);
+        let order = self.hung.call_order(&self.links);
+        let mut failure: Option<ClientError> = None;
+        let (mut quorum_failures, mut home_hangs) = (0, 0);
         while let Some(next) = plan.next(getrandom::u32().map_err(|_| ClientError::Randomness)?) {
             let at = home.or_else(|| order.get(next.endpoint).copied());
             let Some(link) = at.and_then(|at| self.links.get(at)) else { break };
@@ -328,78 +328,78 @@ impl Client {
             if !next.pause.is_zero() {
                 tokio::time::sleep(next.pause).await;
             }
-            let deadline = until.min(Instant::now() + limits.attempt);
-            let answer = send(link.timed(deadline.saturating_duration_since(Instant::now())), request.clone());
-            let answered = tokio::select! {
+            let deadline = until.min(Instant::now() + timeouts.attempt);
+            let response = send(link.timed(deadline.saturating_duration_since(Instant::now())), request.clone());
+            let result = tokio::select! {
                 biased;
-                answered = tokio::time::timeout_at(deadline, answer) => answered.map_err(|_| link.deadline()),
-                () = self.hangs(link, if home.is_some() { Patience::LONG } else { limits.patience }) => {
-                    self.hung.note(link);
+                result = tokio::time::timeout_at(deadline, response) => result.map_err(|_| link.deadline_error()),
+                () = self.detect_hang(link, if home.is_some() { ProbeTimeouts::LONG } else { timeouts.probe }) => {
+                    self.hung.mark(link);
                     home_hangs += u32::from(home.is_some());
                     if home_hangs == HOME_HANGS_MAX {
-                        return Err(link.deadline());
+                        return Err(link.deadline_error());
                     }
-                    Err(link.deadline())
+                    Err(link.deadline_error())
                 }
             };
-            match answered {
-                Ok(Ok(answer)) => {
-                    self.hung.forget(link);
-                    let answer = read(answer.into_inner()).map_err(|BadField(field)| link.wrong(field))?;
-                    return Ok((answer, link.endpoint.clone()));
+            match result {
+                Ok(Ok(response)) => {
+                    self.hung.clear(link);
+                    let response = read(response.into_inner()).map_err(|BadField(field)| link.invalid_field(field))?;
+                    return Ok((response, link.endpoint.clone()));
                 }
                 Ok(Err(status)) => match ClientError::from_status(&link.endpoint, &status) {
-                    e if says(&e, Reason::HomeNode) => {
-                        home = self.home_in(&e);
-                        trouble = trouble.or(Some(e));
+                    e if has_reason(&e, Reason::HomeNode) => {
+                        home = self.redirect_target(&e);
+                        failure = failure.or(Some(e));
                     }
                     e if e.retry_after().is_some_and(|after| plan.shed(after)) => {
-                        trouble = Some(more_telling(trouble, e))
+                        failure = Some(more_informative(failure, e))
                     }
                     e if e.is_transient() => {
-                        without_voters += u32::from(says(&e, Reason::Voters));
-                        if without_voters == VOTERS_ASKED_MAX {
+                        quorum_failures += u32::from(has_reason(&e, Reason::Voters));
+                        if quorum_failures == QUORUM_FAILURES_MAX {
                             return Err(e);
                         }
-                        if says(&e, Reason::NotASigner) {
-                            self.witnesses.note(&link.endpoint);
+                        if has_reason(&e, Reason::NotASigner) {
+                            self.witnesses.insert(&link.endpoint);
                         }
-                        trouble = Some(more_telling(trouble, e));
+                        failure = Some(more_informative(failure, e));
                     }
-                    e => return Err(clock::explained(e)),
+                    e => return Err(clock::explain(e)),
                 },
-                Err(late) => trouble = Some(more_telling(trouble, late)),
+                Err(late) => failure = Some(more_informative(failure, late)),
             }
         }
-        let trouble = trouble.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() });
-        Err(expiry::explained(trouble, &self.profile))
+        let failure = failure.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() });
+        Err(expiry::explain(failure, &self.profile))
     }
 
     /// Returns the index of the home node that an error names. `None` if this client has no such endpoint, in which
     /// case it tries all of them.
-    fn home_in(&self, error: &ClientError) -> Option<usize> {
+    fn redirect_target(&self, error: &ClientError) -> Option<usize> {
         let address = error.refused()?.home_address()?;
         self.links.iter().position(|link| link.endpoint.strip_prefix("https://") == Some(address))
     }
 
     /// Completes when the called node is found to hang. Never completes if there is no node to fail over to, unless
     /// this client sends each call only once.
-    pub(crate) async fn hangs(&self, link: &Link, patience: Patience) {
+    pub(crate) async fn detect_hang(&self, link: &Link, probe: ProbeTimeouts) {
         if self.links.len() == 1 && self.attempts_max > 1 {
             return std::future::pending().await;
         }
         let others: Vec<_> = self.all.iter().filter(|other| other.endpoint != link.endpoint).cloned().collect();
-        hangs(link, &others, patience).await;
+        detect_hang(link, &others, probe).await;
     }
 
     /// Temporarily moves this node to the end of the call order.
-    pub(crate) fn note_hung(&self, link: &Link) {
-        self.hung.note(link);
+    pub(crate) fn mark_hung(&self, link: &Link) {
+        self.hung.mark(link);
     }
 
     /// Returns all nodes in call order, with those that recently hung last.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &Link> {
-        self.hung.last(&self.links).into_iter().filter_map(|at| self.links.get(at))
+        self.hung.call_order(&self.links).into_iter().filter_map(|at| self.links.get(at))
     }
 
     pub(crate) fn first(&self) -> Option<&Link> {
@@ -407,17 +407,17 @@ impl Client {
     }
 }
 
-fn says(error: &ClientError, reason: Reason) -> bool {
+fn has_reason(error: &ClientError, reason: Reason) -> bool {
     error.refused().is_some_and(|refused| refused.reason == reason)
 }
 
 /// Returns the more informative of two errors. A node's error outranks a connection failure, in either order. However,
 /// the reason why the home node did not respond outranks `HOME_NODE`, and `NOT_A_SIGNER` ranks lowest.
-fn more_telling(before: Option<ClientError>, now: ClientError) -> ClientError {
+fn more_informative(before: Option<ClientError>, now: ClientError) -> ClientError {
     match before {
-        Some(before) if says(&before, Reason::HomeNode) => now,
-        Some(before) if says(&before, Reason::NotASigner) => now,
-        Some(before) if says(&now, Reason::NotASigner) => before,
+        Some(before) if has_reason(&before, Reason::HomeNode) => now,
+        Some(before) if has_reason(&before, Reason::NotASigner) => now,
+        Some(before) if has_reason(&now, Reason::NotASigner) => before,
         Some(before @ ClientError::Refused(_)) if now.refused().is_none() => before,
         _ => now,
     }

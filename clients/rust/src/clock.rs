@@ -5,22 +5,22 @@ use crate::error::ClientError;
 use crate::order::now;
 use tally_domain::UnixMillis;
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
-use tally_domain::time::offset_between;
+use tally_domain::time::describe_offset;
 
 /// Adds the offset between the local clock and the node's clock to an error about the intent's validity period.
-pub(crate) fn explained(mut error: ClientError) -> ClientError {
+pub(crate) fn explain(mut error: ClientError) -> ClientError {
     let ClientError::Refused(refused) = &mut error else { return error };
-    if let Some(clock) = refused.node_clock().and_then(|(node, there)| apart(now(), there, node)) {
+    if let Some(clock) = refused.node_clock().and_then(|(node, remote)| describe_skew(now(), remote, node)) {
         refused.metadata.insert("clock".into(), clock);
     }
     error
 }
 
 /// Describes the offset if it exceeds the skew tolerated between nodes. A smaller offset may just be call latency.
-fn apart(here: UnixMillis, there: UnixMillis, node: &str) -> Option<String> {
-    let offset = i64::try_from(i128::from(here.0) - i128::from(there.0)).ok()?;
+fn describe_skew(local: UnixMillis, remote: UnixMillis, node: &str) -> Option<String> {
+    let offset = i64::try_from(i128::from(local.0) - i128::from(remote.0)).ok()?;
     let off = offset.unsigned_abs() > ISSUED_AT_TOLERANCE_MS;
-    off.then(|| format!("{}; set the clock that is wrong", offset_between(offset, "this machine", node)))
+    off.then(|| format!("{}; set the clock that is wrong", describe_offset(offset, "this machine", node)))
 }
 
 #[cfg(test)]
@@ -29,11 +29,11 @@ mod tests {
 
     #[test]
     fn clock_skew_of_minutes_is_reported_and_skew_of_seconds_is_not() {
-        let there = UnixMillis(1_000_000_000);
-        let said = |here| apart(here, there, "node-2");
+        let remote = UnixMillis(1_000_000_000);
+        let message = |local| describe_skew(local, remote, "node-2");
         let behind = "this machine's clock is 7 min behind node-2's; set the clock that is wrong";
-        assert_eq!(said(there.minus(420_000)).as_deref(), Some(behind));
-        assert!(said(there.plus(420_000)).is_some_and(|said| said.contains("7 min ahead of node-2's")));
-        assert_eq!((said(there), said(there.plus(ISSUED_AT_TOLERANCE_MS))), (None, None));
+        assert_eq!(message(remote.minus(420_000)).as_deref(), Some(behind));
+        assert!(message(remote.plus(420_000)).is_some_and(|message| message.contains("7 min ahead of node-2's")));
+        assert_eq!((message(remote), message(remote.plus(ISSUED_AT_TOLERANCE_MS))), (None, None));
     }
 }

@@ -1,8 +1,8 @@
 //! Uploads content that is too large for an intent, before the call that refers to it.
 
-use crate::channel::Timed;
+use crate::channel::TimedChannel;
 use tally_domain::Intent;
-use tally_domain::detached::{CONTENT_MAX_BYTES, UPLOAD_PIECE_BYTES};
+use tally_domain::detached::{CONTENT_MAX_BYTES, UPLOAD_CHUNK_BYTES};
 use tally_proto::v1;
 use tally_proto::v1::content_service_client::ContentServiceClient;
 use tonic::{Code, Status};
@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 pub(crate) const SUMMARY_MAX_BYTES: usize = 3 * CONTENT_MAX_BYTES;
 
 /// Sends the part of the intent's detached content that the node does not have.
-pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Status> {
+pub(crate) async fn upload(channel: &TimedChannel, intent: &Intent) -> Result<(), Status> {
     let Some(content) = intent.detached else { return Ok(()) };
     let mut service = ContentServiceClient::new(channel.clone());
     let (sha256, size) = (content.sha256().0, content.size() as u64);
@@ -20,19 +20,19 @@ pub(crate) async fn upload(channel: &Timed, intent: &Intent) -> Result<(), Statu
     let (mut offset, mut piece) = (0, [].as_slice());
     loop {
         let request = v1::PutContentRequest { sha256: sha256.into(), size, offset, piece: piece.into() };
-        let received = service.put_content(request).await.map_err(explained)?.into_inner().received;
+        let received = service.put_content(request).await.map_err(explain)?.into_inner().received;
         if received <= offset && !piece.is_empty() {
             return Err(Status::aborted("the node discarded the content during the upload"));
         }
         let rest = usize::try_from(received).ok().and_then(|from| intent.content.get(from..));
-        match rest.and_then(|rest| rest.chunks(UPLOAD_PIECE_BYTES).next()) {
+        match rest.and_then(|rest| rest.chunks(UPLOAD_CHUNK_BYTES).next()) {
             Some(next) => (offset, piece) = (received, next),
             None => return Ok(()),
         }
     }
 }
 
-fn explained(status: Status) -> Status {
+fn explain(status: Status) -> Status {
     match status.code() {
         Code::Unimplemented => {
             Status::unimplemented("this node accepts files of up to 64 KiB; update the node, or split the file")

@@ -10,22 +10,22 @@ use tonic::codegen::http::Uri;
 use tonic::codegen::{BoxFuture, Service};
 
 /// Connect timeout for every address but the last.
-const ONE_MAX: Duration = Duration::from_secs(1);
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Makes the TCP connections of one endpoint.
-pub(crate) struct Dial {
+pub(crate) struct Dialer {
     /// Rotating index of the address to try first.
     next: usize,
 }
 
-impl Dial {
+impl Dialer {
     /// Starts at a random address, which distributes clients across the replicas.
     pub(crate) fn new() -> Self {
         Self { next: getrandom::u32().unwrap_or_default() as usize }
     }
 }
 
-impl Service<Uri> for Dial {
+impl Service<Uri> for Dialer {
     type Response = TokioIo<TcpStream>;
     type Error = Error;
     type Future = BoxFuture<Self::Response, Error>;
@@ -47,7 +47,7 @@ impl Service<Uri> for Dial {
             let (last, others) =
                 addresses.split_last().ok_or_else(|| Error::new(ErrorKind::NotFound, "the host name resolves to no address"))?;
             for address in others {
-                if let Ok(Ok(tcp)) = tokio::time::timeout(ONE_MAX, TcpStream::connect(address)).await {
+                if let Ok(Ok(tcp)) = tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
                     return ready(tcp);
                 }
             }

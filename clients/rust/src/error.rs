@@ -42,8 +42,8 @@ impl Exit {
     pub fn of(reason: Reason) -> Self {
         match reason.class() {
             _ if reason == Reason::ApprovalsRequired => Self::NeedsApproval,
-            _ if is_a_no(reason) => Self::Denied,
-            _ if passes(reason) => Self::Unavailable,
+            _ if is_denial(reason) => Self::Denied,
+            _ if is_temporary(reason) => Self::Unavailable,
             // This is a mistake in the request, like a wrong scheme, and not a policy denial.
             _ if reason == Reason::KeyPurpose => Self::Other,
             Class::PermissionDenied | Class::Unauthenticated => Self::Denied,
@@ -61,7 +61,7 @@ impl Exit {
 }
 
 /// Whether the reason is a denial, possibly a temporary one, although its gRPC code does not say so.
-fn is_a_no(reason: Reason) -> bool {
+fn is_denial(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::VelocityLimit
@@ -79,7 +79,7 @@ fn is_a_no(reason: Reason) -> bool {
 }
 
 /// Whether the request is valid and only has to wait for its start time, for a node or for the admins.
-fn passes(reason: Reason) -> bool {
+fn is_temporary(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::BundleEdition
@@ -117,7 +117,7 @@ impl Refused {
 
     /// The reason code as text, even if [`Reason`] has no variant for it or this version does not know it.
     pub fn exact_reason(&self) -> &str {
-        ExactReason::word_in(&self.metadata).unwrap_or(self.reason.as_str())
+        ExactReason::code_in(&self.metadata).unwrap_or(self.reason.as_str())
     }
 
     /// For `HOME_NODE`, the address of the node that has the key.
@@ -127,8 +127,8 @@ impl Refused {
 
     /// For `TOO_EARLY` and `EXPIRED`, the refusing node and the time on its clock.
     pub(crate) fn node_clock(&self) -> Option<(&str, UnixMillis)> {
-        let is_of_time = matches!(self.reason, Reason::TooEarly | Reason::Expired);
-        let time = self.metadata.get("node_time_ms").filter(|_| is_of_time)?.parse().ok()?;
+        let is_time_error = matches!(self.reason, Reason::TooEarly | Reason::Expired);
+        let time = self.metadata.get("node_time_ms").filter(|_| is_time_error)?.parse().ok()?;
         Some((self.metadata.get("node")?, UnixMillis(time)))
     }
 }
@@ -275,7 +275,7 @@ impl ClientError {
         let broken = code == Code::Unavailable || std::error::Error::source(status).is_some();
         match code {
             Code::DeadlineExceeded | Code::Cancelled => Self::Deadline { endpoint },
-            _ if broken => Self::Unreachable { endpoint, what: innermost(status) },
+            _ if broken => Self::Unreachable { endpoint, what: root_cause(status) },
             Code::Unimplemented if status.message().is_empty() => {
                 Self::Status { endpoint, code, message: "the node's version does not support this call; update the node".into() }
             }
@@ -285,7 +285,7 @@ impl ClientError {
 }
 
 /// Returns the message of the root cause. The outer errors only say "transport error".
-fn innermost(status: &tonic::Status) -> String {
+fn root_cause(status: &tonic::Status) -> String {
     let mut text = status.message().to_owned();
     let mut next = std::error::Error::source(status);
     while let Some(error) = next {
@@ -313,11 +313,11 @@ mod tests {
         assert_eq!(denied.refused().unwrap().metadata["rule"], "r");
         let unclear = ClientError::from_status("n", &status(Code::Unavailable, "tally", "POLICY_DENIED"));
         assert!(!unclear.is_transient(), "a denial is never retried, whatever its gRPC code");
-        let away = ClientError::from_status("n", &status(Code::Unavailable, "tally", "SIGNERS"));
-        assert!(away.is_transient());
-        assert_eq!(away.exit(), Exit::Unavailable);
-        let waits = ClientError::from_status("n", &status(Code::FailedPrecondition, "tally", "APPROVALS_REQUIRED"));
-        assert_eq!((waits.is_transient(), waits.exit().code()), (false, 4));
+        let unavailable = ClientError::from_status("n", &status(Code::Unavailable, "tally", "SIGNERS"));
+        assert!(unavailable.is_transient());
+        assert_eq!(unavailable.exit(), Exit::Unavailable);
+        let pending = ClientError::from_status("n", &status(Code::FailedPrecondition, "tally", "APPROVALS_REQUIRED"));
+        assert_eq!((pending.is_transient(), pending.exit().code()), (false, 4));
     }
 
     #[test]

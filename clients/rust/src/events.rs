@@ -34,7 +34,7 @@ pub struct EventPage {
 }
 
 impl Client {
-    /// Passes the first endpoint's events to `take`, until `take` breaks or the query completes. There is only one
+    /// Passes the first endpoint's events to `on_page`, until `on_page` breaks or the query completes. There is only one
     /// attempt, because cursors are specific to a node.
     ///
     /// # Errors
@@ -42,17 +42,17 @@ impl Client {
     pub async fn read_events(
         &self,
         query: EventQuery,
-        mut take: impl FnMut(EventPage) -> ControlFlow<()>,
+        mut on_page: impl FnMut(EventPage) -> ControlFlow<()>,
     ) -> Result<(), ClientError> {
         let Some(link) = self.first() else { return Ok(()) };
-        let broken = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
+        let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let EventQuery { since, follow, types, tenants } = query;
         let mut service = AuditServiceClient::new(link.channel.clone());
         let opening = service.read_events(v1::ReadEventsRequest { since, follow, types, tenants });
         let mut pages =
-            timeout(OPEN_TIMEOUT, opening).await.map_err(|_| link.deadline())?.map_err(broken)?.into_inner();
-        while let Some(v1::ReadEventsResponse { events, cursor }) = pages.message().await.map_err(broken)? {
-            if take(EventPage { events, cursor }).is_break() {
+            timeout(OPEN_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?.map_err(to_error)?.into_inner();
+        while let Some(v1::ReadEventsResponse { events, cursor }) = pages.message().await.map_err(to_error)? {
+            if on_page(EventPage { events, cursor }).is_break() {
                 break;
             }
         }

@@ -9,20 +9,20 @@ use x509_parser::pem::parse_x509_pem;
 
 /// Names the certificate in the error if no node responded and a certificate is invalid by the local clock. Otherwise
 /// returns the error unchanged.
-pub(crate) fn explained(trouble: ClientError, profile: &Profile) -> ClientError {
-    let (endpoint, said) = match &trouble {
+pub(crate) fn explain(error: ClientError, profile: &Profile) -> ClientError {
+    let (endpoint, message) = match &error {
         ClientError::Unreachable { endpoint, what } => (endpoint, what.as_str()),
         ClientError::Deadline { endpoint } => (endpoint, ""),
-        _ => return trouble,
+        _ => return error,
     };
-    match own(&profile.cert, now()).or_else(|| nodes(said, now())) {
+    match client_cert_problem(&profile.cert, now()).or_else(|| node_cert_problem(message, now())) {
         Some(what) => ClientError::Unreachable { endpoint: endpoint.clone(), what },
-        None => trouble,
+        None => error,
     }
 }
 
 /// Describes the problem if the profile's certificate is expired or not yet valid.
-fn own(pem: &[u8], now: UnixMillis) -> Option<String> {
+fn client_cert_problem(pem: &[u8], now: UnixMillis) -> Option<String> {
     let (_, pem) = parse_x509_pem(pem).ok()?;
     let validity = pem.parse_x509().ok()?.validity().clone();
     let moment = |seconds: i64| UnixMillis(u64::try_from(seconds).unwrap_or_default().saturating_mul(1_000));
@@ -36,10 +36,10 @@ fn own(pem: &[u8], now: UnixMillis) -> Option<String> {
 }
 
 /// Describes the problem if the rustls message says that the node's certificate is expired or not yet valid.
-fn nodes(said: &str, now: UnixMillis) -> Option<String> {
-    let what = match said {
-        _ if said.contains("certificate not valid yet") => "is not valid yet: set the clock if it is behind",
-        _ if said.contains("certificate expired") => "has expired: ask its operator to renew it, or set the clock if it is ahead",
+fn node_cert_problem(message: &str, now: UnixMillis) -> Option<String> {
+    let what = match message {
+        _ if message.contains("certificate not valid yet") => "is not valid yet: set the clock if it is behind",
+        _ if message.contains("certificate expired") => "has expired: ask its operator to renew it, or set the clock if it is ahead",
         _ => return None,
     };
     Some(format!("by this machine's clock, which shows {now}, the node's TLS certificate {what}"))
@@ -56,16 +56,16 @@ mod tests {
         params.not_after = rcgen::date_time_ymd(2026, 4, 1);
         let cert = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
         let march = UnixMillis(1_772_323_200_000); // 2026-03-01T00:00:00Z
-        let said = |now| own(cert.as_bytes(), now);
-        let early = said(march.minus(420_000)).unwrap();
+        let message = |now| client_cert_problem(cert.as_bytes(), now);
+        let early = message(march.minus(420_000)).unwrap();
         assert!(
             early.contains("not valid before 2026-03-01T00:00:00.000Z, and this machine's clock shows 2026-02-28T23:53")
         );
-        assert_eq!(said(march), None);
-        assert!(said(march.plus(40 * 86_400_000)).unwrap().contains("expired at 2026-04-01"));
+        assert_eq!(message(march), None);
+        assert!(message(march.plus(40 * 86_400_000)).unwrap().contains("expired at 2026-04-01"));
         assert!(
-            nodes("invalid peer certificate: certificate not valid yet", march).unwrap().contains("if it is behind")
+            node_cert_problem("invalid peer certificate: certificate not valid yet", march).unwrap().contains("if it is behind")
         );
-        assert_eq!(nodes("connection refused", march), None);
+        assert_eq!(node_cert_problem("connection refused", march), None);
     }
 }

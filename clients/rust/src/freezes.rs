@@ -3,8 +3,8 @@
 use crate::answer::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SealedIntent;
-use crate::times::{FREEZE, LIFT, READ};
+use crate::order::SignedIntent;
+use crate::times::{FREEZE, QUORUM_CALL, READ};
 use std::collections::BTreeSet;
 use tally_domain::{FreezeName, KeyName, NodeName};
 use tally_proto::v1;
@@ -16,7 +16,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the freeze may have taken
     /// effect anyway.
-    pub async fn freeze(&self, intent: &SealedIntent) -> Result<Frozen, ClientError> {
+    pub async fn freeze(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {
         let request = v1::FreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::FreezeRequest| async move { FreezeServiceClient::new(c).freeze(r).await };
         self.call(FREEZE, request, send, answer::frozen).await
@@ -35,12 +35,12 @@ impl Client {
             Some(key) => vec![self.key(key).await?],
             None => self.keys().await?,
         };
-        let free = |node: &NodeName| frozen.told.waiting.contains(node);
+        let is_unfrozen = |node: &NodeName| frozen.told.waiting.contains(node);
         let usable = |key: &KeyInfo| match &key.backing {
             KeyBacking::Threshold { threshold, participants, .. } => {
-                participants.iter().filter(|node| free(node)).count() >= usize::from(threshold.t())
+                participants.iter().filter(|node| is_unfrozen(node)).count() >= usize::from(threshold.t())
             }
-            KeyBacking::Hsm { home, .. } | KeyBacking::Kek { home, .. } => free(home),
+            KeyBacking::Hsm { home, .. } | KeyBacking::Kek { home, .. } => is_unfrozen(home),
         };
         Ok(keys.into_iter().filter(usable).map(|key| key.name).collect())
     }
@@ -60,10 +60,10 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`], as for [`Client::freeze`].
-    pub async fn unfreeze(&self, intent: &SealedIntent) -> Result<Unfrozen, ClientError> {
+    pub async fn unfreeze(&self, intent: &SignedIntent) -> Result<Unfrozen, ClientError> {
         let request = v1::UnfreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::UnfreezeRequest| async move { FreezeServiceClient::new(c).unfreeze(r).await };
-        self.call(LIFT, request, send, answer::unfrozen).await
+        self.call(QUORUM_CALL, request, send, answer::unfrozen).await
     }
 
     /// The freezes in force at the first node that answers.

@@ -5,22 +5,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tally_domain::KeyName;
 
 /// Maximum number of cached keys. A cache miss costs one extra call.
-const REMEMBERED_MAX: usize = 1_024;
+const CACHE_ENTRIES_MAX: usize = 1_024;
 
 /// Endpoints by key; shared by the clones of a client.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Homes(Arc<Mutex<HashMap<KeyName, Arc<str>>>>);
+pub(crate) struct HomeCache(Arc<Mutex<HashMap<KeyName, Arc<str>>>>);
 
-impl Homes {
+impl HomeCache {
     /// The endpoint that last answered for the key.
-    pub(crate) fn of(&self, key: &KeyName) -> Option<Arc<str>> {
+    pub(crate) fn get(&self, key: &KeyName) -> Option<Arc<str>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
     /// Remembers the endpoint that answered for the key.
-    pub(crate) fn note(&self, key: &KeyName, endpoint: &Arc<str>) {
+    pub(crate) fn insert(&self, key: &KeyName, endpoint: &Arc<str>) {
         let mut homes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if homes.len() >= REMEMBERED_MAX {
+        if homes.len() >= CACHE_ENTRIES_MAX {
             homes.clear();
         }
         homes.insert(key.clone(), endpoint.clone());

@@ -1,6 +1,6 @@
 //! The Rust SDK of Tigertally. It signs intents, sends them, and retries where that is safe.
 //!
-//! The SDK loads a profile ([`Profile`]), builds and signs intents ([`Order`]), and calls nodes over mutual TLS
+//! The SDK loads a profile ([`Profile`]), builds and signs intents ([`RequestParams`]), and calls nodes over mutual TLS
 //! ([`Client`]). It fails over when a node is unreachable, and routes calls for an HSM key to the key's home node. It
 //! converts responses and errors into its own types.
 //!
@@ -47,13 +47,13 @@ mod wrap;
 
 pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
 pub use answer::{
-    ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecidedInfo,
-    Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplainedInfo, FollowerInfo, Found, FreezeInfo, Frozen, HeardBan,
-    HeardInfo, HsmInfo, InterruptedCheckInfo, JudgementInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner,
-    KeySigners, KeyUse, LatencyInfo, LearningInfo, LimitChargeInfo, LimitInfo, LimitsInfo, LineInfo, ListedSignature,
+    ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo,
+    Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, ReportedBan,
+    LoggedApproval, HsmInfo, InterruptedCheckInfo, EvaluationInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner,
+    KeySigners, KeyUse, LatencyInfo, StateSyncInfo, LimitChargeInfo, LimitInfo, LimitsInfo, BucketInfo, ListedSignature,
     NodeInfo, NotActive, OutcomeInfo, PathInfo, PeerInfo, PendingInfo, PolicyInfo, PresignatureStock, ProposalInfo,
     Proposed, QuorumInfo, ReplayCounts, ReplayedChange, ReplicasInfo, RequestInfo, RequestPage, RequestState, Revealed,
-    RotationInfo, SaidInfo, Signed, SinkInfo, StageInfo, Stands, Suspicions, TellerInfo, TokenInfo, Tokenized, Told,
+    RotationInfo, ApprovalInfo, Signed, SinkInfo, StageInfo, BucketUsage, Suspicions, SyncSourceInfo, TokenInfo, Tokenized, Acknowledgements,
     Unfrozen, Unwrapped, VetoedBundle, WorkInfo, Wrapped, WrappedBy, together,
 };
 pub use audit::LogCheckpoint;
@@ -62,13 +62,13 @@ pub use client::Client;
 pub use error::{ClientError, Exit, Refused};
 pub use events::{EventPage, EventQuery};
 pub use key_details::KeyDetails;
-pub use key_ends::{EndedKey, KeyEndAtNode};
-pub use order::{APPROVAL_TIME_MAX_MS, Draft, Order, SealedIntent, VALIDITY_MS};
+pub use key_ends::{RetiredKey, RetirementAtNode};
+pub use order::{APPROVAL_TIME_MAX_MS, Draft, RequestParams, SignedIntent, VALIDITY_MS};
 pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;
 pub use streams::{CardRow, CardStream, GivenToken, MESSAGE_ROWS_MAX, Row, RowRefused, TokenStream};
 pub use tokens::BoundCard;
 pub use tonic::Code;
-pub use watch::Watched;
-pub use wrap::Plain;
+pub use watch::RequestUpdate;
+pub use wrap::BoundPlaintext;

@@ -4,11 +4,11 @@ mod draft;
 mod sealed;
 
 pub use draft::Draft;
-pub use sealed::SealedIntent;
+pub use sealed::SignedIntent;
 
 use crate::error::ClientError;
 use crate::profile::Profile;
-use crate::wrap::Plain;
+use crate::wrap::BoundPlaintext;
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_domain::activation::{BundleName, VetoSpec};
@@ -24,27 +24,27 @@ use tally_domain::{
     WrapCall, WrapSpec,
 };
 use tally_proto::v1;
-use tally_tokenization::plain::card_field;
+use tally_tokenization::plain::field_with_pan;
 use tally_tokenization::{Call, DomainChange, DomainSpec, TokenCall};
 
 /// Default validity of an intent, from now. It covers all retries and is half the maximum that nodes allow.
 pub const VALIDITY_MS: u64 = 5 * 60 * 1_000;
 
-/// Maximum time for collecting approvals: the longest validity that nodes allow, minus [`EARLIER_MIN_MS`].
-pub const APPROVAL_TIME_MAX_MS: u64 = APPROVED_INTENT_VALIDITY_MAX_MS - EARLIER_MIN_MS;
+/// Maximum time for collecting approvals: the longest validity that nodes allow, minus [`BACKDATE_MIN_MS`].
+pub const APPROVAL_TIME_MAX_MS: u64 = APPROVED_INTENT_VALIDITY_MAX_MS - BACKDATE_MIN_MS;
 
 /// Bounds on backdating the start of validity, so that nodes whose clocks are behind accept the intent immediately.
 /// Validity starts as early as the nodes' maximum validity period allows. Together with the clock skew that nodes
 /// tolerate, this covers up to five minutes. The expiry time is unaffected.
-const EARLIER_MIN_MS: u64 = 2_000;
-const EARLIER_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
+const BACKDATE_MIN_MS: u64 = 2_000;
+const BACKDATE_MAX_MS: u64 = VALIDITY_MS - CLOCK_TOLERANCE_MS;
 
 /// The error hint for a card number in text that is stored verbatim.
-pub(crate) const NO_CARD: &str = "remove anything that looks like a card number, because this text is stored and logged verbatim";
+pub(crate) const CARD_NUMBER_HINT: &str = "remove anything that looks like a card number, because this text is stored and logged verbatim";
 
 /// The parameters of a request, before it is signed as an intent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Order {
+pub struct RequestParams {
     action: Action,
     key: KeyName,
     path: DerivationPath,
@@ -58,10 +58,10 @@ pub struct Order {
     validity_ms: u64,
 }
 
-impl Order {
+impl RequestParams {
     /// A request to sign a raw unsigned EVM transaction for `chain` (CAIP-2, such as `eip155:1`).
     pub fn sign_evm(key: KeyName, chain: &str, payload: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::EvmTransaction, Purpose::Transaction, payload).on(chain)
+        Self::new(Action::Sign, key, ContentKind::EvmTransaction, Purpose::Transaction, payload).on_chain(chain)
     }
 
     /// A request to sign a message.
@@ -72,7 +72,7 @@ impl Order {
     /// A request to sign typed data (EIP-712), in the JSON format that wallets accept. `chain` is a CAIP-2 ID, or empty
     /// if the data's domain names no chain.
     pub fn sign_typed_data(key: KeyName, chain: &str, json: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::TypedData, Purpose::Transaction, json).on(chain)
+        Self::new(Action::Sign, key, ContentKind::TypedData, Purpose::Transaction, json).on_chain(chain)
     }
 
     /// A request to sign a message with the EIP-191 prefix, as wallets do for `personal_sign`.
@@ -85,27 +85,27 @@ impl Order {
         Self::new(Action::Sign, key, ContentKind::Iso20022, Purpose::Transaction, file)
     }
 
-    /// A request to sign the key's inputs of a binary PSBT, version 0 or 2. [`Order::path`] selects an account below
+    /// A request to sign the key's inputs of a binary PSBT, version 0 or 2. [`RequestParams::path`] selects an account below
     /// the key.
     pub fn sign_psbt(key: KeyName, network: Network, psbt: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::Psbt, Purpose::Transaction, psbt).on(network.chain())
+        Self::new(Action::Sign, key, ContentKind::Psbt, Purpose::Transaction, psbt).on_chain(network.chain())
     }
 
-    /// A request to sign a message that proves control of the Bitcoin address at [`Order::path`] (BIP-322, simple
+    /// A request to sign a message that proves control of the Bitcoin address at [`RequestParams::path`] (BIP-322, simple
     /// form).
     pub fn sign_bitcoin_message(key: KeyName, network: Network, message: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message).on(network.chain())
+        Self::new(Action::Sign, key, ContentKind::BitcoinMessage, Purpose::Transaction, message).on_chain(network.chain())
     }
 
     /// A request to sign a Solana transaction.
     pub fn sign_solana(key: KeyName, network: Network, transaction: &SolanaTransaction) -> Self {
         let content = transaction.to_bytes();
-        Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content).on(network.chain())
+        Self::new(Action::Sign, key, ContentKind::SolanaTransaction, Purpose::Transaction, content).on_chain(network.chain())
     }
 
-    /// A request to sign an off-chain message that proves control of the Solana address at [`Order::path`].
+    /// A request to sign an off-chain message that proves control of the Solana address at [`RequestParams::path`].
     pub fn sign_solana_message(key: KeyName, network: Network, text: Vec<u8>) -> Self {
-        Self::new(Action::Sign, key, ContentKind::SolanaMessage, Purpose::Transaction, text).on(network.chain())
+        Self::new(Action::Sign, key, ContentKind::SolanaMessage, Purpose::Transaction, text).on_chain(network.chain())
     }
 
     /// A request to create a threshold key.
@@ -141,7 +141,7 @@ impl Order {
     }
 
     /// A request to wrap a plaintext under a KEK. The request commits to the plaintext.
-    pub fn wrap(kek: KeyName, context: EncryptionContext, plain: &Plain) -> Self {
+    pub fn wrap(kek: KeyName, context: EncryptionContext, plain: &BoundPlaintext) -> Self {
         Self::wrapping(kek, context, WrapCall::Wrap { commitment: plain.commitment(), version: None })
     }
 
@@ -200,7 +200,7 @@ impl Order {
     /// [`ClientError::Order`].
     pub fn freeze(scope: &Scope) -> Result<Self, ClientError> {
         let content = FreezeSpec { scope: scope.clone() }.to_bytes();
-        Self::about(scope, Action::Freeze, ContentKind::FreezeSpec, content)
+        Self::for_scope(scope, Action::Freeze, ContentKind::FreezeSpec, content)
     }
 
     /// A request to lift freezes of a key or of the whole cluster.
@@ -212,11 +212,11 @@ impl Order {
             return Err(ClientError::Order { field: "lifts", want: "1 to 64 freezes" });
         }
         let content = UnfreezeSpec { scope: scope.clone(), lifts }.to_bytes();
-        Self::about(scope, Action::Unfreeze, ContentKind::UnfreezeSpec, content)
+        Self::for_scope(scope, Action::Unfreeze, ContentKind::UnfreezeSpec, content)
     }
 
     /// A request to refresh, repair or reshare a threshold key. Its addresses do not change.
-    pub fn change_shares(key: KeyName, order: &tally_domain::key::change::ShareOrder) -> Self {
+    pub fn change_shares(key: KeyName, order: &tally_domain::key::change::ShareChangeParams) -> Self {
         Self::new(order.change.action(), key, ContentKind::ShareOrder, Purpose::Message, order.to_bytes())
     }
 
@@ -246,7 +246,7 @@ impl Order {
         Self::new(action.category(), key, ExactAction::KIND, purpose, action.encode(content))
     }
 
-    fn about(scope: &Scope, action: Action, kind: ContentKind, content: Vec<u8>) -> Result<Self, ClientError> {
+    fn for_scope(scope: &Scope, action: Action, kind: ContentKind, content: Vec<u8>) -> Result<Self, ClientError> {
         let key = scope.intent_key().ok_or(ClientError::Order { field: "scope", want: "a key, or the whole cluster" })?;
         Ok(Self::new(action, key, kind, Purpose::Message, content))
     }
@@ -267,7 +267,7 @@ impl Order {
         }
     }
 
-    fn on(mut self, chain: &str) -> Self {
+    fn on_chain(mut self, chain: &str) -> Self {
         self.chain = chain.into();
         self
     }
@@ -314,11 +314,11 @@ impl Order {
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
-    pub fn seal(self, profile: &Profile) -> Result<SealedIntent, ClientError> {
-        SealedIntent::sign(self.intent(profile)?, profile)
+    pub fn seal(self, profile: &Profile) -> Result<SignedIntent, ClientError> {
+        SignedIntent::sign(self.intent(profile)?, profile)
     }
 
-    /// Like [`Order::seal`], but stops before signing, so that risk providers can attest to the request.
+    /// Like [`RequestParams::seal`], but stops before signing, so that risk providers can attest to the request.
     ///
     /// # Errors
     /// [`ClientError::Order`], [`ClientError::Randomness`].
@@ -329,7 +329,7 @@ impl Order {
     fn intent(self, profile: &Profile) -> Result<Intent, ClientError> {
         let request_id = match self.request_id {
             Some(id) => id,
-            None => draw_request_id()?,
+            None => random_request_id()?,
         };
         if self.note.len() > NOTE_MAX_BYTES || self.note.chars().any(char::is_control) {
             return Err(ClientError::Order { field: "note", want: "at most 256 bytes without control characters" });
@@ -348,23 +348,23 @@ impl Order {
             detached: None,
             statements: Vec::new(),
             purpose: self.purpose,
-            not_before: now.minus(earlier_ms(self.validity_ms)),
+            not_before: now.minus(backdate_ms(self.validity_ms)),
             expires_at: now.plus(self.validity_ms),
             min_bundle_version: self.min_bundle_version,
             note: self.note,
             cluster: profile.cluster.clone(),
         };
-        if let Some(field) = card_field(&intent) {
-            return Err(ClientError::Order { field, want: NO_CARD });
+        if let Some(field) = field_with_pan(&intent) {
+            return Err(ClientError::Order { field, want: CARD_NUMBER_HINT });
         }
         Ok(intent)
     }
 
     /// Whether the intent has these request parameters. The validity period is ignored, and the request ID is compared
     /// only if `self` sets one.
-    pub fn is_asked_by(&self, sealed: &SealedIntent) -> bool {
+    pub fn is_asked_by(&self, sealed: &SignedIntent) -> bool {
         let intent = sealed.intent();
-        let asked = Self {
+        let params = Self {
             action: intent.action,
             key: intent.key.clone(),
             path: intent.path.clone(),
@@ -377,7 +377,7 @@ impl Order {
             request_id: self.request_id.map(|_| intent.request_id),
             validity_ms: self.validity_ms,
         };
-        asked == *self
+        params == *self
     }
 }
 
@@ -395,14 +395,14 @@ pub(crate) fn to_wire(envelope: &Envelope) -> v1::Envelope {
 }
 
 /// Returns how far to backdate an intent that expires `validity_ms` from now.
-fn earlier_ms(validity_ms: u64) -> u64 {
-    let short = validity_ms <= INTENT_VALIDITY_MAX_MS - EARLIER_MIN_MS;
+fn backdate_ms(validity_ms: u64) -> u64 {
+    let short = validity_ms <= INTENT_VALIDITY_MAX_MS - BACKDATE_MIN_MS;
     let longest = if short { INTENT_VALIDITY_MAX_MS } else { APPROVED_INTENT_VALIDITY_MAX_MS };
-    longest.saturating_sub(validity_ms).clamp(EARLIER_MIN_MS, EARLIER_MAX_MS)
+    longest.saturating_sub(validity_ms).clamp(BACKDATE_MIN_MS, BACKDATE_MAX_MS)
 }
 
 /// Generates a request ID from 16 random bytes.
-pub(crate) fn draw_request_id() -> Result<RequestId, ClientError> {
+pub(crate) fn random_request_id() -> Result<RequestId, ClientError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|_| ClientError::Randomness)?;
     Ok(RequestId(id))

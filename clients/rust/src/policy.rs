@@ -1,15 +1,15 @@
 //! Proposes, activates and vetoes policy bundles, and queries their decisions on requests.
 
 use crate::answer::{
-    self, BadField, ExplainedInfo, JudgementInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
+    self, BadField, ExplanationInfo, EvaluationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
     VetoedBundle,
 };
-use crate::channel::Timed;
+use crate::channel::TimedChannel;
 use crate::client::Client;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
-use crate::order::SealedIntent;
-use crate::times::{LIFT, READ, SIGN};
+use crate::order::SignedIntent;
+use crate::times::{QUORUM_CALL, READ, SIGN};
 use std::time::Duration;
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -22,9 +22,9 @@ use tokio::time::timeout;
 const MESSAGE_MAX_BYTES: usize = 4 * 1024 * 1024;
 
 /// Timeout for the next message of a replay. The node scans its audit log between messages.
-const PART_TIMEOUT: Duration = Duration::from_secs(60);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn service(channel: Timed) -> PolicyServiceClient<Timed> {
+fn service(channel: TimedChannel) -> PolicyServiceClient<TimedChannel> {
     PolicyServiceClient::new(channel).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
@@ -54,7 +54,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn propose(&self, bundle: Vec<u8>) -> Result<Proposed, ClientError> {
         let send = |c, r: v1::ProposeRequest| async move { service(c).propose(r).await };
-        self.call(LIFT, v1::ProposeRequest { bundle }, send, answer::proposed).await
+        self.call(QUORUM_CALL, v1::ProposeRequest { bundle }, send, answer::proposed).await
     }
 
     /// Asks the nodes to vote for a bundle whose time lock has expired.
@@ -64,17 +64,17 @@ impl Client {
     pub async fn activate(&self, version: u64) -> Result<ProposalInfo, ClientError> {
         let send = |c, r: v1::ActivateRequest| async move { service(c).activate(r).await };
         let read = |r: v1::ActivateResponse| answer::proposal(r.proposal);
-        self.call(LIFT, v1::ActivateRequest { version }, send, read).await
+        self.call(QUORUM_CALL, v1::ActivateRequest { version }, send, read).await
     }
 
     /// Vetoes a bundle at the first node that responds. That node announces the veto to the others.
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn veto(&self, intent: &SealedIntent) -> Result<VetoedBundle, ClientError> {
+    pub async fn veto(&self, intent: &SignedIntent) -> Result<VetoedBundle, ClientError> {
         let request = v1::VetoRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::VetoRequest| async move { service(c).veto(r).await };
-        self.call(LIFT, request, send, answer::vetoed).await
+        self.call(QUORUM_CALL, request, send, answer::vetoed).await
     }
 
     /// Returns all bundles known to the first node that responds, ordered by version.
@@ -90,54 +90,54 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn simulate(&self, intent: &SealedIntent, draft: Option<Vec<u8>>) -> Result<JudgementInfo, ClientError> {
+    pub async fn simulate(&self, intent: &SignedIntent, draft: Option<Vec<u8>>) -> Result<EvaluationInfo, ClientError> {
         let request = v1::SimulateRequest { intent: intent.intent().to_bytes(), draft: draft.unwrap_or_default() };
         let send = |c, r: v1::SimulateRequest| async move {
             upload(&c, intent.intent()).await?;
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).simulate(r).await
         };
-        let limits = if intent.intent().detached.is_some() { SIGN } else { READ };
-        self.call(limits, request, send, |r: v1::SimulateResponse| answer::judgement(r.judgement)).await
+        let timeouts = if intent.intent().detached.is_some() { SIGN } else { READ };
+        self.call(timeouts, request, send, |r: v1::SimulateResponse| answer::evaluation(r.judgement)).await
     }
 
     /// Explains the decision on a request, as made by the first node that responds.
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn explain(&self, id: RequestId) -> Result<ExplainedInfo, ClientError> {
+    pub async fn explain(&self, id: RequestId) -> Result<ExplanationInfo, ClientError> {
         let tenant = self.profile().tenant.to_string();
         let request = v1::ExplainRequest { tenant, request_id: id.0.to_vec() };
         let send = |c, r: v1::ExplainRequest| async move {
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).explain(r).await
         };
-        self.call(READ, request, send, answer::explained).await
+        self.call(READ, request, send, answer::explanation).await
     }
 
     /// Replays the requests in the first endpoint's audit log against a draft. Passes each request whose decision would
-    /// change to `take`, and returns the counts. There is no retry or failover.
+    /// change to `on_change`, and returns the counts. There is no retry or failover.
     ///
     /// # Errors
-    /// [`ClientError`]. `take` may already have received some changes.
+    /// [`ClientError`]. `on_change` may already have received some changes.
     pub async fn replay(
         &self,
         draft: Vec<u8>,
         since: UnixMillis,
-        mut take: impl FnMut(ReplayedChange),
+        mut on_change: impl FnMut(ReplayedChange),
     ) -> Result<ReplayCounts, ClientError> {
         let Some(link) = self.first() else { return Ok(ReplayCounts::default()) };
         let status = |s: tonic::Status| ClientError::from_status(&link.endpoint, &s);
         let mut service = PolicyServiceClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
         let opening = service.replay(v1::ReplayRequest { draft, since_ms: since.0 });
-        let opened = timeout(PART_TIMEOUT, opening).await.map_err(|_| link.deadline())?;
+        let opened = timeout(MESSAGE_TIMEOUT, opening).await.map_err(|_| link.deadline_error())?;
         let mut parts = opened.map_err(status)?.into_inner();
         loop {
-            let part = timeout(PART_TIMEOUT, parts.message()).await.map_err(|_| link.deadline())?.map_err(status)?;
+            let part = timeout(MESSAGE_TIMEOUT, parts.message()).await.map_err(|_| link.deadline_error())?.map_err(status)?;
             match part.and_then(|part| part.part) {
                 Some(Part::Change(change)) => {
-                    take(answer::replayed(change).map_err(|BadField(field)| link.wrong(field))?);
+                    on_change(answer::replayed(change).map_err(|BadField(field)| link.invalid_field(field))?);
                 }
                 Some(Part::Counts(counts)) => return Ok(answer::counts(counts)),
-                None => return Err(link.wrong("part")),
+                None => return Err(link.invalid_field("part")),
             }
         }
     }

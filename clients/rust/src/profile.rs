@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use tally_domain::dsse::SigningKey;
-use tally_domain::secret::is_handed_over;
+use tally_domain::secret::is_managed_credential;
 use tally_domain::{ClientId, ClusterId, SecretBytes, Tenant};
 use zeroize::Zeroizing;
 
@@ -113,16 +113,16 @@ impl Profile {
     /// [`ProfileError`], including when other users can read a private key.
     pub fn load(path: &Path) -> Result<Self, ProfileError> {
         let file = parse(&read(path, Secrecy::Public)?, path)?;
-        let beside = |named: &Path| beside(path, named);
+        let resolve = |named: &Path| resolve(path, named);
         Ok(Self {
             tenant: file.tenant,
             client: file.client,
             cluster: file.cluster,
             endpoints: file.endpoints,
-            ca: read(&beside(&file.ca), Secrecy::Public)?.to_vec(),
-            cert: read(&beside(&file.cert), Secrecy::Public)?.to_vec(),
-            key: SecretBytes::new(read(&beside(&file.key), Secrecy::Secret)?.to_vec()),
-            intent_key: file.intent_key.map(|key| signing_key(&beside(&key))).transpose()?,
+            ca: read(&resolve(&file.ca), Secrecy::Public)?.to_vec(),
+            cert: read(&resolve(&file.cert), Secrecy::Public)?.to_vec(),
+            key: SecretBytes::new(read(&resolve(&file.key), Secrecy::Secret)?.to_vec()),
+            intent_key: file.intent_key.map(|key| signing_key(&resolve(&key))).transpose()?,
         })
     }
 }
@@ -151,7 +151,7 @@ pub(crate) fn parse(text: &[u8], path: &Path) -> Result<ProfileToml, ProfileErro
 }
 
 /// Paths in a profile are relative to it.
-fn beside(path: &Path, named: &Path) -> PathBuf {
+fn resolve(path: &Path, named: &Path) -> PathBuf {
     path.parent().unwrap_or(Path::new("")).join(named)
 }
 
@@ -160,7 +160,7 @@ impl ProfileToml {
     /// Returns the paths of the files that the profile refers to.
     pub(crate) fn files(&self, path: &Path) -> Vec<PathBuf> {
         let named = [&self.ca, &self.cert, &self.key].into_iter().chain(&self.intent_key);
-        named.map(|named| beside(path, named)).collect()
+        named.map(|named| resolve(path, named)).collect()
     }
 }
 
@@ -174,7 +174,7 @@ fn read(path: &Path, secrecy: Secrecy) -> Result<Zeroizing<Vec<u8>>, ProfileErro
     let file = File::open(path).map_err(failed)?;
     // Check the open file, because the path could refer to another file by now.
     let (mode, owner) = file.metadata().map(|file| (file.mode() & 0o7777, file.uid())).map_err(failed)?;
-    if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) && !is_handed_over(mode, owner) {
+    if matches!(secrecy, Secrecy::Secret) && !SECRET_MODES.contains(&mode) && !is_managed_credential(mode, owner) {
         return Err(ProfileError::Exposed { path: path.into(), mode });
     }
     let mut bytes = Zeroizing::new(Vec::new());

@@ -13,64 +13,64 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 /// Timeouts for failing over to another node. Failing over from a node that is only busy is harmless, because a retry
 /// sends the same envelope.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct ProbeTimeouts {
     /// Time to wait for the response before sending a liveness probe.
-    wonder: Duration,
+    probe_after: Duration,
     /// Time to wait for the probe after another node has answered one, which rules out a slow network or client.
     grace: Duration,
 }
 
-impl Patience {
+impl ProbeTimeouts {
     /// The default. Signing and connecting each take tens of milliseconds. With a hung node, signing takes a second in
     /// total.
-    pub(crate) const USUAL: Self = Self { wonder: Duration::from_millis(250), grace: Duration::from_millis(400) };
+    pub(crate) const DEFAULT: Self = Self { probe_after: Duration::from_millis(250), grace: Duration::from_millis(400) };
 
     /// For freezes. The key can sign until it is frozen, and freezing at two nodes is harmless.
-    pub(crate) const URGENT: Self = Self { wonder: Duration::from_millis(50), grace: Duration::from_millis(150) };
+    pub(crate) const URGENT: Self = Self { probe_after: Duration::from_millis(50), grace: Duration::from_millis(150) };
 
     /// For expensive work that a second node would have to restart, and for work that no other node can do.
-    pub(crate) const LONG: Self = Self { wonder: Duration::from_secs(1), grace: Duration::from_secs(2) };
+    pub(crate) const LONG: Self = Self { probe_after: Duration::from_secs(1), grace: Duration::from_secs(2) };
 }
 
 /// Delay before the other nodes are probed too. It avoids connecting to them when the node is only busy.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 /// Interval between liveness probes of a responsive node.
-const ALIVE_FOR: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Period during which a node that hung is tried last.
-const SHUNNED_FOR: Duration = Duration::from_secs(10);
+const DEMOTION_PERIOD: Duration = Duration::from_secs(10);
 
 /// Completes once the called node is considered hung: it does not answer a liveness probe although another node does.
-pub(crate) async fn hangs(link: &Link, others: &[Link], patience: Patience) {
-    sleep(patience.wonder).await;
+pub(crate) async fn detect_hang(link: &Link, others: &[Link], timeouts: ProbeTimeouts) {
+    sleep(timeouts.probe_after).await;
     loop {
-        let mut own = std::pin::pin!(shows_life(link.channel.clone()));
+        let mut own = std::pin::pin!(is_alive(link.channel.clone()));
         if timeout(HEAD_START, &mut own).await.is_err() {
             tokio::select! {
                 biased;
                 _ = &mut own => {}
-                () = another(others) => if timeout(patience.grace, &mut own).await.is_err() {
+                () = any_alive(others) => if timeout(timeouts.grace, &mut own).await.is_err() {
                     return;
                 },
             }
         }
-        sleep(ALIVE_FOR).await;
+        sleep(PROBE_INTERVAL).await;
     }
 }
 
 /// Whether the node responds at all. An error counts, because the node may have no health service. A failed connection
 /// returns `false`, but does not mark the node as hung.
-async fn shows_life(channel: Channel) -> bool {
-    let answer = HealthClient::new(channel).check(HealthCheckRequest { service: String::new() }).await;
-    answer.err().is_none_or(|status| std::error::Error::source(&status).is_none())
+async fn is_alive(channel: Channel) -> bool {
+    let response = HealthClient::new(channel).check(HealthCheckRequest { service: String::new() }).await;
+    response.err().is_none_or(|status| std::error::Error::source(&status).is_none())
 }
 
 /// Completes when any of these nodes answers a liveness probe.
-async fn another(others: &[Link]) {
-    let mut asked: JoinSet<_> = others.iter().map(|link| shows_life(link.channel.clone())).collect();
-    while let Some(answer) = asked.join_next().await {
-        if answer.is_ok_and(|lives| lives) {
+async fn any_alive(others: &[Link]) {
+    let mut probes: JoinSet<_> = others.iter().map(|link| is_alive(link.channel.clone())).collect();
+    while let Some(response) = probes.join_next().await {
+        if response.is_ok_and(|alive| alive) {
             return;
         }
     }
@@ -79,25 +79,25 @@ async fn another(others: &[Link]) {
 
 /// The endpoints that hung, and when. Shared by the clones of a client, with at most one entry per profile endpoint.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Hung(Arc<Mutex<HashMap<Arc<str>, Instant>>>);
+pub(crate) struct HungNodes(Arc<Mutex<HashMap<Arc<str>, Instant>>>);
 
-impl Hung {
+impl HungNodes {
     /// Remembers that this node hangs.
-    pub(crate) fn note(&self, link: &Link) {
+    pub(crate) fn mark(&self, link: &Link) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(link.endpoint.clone(), Instant::now());
     }
 
     /// Forgets that this node hung, because it has answered.
-    pub(crate) fn forget(&self, link: &Link) {
+    pub(crate) fn clear(&self, link: &Link) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&link.endpoint);
     }
 
     /// Returns the indices of all links in the order to try them, with recently hung nodes last.
-    pub(crate) fn last(&self, links: &[Link]) -> Vec<usize> {
+    pub(crate) fn call_order(&self, links: &[Link]) -> Vec<usize> {
         let hung = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let hangs = |link: &Link| hung.get(&link.endpoint).is_some_and(|since| since.elapsed() < SHUNNED_FOR);
+        let is_hung = |link: &Link| hung.get(&link.endpoint).is_some_and(|since| since.elapsed() < DEMOTION_PERIOD);
         let mut order: Vec<usize> = (0..links.len()).collect();
-        order.sort_by_key(|at| links.get(*at).is_some_and(hangs));
+        order.sort_by_key(|at| links.get(*at).is_some_and(is_hung));
         order
     }
 }

@@ -6,69 +6,69 @@ use std::time::Duration;
 pub const ATTEMPTS_MAX: u32 = 6;
 
 /// Backoff before the second round, doubled in each later round. A contended request completes in less time.
-const PAUSE_BASE: Duration = Duration::from_millis(150);
+const BACKOFF_BASE: Duration = Duration::from_millis(150);
 
 /// Maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Maximum retry delay that a node can request.
-const ASKED_MAX: Duration = Duration::from_secs(10);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
 /// The retry state of one call.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct RetryPlan {
     endpoints: usize,
     attempts_max: u32,
-    made: u32,
+    attempts: u32,
     /// The retry delay that the last node requested.
-    asked: Duration,
+    retry_after: Duration,
 }
 
 /// One more attempt.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Next {
+pub(crate) struct Attempt {
     /// Index of the endpoint.
     pub(crate) endpoint: usize,
     /// The pause before it.
     pub(crate) pause: Duration,
 }
 
-impl Plan {
-    pub(crate) fn over(endpoints: usize, attempts_max: u32) -> Self {
-        Self { endpoints: endpoints.max(1), attempts_max, made: 0, asked: Duration::ZERO }
+impl RetryPlan {
+    pub(crate) fn new(endpoints: usize, attempts_max: u32) -> Self {
+        Self { endpoints: endpoints.max(1), attempts_max, attempts: 0, retry_after: Duration::ZERO }
     }
 
     /// Records that the last node shed the call without starting it. That attempt does not count, and the next one
     /// waits for the requested delay. Returns `false` and does nothing if retries are disabled.
     pub(crate) fn shed(&mut self, after: Duration) -> bool {
-        let patient = self.attempts_max > 1;
-        if patient {
+        let retries = self.attempts_max > 1;
+        if retries {
             self.attempts_max = self.attempts_max.saturating_add(1);
-            self.asked = after.min(ASKED_MAX);
+            self.retry_after = after.min(RETRY_AFTER_MAX);
         }
-        patient
+        retries
     }
 
     /// Returns the next attempt, if any. `jitter` is uniform over `u32`, and stops clients that failed together from
     /// retrying together.
-    pub(crate) fn next(&mut self, jitter: u32) -> Option<Next> {
-        if self.made >= self.attempts_max {
+    pub(crate) fn next(&mut self, jitter: u32) -> Option<Attempt> {
+        if self.attempts >= self.attempts_max {
             return None;
         }
-        let made = usize::try_from(self.made).unwrap_or(usize::MAX);
-        self.made += 1;
-        let round = u32::try_from(made / self.endpoints).unwrap_or(u32::MAX);
+        let attempts = usize::try_from(self.attempts).unwrap_or(usize::MAX);
+        self.attempts += 1;
+        let round = u32::try_from(attempts / self.endpoints).unwrap_or(u32::MAX);
         // The first attempt at each endpoint has no backoff.
         let pause = match round.checked_sub(1) {
             None => Duration::ZERO,
             Some(doublings) => {
-                let full = PAUSE_BASE.saturating_mul(1 << doublings.min(16)).min(PAUSE_MAX);
+                let full = BACKOFF_BASE.saturating_mul(1 << doublings.min(16)).min(BACKOFF_MAX);
                 full.mul_f64(0.5 + 0.5 * f64::from(jitter) / f64::from(u32::MAX))
             }
         };
         // Add jitter, but never retry earlier than the node requested.
-        let asked = std::mem::take(&mut self.asked).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
-        Some(Next { endpoint: made % self.endpoints, pause: if asked.is_zero() { pause } else { asked } })
+        let retry_after = std::mem::take(&mut self.retry_after).mul_f64(1.0 + 0.5 * f64::from(jitter) / f64::from(u32::MAX));
+        Some(Attempt { endpoint: attempts % self.endpoints, pause: if retry_after.is_zero() { pause } else { retry_after } })
     }
 }
 
@@ -78,19 +78,19 @@ mod tests {
 
     #[test]
     fn every_endpoint_is_tried_without_delay_then_retried_with_bounded_backoff() {
-        let mut plan = Plan::over(3, ATTEMPTS_MAX);
+        let mut plan = RetryPlan::new(3, ATTEMPTS_MAX);
         let steps: Vec<_> = std::iter::from_fn(|| plan.next(u32::MAX)).collect();
         assert_eq!(steps.iter().map(|s| s.endpoint).collect::<Vec<_>>(), [0, 1, 2, 0, 1, 2]);
         assert!(steps[..3].iter().all(|s| s.pause.is_zero()));
-        assert!(steps[3..].iter().all(|s| s.pause == PAUSE_BASE));
-        assert!(Plan::over(1, ATTEMPTS_MAX).next(0).is_some_and(|s| s.pause.is_zero()));
+        assert!(steps[3..].iter().all(|s| s.pause == BACKOFF_BASE));
+        assert!(RetryPlan::new(1, ATTEMPTS_MAX).next(0).is_some_and(|s| s.pause.is_zero()));
     }
 
     #[test]
     fn shed_call_is_retried_after_the_hinted_delay_without_using_an_attempt() {
         let second = Duration::from_secs(1);
         for jitter in [0, u32::MAX / 2, u32::MAX] {
-            let mut plan = Plan::over(3, ATTEMPTS_MAX);
+            let mut plan = RetryPlan::new(3, ATTEMPTS_MAX);
             let mut pauses = Vec::new();
             while let Some(next) = plan.next(jitter).filter(|_| pauses.len() < 20) {
                 pauses.push(next.pause);
@@ -100,23 +100,23 @@ mod tests {
             }
             assert_eq!(pauses.len(), 5 + ATTEMPTS_MAX as usize);
             assert!(pauses[1..=5].iter().all(|pause| (second..=second * 3 / 2).contains(pause)), "{pauses:?}");
-            assert!(pauses[6..].iter().all(|pause| *pause <= PAUSE_MAX), "{pauses:?}");
+            assert!(pauses[6..].iter().all(|pause| *pause <= BACKOFF_MAX), "{pauses:?}");
         }
-        let mut greedy = Plan::over(1, ATTEMPTS_MAX);
+        let mut greedy = RetryPlan::new(1, ATTEMPTS_MAX);
         assert!(greedy.next(0).is_some() && greedy.shed(Duration::MAX));
-        assert_eq!(greedy.next(0).map(|next| next.pause), Some(ASKED_MAX));
-        let mut once = Plan::over(3, 1);
+        assert_eq!(greedy.next(0).map(|next| next.pause), Some(RETRY_AFTER_MAX));
+        let mut once = RetryPlan::new(3, 1);
         assert!(once.next(0).is_some() && !once.shed(second) && once.next(0).is_none());
     }
 
     #[test]
     fn backoff_jitter_stays_between_half_and_full_delay_and_below_the_maximum() {
         for jitter in [0, 1, u32::MAX / 2, u32::MAX] {
-            let mut plan = Plan::over(1, ATTEMPTS_MAX);
+            let mut plan = RetryPlan::new(1, ATTEMPTS_MAX);
             let pauses: Vec<_> = std::iter::from_fn(|| plan.next(jitter)).map(|s| s.pause).collect();
             assert_eq!(pauses.len(), ATTEMPTS_MAX as usize);
             for (round, pause) in pauses.iter().enumerate().skip(1) {
-                let full = (PAUSE_BASE * (1 << (round - 1))).min(PAUSE_MAX);
+                let full = (BACKOFF_BASE * (1 << (round - 1))).min(BACKOFF_MAX);
                 assert!((full / 2..=full).contains(pause), "round {round}: {pause:?}");
             }
         }

@@ -3,7 +3,7 @@
 use crate::answer::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SealedIntent;
+use crate::order::SignedIntent;
 use crate::times::CREATE_KEY;
 use tally_domain::{Epoch, NodeName};
 use tally_proto::v1;
@@ -28,7 +28,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`]; after `APPROVALS_REQUIRED`, or a failure, send the same intent again.
-    pub async fn change_shares(&self, intent: &SealedIntent) -> Result<NewShares, ClientError> {
+    pub async fn change_shares(&self, intent: &SignedIntent) -> Result<NewShares, ClientError> {
         self.new_shares(intent, false).await
     }
 
@@ -37,19 +37,19 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::change_shares`].
-    pub async fn prepare_shares(&self, intent: &SealedIntent) -> Result<NewShares, ClientError> {
+    pub async fn prepare_shares(&self, intent: &SignedIntent) -> Result<NewShares, ClientError> {
         self.new_shares(intent, true).await
     }
 
-    async fn new_shares(&self, intent: &SealedIntent, prepare_only: bool) -> Result<NewShares, ClientError> {
+    async fn new_shares(&self, intent: &SignedIntent, prepare_only: bool) -> Result<NewShares, ClientError> {
         let request = v1::ChangeSharesRequest { intent: Some(intent.to_wire()), prepare_only };
         let send = |c, r: v1::ChangeSharesRequest| async move { KeyServiceClient::new(c).change_shares(r).await };
         self.call(CREATE_KEY, request, send, read).await
     }
 }
 
-fn read(answer: v1::ChangeSharesResponse) -> Result<NewShares, BadField> {
-    let behind = answer.behind.iter().map(|node| NodeName::parse(node).map_err(|_| BadField("behind")));
-    let (behind, rule) = (behind.collect::<Result<_, _>>()?, Some(answer.rule).filter(|rule| !rule.is_empty()));
-    Ok(NewShares { epoch: Epoch(answer.epoch), switched: answer.switched, rule, behind })
+fn read(response: v1::ChangeSharesResponse) -> Result<NewShares, BadField> {
+    let behind = response.behind.iter().map(|node| NodeName::parse(node).map_err(|_| BadField("behind")));
+    let (behind, rule) = (behind.collect::<Result<_, _>>()?, Some(response.rule).filter(|rule| !rule.is_empty()));
+    Ok(NewShares { epoch: Epoch(response.epoch), switched: response.switched, rule, behind })
 }

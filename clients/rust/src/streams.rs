@@ -5,10 +5,10 @@ use crate::answer::token;
 use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SealedIntent;
-use crate::pulse::Patience;
+use crate::order::SignedIntent;
+use crate::pulse::ProbeTimeouts;
 use std::time::Duration;
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_domain::{Reason, SecretBytes, Subject};
 use tally_proto::v1;
 use tally_proto::v1::token_service_client::TokenServiceClient;
@@ -24,7 +24,7 @@ const UNSENT_MAX: usize = 2;
 
 /// Timeout for one response. A message normally takes milliseconds, but a hung HSM delays it until the HSM call's
 /// deadline.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One card to tokenize in a stream.
 pub struct CardRow {
@@ -55,12 +55,12 @@ pub struct Row<T> {
 }
 
 /// A card token from a stream, and whether it was newly created.
-pub type GivenToken = (Token, bool);
+pub type GivenToken = (CardToken, bool);
 
 /// A stream of cards to tokenize.
 pub struct CardStream {
-    to: Option<mpsc::Sender<v1::BatchTokenizeRequest>>,
-    from: Streaming<v1::BatchTokenizeResponse>,
+    sender: Option<mpsc::Sender<v1::BatchTokenizeRequest>>,
+    receiver: Streaming<v1::BatchTokenizeResponse>,
     endpoint: String,
     /// The rule that permitted it.
     pub rule: String,
@@ -70,8 +70,8 @@ pub struct CardStream {
 
 /// A stream of card tokens to reveal.
 pub struct TokenStream {
-    to: Option<mpsc::Sender<v1::BatchRevealRequest>>,
-    from: Streaming<v1::BatchRevealResponse>,
+    sender: Option<mpsc::Sender<v1::BatchRevealRequest>>,
+    receiver: Streaming<v1::BatchRevealResponse>,
     endpoint: String,
     /// The rule that permitted it.
     pub rule: String,
@@ -82,25 +82,25 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn tokenize_many(&self, intent: &SealedIntent) -> Result<CardStream, ClientError> {
+    pub async fn tokenize_many(&self, intent: &SignedIntent) -> Result<CardStream, ClientError> {
         let mut refused = None;
         for link in self.links_from_home(&intent.intent().key) {
-            let (to, unsent) = mpsc::channel(UNSENT_MAX);
+            let (sender, unsent) = mpsc::channel(UNSENT_MAX);
             let first = v1::BatchTokenizeRequest { intent: Some(intent.to_wire()), cards: Vec::new() };
-            drop(to.send(first).await);
+            drop(sender.send(first).await);
             let calling = async {
                 let mut service = TokenServiceClient::new(link.channel.clone());
-                let mut from = service.batch_tokenize(ReceiverStream::new(unsent)).await?.into_inner();
-                let opened = from.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-                Ok::<_, Status>((from, opened))
+                let mut receiver = service.batch_tokenize(ReceiverStream::new(unsent)).await?.into_inner();
+                let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+                Ok::<_, Status>((receiver, opened))
             };
             match self.opened(&link, calling).await {
-                Ok(Ok((from, opened))) => {
+                Ok(Ok((receiver, opened))) => {
                     let (endpoint, rule, lines_done) = (link.endpoint.to_string(), opened.rule, opened.lines_done);
-                    return Ok(CardStream { to: Some(to), from, endpoint, rule, lines_done });
+                    return Ok(CardStream { sender: Some(sender), receiver, endpoint, rule, lines_done });
                 }
-                Ok(Err(status)) => refused = Some(more_telling(refused, self.retriable(&link.endpoint, &status)?)),
-                Err(late) => refused = Some(more_telling(refused, late)),
+                Ok(Err(status)) => refused = Some(more_informative(refused, self.retriable(&link.endpoint, &status)?)),
+                Err(late) => refused = Some(more_informative(refused, late)),
             }
         }
         Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
@@ -110,29 +110,29 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn reveal_many(&self, intent: &SealedIntent) -> Result<TokenStream, ClientError> {
+    pub async fn reveal_many(&self, intent: &SignedIntent) -> Result<TokenStream, ClientError> {
         let mut refused = None;
         for link in self.links_from_home(&intent.intent().key) {
-            let (to, unsent) = mpsc::channel(UNSENT_MAX);
+            let (sender, unsent) = mpsc::channel(UNSENT_MAX);
             let first = v1::BatchRevealRequest { intent: Some(intent.to_wire()), tokens: Vec::new() };
-            drop(to.send(first).await);
+            drop(sender.send(first).await);
             let calling = async {
                 let mut service = TokenServiceClient::new(link.channel.clone());
-                let mut from = service.batch_reveal(ReceiverStream::new(unsent)).await?.into_inner();
-                let opened = from.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-                Ok::<_, Status>((from, opened))
+                let mut receiver = service.batch_reveal(ReceiverStream::new(unsent)).await?.into_inner();
+                let opened = receiver.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+                Ok::<_, Status>((receiver, opened))
             };
             match self.opened(&link, calling).await {
-                Ok(Ok((from, opened))) => {
+                Ok(Ok((receiver, opened))) => {
                     return Ok(TokenStream {
-                        to: Some(to),
-                        from,
+                        sender: Some(sender),
+                        receiver,
                         endpoint: link.endpoint.to_string(),
                         rule: opened.rule,
                     });
                 }
-                Ok(Err(status)) => refused = Some(more_telling(refused, self.retriable(&link.endpoint, &status)?)),
-                Err(late) => refused = Some(more_telling(refused, late)),
+                Ok(Err(status)) => refused = Some(more_informative(refused, self.retriable(&link.endpoint, &status)?)),
+                Err(late) => refused = Some(more_informative(refused, late)),
             }
         }
         Err(refused.unwrap_or(ClientError::Deadline { endpoint: "the cluster".into() }))
@@ -143,8 +143,8 @@ impl Client {
     async fn opened<T>(&self, link: &Link, calling: impl Future<Output = T>) -> Result<T, ClientError> {
         tokio::select! {
             biased;
-            said = tokio::time::timeout(ANSWER_MAX, calling) => said.map_err(|_| link.deadline()),
-            () = self.hangs(link, Patience::LONG) => Err(link.deadline()),
+            result = tokio::time::timeout(RESPONSE_TIMEOUT, calling) => result.map_err(|_| link.deadline_error()),
+            () = self.detect_hang(link, ProbeTimeouts::LONG) => Err(link.deadline_error()),
         }
     }
 
@@ -158,7 +158,7 @@ impl Client {
 }
 
 /// Picks the more useful error. The home node's failure is preferred over a redirect to it.
-fn more_telling(before: Option<ClientError>, now: ClientError) -> ClientError {
+fn more_informative(before: Option<ClientError>, now: ClientError) -> ClientError {
     match before {
         Some(before) if now.refused().is_some_and(|refused| refused.reason == Reason::HomeNode) => before,
         _ => now,
@@ -177,8 +177,8 @@ impl CardStream {
             line: row.line,
         });
         let message = v1::BatchTokenizeRequest { intent: None, cards: cards.collect() };
-        let sent = match &self.to {
-            Some(to) => to.send(message).await.is_ok(),
+        let sent = match &self.sender {
+            Some(sender) => sender.send(message).await.is_ok(),
             None => false,
         };
         if sent { Ok(()) } else { Err(ClientError::Deadline { endpoint: self.endpoint.clone() }) }
@@ -186,7 +186,7 @@ impl CardStream {
 
     /// Closes the sending side. Outstanding responses still arrive.
     pub fn end(&mut self) {
-        self.to = None;
+        self.sender = None;
     }
 
     /// The outcomes of the rows of the next message; `None` once all messages are answered.
@@ -194,16 +194,16 @@ impl CardStream {
     /// # Errors
     /// [`ClientError`].
     pub async fn next(&mut self) -> Result<Option<Vec<Row<GivenToken>>>, ClientError> {
-        let Some(answer) = answered(self.from.message(), &self.endpoint).await? else { return Ok(None) };
-        let wrong = |field| ClientError::Answer { endpoint: self.endpoint.clone(), field };
+        let Some(response) = await_response(self.receiver.message(), &self.endpoint).await? else { return Ok(None) };
+        let invalid_field = |field| ClientError::Answer { endpoint: self.endpoint.clone(), field };
         let row = |row: v1::TokenizedRow| {
-            let outcome = match refused(&row.reason, row.detail).ok_or(wrong("reason"))? {
+            let outcome = match refused(&row.reason, row.detail).ok_or(invalid_field("reason"))? {
                 Some(refused) => Err(refused),
-                None => Ok((token(&row.token).map_err(|_| wrong("token"))?, row.created)),
+                None => Ok((token(&row.token).map_err(|_| invalid_field("token"))?, row.created)),
             };
             Ok(Row { index: row.index, outcome })
         };
-        answer.rows.into_iter().map(row).collect::<Result<_, _>>().map(Some)
+        response.rows.into_iter().map(row).collect::<Result<_, _>>().map(Some)
     }
 }
 
@@ -212,11 +212,11 @@ impl TokenStream {
     ///
     /// # Errors
     /// As [`CardStream::send`].
-    pub async fn send(&mut self, tokens: Vec<Token>) -> Result<(), ClientError> {
+    pub async fn send(&mut self, tokens: Vec<CardToken>) -> Result<(), ClientError> {
         let tokens = tokens.iter().map(ToString::to_string).collect();
         let message = v1::BatchRevealRequest { intent: None, tokens };
-        let sent = match &self.to {
-            Some(to) => to.send(message).await.is_ok(),
+        let sent = match &self.sender {
+            Some(sender) => sender.send(message).await.is_ok(),
             None => false,
         };
         if sent { Ok(()) } else { Err(ClientError::Deadline { endpoint: self.endpoint.clone() }) }
@@ -224,7 +224,7 @@ impl TokenStream {
 
     /// Closes the sending side. Outstanding responses still arrive.
     pub fn end(&mut self) {
-        self.to = None;
+        self.sender = None;
     }
 
     /// The outcomes of the rows of the next message; `None` once all messages are answered.
@@ -232,24 +232,24 @@ impl TokenStream {
     /// # Errors
     /// [`ClientError`].
     pub async fn next(&mut self) -> Result<Option<Vec<Row<SecretBytes>>>, ClientError> {
-        let Some(answer) = answered(self.from.message(), &self.endpoint).await? else { return Ok(None) };
+        let Some(response) = await_response(self.receiver.message(), &self.endpoint).await? else { return Ok(None) };
         let row = |row: v1::RevealedRow| {
             let value = SecretBytes::new(row.value);
-            let known = refused(&row.reason, row.detail);
-            let known = known.ok_or(ClientError::Answer { endpoint: self.endpoint.clone(), field: "reason" })?;
-            let outcome = known.map_or(Ok(value), Err);
+            let refusal = refused(&row.reason, row.detail);
+            let refusal = refusal.ok_or(ClientError::Answer { endpoint: self.endpoint.clone(), field: "reason" })?;
+            let outcome = refusal.map_or(Ok(value), Err);
             Ok(Row { index: row.index, outcome })
         };
-        answer.rows.into_iter().map(row).collect::<Result<_, _>>().map(Some)
+        response.rows.into_iter().map(row).collect::<Result<_, _>>().map(Some)
     }
 }
 
-async fn answered<T>(
+async fn await_response<T>(
     next: impl Future<Output = Result<Option<T>, Status>>,
     endpoint: &str,
 ) -> Result<Option<T>, ClientError> {
-    match tokio::time::timeout(ANSWER_MAX, next).await {
-        Ok(Ok(answer)) => Ok(answer),
+    match tokio::time::timeout(RESPONSE_TIMEOUT, next).await {
+        Ok(Ok(response)) => Ok(response),
         Ok(Err(status)) => Err(ClientError::from_status(endpoint, &status)),
         Err(_) => Err(ClientError::Deadline { endpoint: endpoint.into() }),
     }

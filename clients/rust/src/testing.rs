@@ -9,50 +9,50 @@ use std::path::Path;
 use tally_proto::v1;
 
 /// The result of decoding the bytes of an answer.
-pub enum Answered {
+pub enum DecodedResponse {
     /// It is not protobuf.
-    NoMessage,
+    NotProtobuf,
     /// This field of it is not valid.
     BadField(&'static str),
     /// The answer as text, without the secrets in it.
-    Read(String),
+    Valid(String),
 }
 
-type Reader = fn(&[u8]) -> Answered;
+type Reader = fn(&[u8]) -> DecodedResponse;
 
 /// The decoders of node responses, by name.
-pub const ANSWERS: [(&str, Reader); 24] = [
-    ("signed", |b| of(b, answer::signed)),
-    ("key", |b| of(b, |k: v1::Key| answer::key(Some(k)))),
-    ("request", |b| of(b, |r: v1::Request| answer::request(Some(r)))),
-    ("page", |b| of(b, answer::page)),
-    ("pending", |b| of(b, |p: v1::PendingRequest| answer::pending(Some(p)))),
-    ("proposed", |b| of(b, answer::proposed)),
-    ("vetoed", |b| of(b, answer::vetoed)),
-    ("history", |b| of(b, answer::history)),
-    ("frozen", |b| of(b, answer::frozen)),
-    ("unfrozen", |b| of(b, answer::unfrozen)),
-    ("judgement", |b| of(b, |j: v1::Judgement| answer::judgement(Some(j)))),
-    ("explained", |b| of(b, answer::explained)),
-    ("replayed", |b| of(b, answer::replayed)),
-    ("limits", |b| of(b, |r| answer::limits(r).map(|info| (answer::together(std::slice::from_ref(&info)), info)))),
-    ("node", |b| of(b, answer::node)),
-    ("policy", |b| of(b, answer::policy)),
-    ("domain", |b| of(b, |d: v1::TokenDomain| answer::domain(Some(d)))),
-    ("token", |b| of(b, answer::token_info)),
-    ("tokenized", |b| of(b, answer::tokenized)),
-    ("found", |b| of(b, answer::found)),
-    ("data key", |b| of(b, |r| answer::data_key(r).map(|key| key.wrapped))),
-    ("unwrapped", |b| of(b, |r| answer::unwrapped(r).map(|opened| opened.by))),
-    ("kek", |b| of(b, |k: v1::Kek| answer::kek(Some(k)))),
-    ("ended", |b| of(b, |end: v1::KeyEnd| crate::key_ends::ended(Some(end)))),
+pub const DECODERS: [(&str, Reader); 24] = [
+    ("signed", |b| decode(b, answer::signed)),
+    ("key", |b| decode(b, |k: v1::Key| answer::key(Some(k)))),
+    ("request", |b| decode(b, |r: v1::Request| answer::request(Some(r)))),
+    ("page", |b| decode(b, answer::page)),
+    ("pending", |b| decode(b, |p: v1::PendingRequest| answer::pending(Some(p)))),
+    ("proposed", |b| decode(b, answer::proposed)),
+    ("vetoed", |b| decode(b, answer::vetoed)),
+    ("history", |b| decode(b, answer::history)),
+    ("frozen", |b| decode(b, answer::frozen)),
+    ("unfrozen", |b| decode(b, answer::unfrozen)),
+    ("judgement", |b| decode(b, |j: v1::Judgement| answer::evaluation(Some(j)))),
+    ("explained", |b| decode(b, answer::explanation)),
+    ("replayed", |b| decode(b, answer::replayed)),
+    ("limits", |b| decode(b, |r| answer::limits(r).map(|info| (answer::together(std::slice::from_ref(&info)), info)))),
+    ("node", |b| decode(b, answer::node)),
+    ("policy", |b| decode(b, answer::policy)),
+    ("domain", |b| decode(b, |d: v1::TokenDomain| answer::domain(Some(d)))),
+    ("token", |b| decode(b, answer::token_info)),
+    ("tokenized", |b| decode(b, answer::tokenized)),
+    ("found", |b| decode(b, answer::found)),
+    ("data key", |b| decode(b, |r| answer::data_key(r).map(|key| key.wrapped))),
+    ("unwrapped", |b| decode(b, |r| answer::unwrapped(r).map(|opened| opened.by))),
+    ("kek", |b| decode(b, |k: v1::Kek| answer::kek(Some(k)))),
+    ("ended", |b| decode(b, |end: v1::KeyEnd| crate::key_ends::retired_key(Some(end)))),
 ];
 
-fn of<M: Message + Default, T: Debug>(bytes: &[u8], read: impl FnOnce(M) -> Result<T, BadField>) -> Answered {
+fn decode<M: Message + Default, T: Debug>(bytes: &[u8], read: impl FnOnce(M) -> Result<T, BadField>) -> DecodedResponse {
     match M::decode(bytes).map(read) {
-        Err(_) => Answered::NoMessage,
-        Ok(Err(BadField(field))) => Answered::BadField(field),
-        Ok(Ok(answer)) => Answered::Read(format!("{answer:?}")),
+        Err(_) => DecodedResponse::NotProtobuf,
+        Ok(Err(BadField(field))) => DecodedResponse::BadField(field),
+        Ok(Ok(answer)) => DecodedResponse::Valid(format!("{answer:?}")),
     }
 }
 
@@ -63,10 +63,10 @@ pub fn status(code: i32, details: &[u8]) -> ClientError {
 }
 
 /// Encodes status details as a node does: a reason code and an optional retry delay in seconds.
-pub fn status_details(word: &str, seconds: Option<u64>) -> Vec<u8> {
+pub fn status_details(reason: &str, seconds: Option<u64>) -> Vec<u8> {
     use tonic_types::{ErrorDetails, StatusExt as _};
     let mut details =
-        ErrorDetails::with_error_info(word, tally_domain::reason::ERROR_DOMAIN, [("rule".to_owned(), "r".to_owned())]);
+        ErrorDetails::with_error_info(reason, tally_domain::reason::ERROR_DOMAIN, [("rule".to_owned(), "r".to_owned())]);
     if let Some(seconds) = seconds {
         details.set_retry_info(Some(std::time::Duration::from_secs(seconds)));
     }
@@ -74,8 +74,8 @@ pub fn status_details(word: &str, seconds: Option<u64>) -> Vec<u8> {
 }
 
 /// Returns the client's backoff if the node requested a retry delay.
-pub fn comes_back(error: &ClientError) -> Option<std::time::Duration> {
-    let mut plan = crate::retry::Plan::over(3, crate::ATTEMPTS_MAX);
+pub fn retry_delay(error: &ClientError) -> Option<std::time::Duration> {
+    let mut plan = crate::retry::RetryPlan::new(3, crate::ATTEMPTS_MAX);
     plan.next(0)?;
     plan.shed(error.retry_after()?);
     plan.next(u32::MAX).map(|next| next.pause)

@@ -1,27 +1,27 @@
 //! Calls on token domains, and the commitment that binds a card number to a request.
 
 use crate::answer::{
-    Deleted, DomainInfo, DoneBy, Found, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found, revealed,
+    Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found, revealed,
     token_info, tokenized,
 };
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::{NO_CARD, SealedIntent};
+use crate::order::{CARD_NUMBER_HINT, SignedIntent};
 use crate::profile::Profile;
-use crate::pulse::Patience;
-use crate::times::{CREATE_KEY, Limits, READ};
+use crate::pulse::ProbeTimeouts;
+use crate::times::{CREATE_KEY, Timeouts, READ};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes, Subject};
 use tally_proto::v1;
 use tally_proto::v1::token_service_client::TokenServiceClient;
 use tally_tokenization::call::{SALT_BYTES, commitment};
-use tally_tokenization::plain::holds_card;
+use tally_tokenization::plain::contains_pan;
 
 /// A call normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
-const CALL: Limits = Limits::of(12, 30, Patience::USUAL);
+const CALL: Timeouts = Timeouts::new(12, 30, ProbeTimeouts::DEFAULT);
 
 /// A domain change creates or destroys keys in the HSM.
-const CHANGE: Limits = Limits::of(35, 70, Patience::LONG);
+const CHANGE: Timeouts = Timeouts::new(35, 70, ProbeTimeouts::LONG);
 
 /// A card number and its subject, bound to one request. The intent holds only a commitment to them; they are sent
 /// beside it.
@@ -44,8 +44,8 @@ impl BoundCard {
         number: SecretBytes,
         subject: Option<Subject>,
     ) -> Result<Self, ClientError> {
-        if subject.as_ref().is_some_and(|subject| holds_card(subject.as_str().as_bytes())) {
-            return Err(ClientError::Order { field: "subject", want: NO_CARD });
+        if subject.as_ref().is_some_and(|subject| contains_pan(subject.as_str().as_bytes())) {
+            return Err(ClientError::Order { field: "subject", want: CARD_NUMBER_HINT });
         }
         let about = TaggedHash::new("tally/v1/card-salt-for").field(&request.0).finish();
         let signed = SecretBytes::new(profile.intent_key()?.sign(&about.0));
@@ -77,7 +77,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the call may still complete.
     /// This also applies to the calls below.
-    pub async fn create_domain(&self, intent: &SealedIntent) -> Result<(DomainInfo, String), ClientError> {
+    pub async fn create_domain(&self, intent: &SignedIntent) -> Result<(DomainInfo, String), ClientError> {
         let request = v1::CreateDomainRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateDomainRequest| async move { TokenServiceClient::new(c).create_domain(r).await };
         let read = |r: v1::CreateDomainResponse| Ok((domain(r.domain)?, r.rule));
@@ -88,7 +88,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn change_domain(&self, intent: &SealedIntent) -> Result<DoneBy, ClientError> {
+    pub async fn change_domain(&self, intent: &SignedIntent) -> Result<DoneBy, ClientError> {
         let request = v1::ChangeDomainRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::ChangeDomainRequest| async move { TokenServiceClient::new(c).change_domain(r).await };
         let read = |r: v1::ChangeDomainResponse| done_by(r.rule, &r.home);
@@ -119,7 +119,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn tokenize(&self, intent: &SealedIntent, card: &BoundCard) -> Result<Tokenized, ClientError> {
+    pub async fn tokenize(&self, intent: &SignedIntent, card: &BoundCard) -> Result<Tokenized, ClientError> {
         // The wire message holds a plain copy of the card number, and is cloned for each attempt.
         let make = || v1::TokenizeRequest {
             intent: Some(intent.to_wire()),
@@ -135,7 +135,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn reveal(&self, intent: &SealedIntent) -> Result<Revealed, ClientError> {
+    pub async fn reveal(&self, intent: &SignedIntent) -> Result<Revealed, ClientError> {
         let request = v1::RevealRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::RevealRequest| async move { TokenServiceClient::new(c).reveal(r).await };
         self.call_home(&intent.intent().key, CALL, request, send, revealed).await
@@ -145,7 +145,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn search(&self, intent: &SealedIntent, card: &BoundCard) -> Result<Found, ClientError> {
+    pub async fn search(&self, intent: &SignedIntent, card: &BoundCard) -> Result<FoundTokens, ClientError> {
         let request = v1::SearchRequest {
             intent: Some(intent.to_wire()),
             salt: card.salt.to_vec(),
@@ -160,7 +160,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn token(&self, intent: &SealedIntent) -> Result<(TokenInfo, DoneBy), ClientError> {
+    pub async fn token(&self, intent: &SignedIntent) -> Result<(TokenInfo, DoneBy), ClientError> {
         let request = v1::GetTokenRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::GetTokenRequest| async move { TokenServiceClient::new(c).get_token(r).await };
         self.call_home(&intent.intent().key, CALL, request, send, token_info).await
@@ -170,7 +170,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn suspend_token(&self, intent: &SealedIntent) -> Result<(String, DoneBy), ClientError> {
+    pub async fn suspend_token(&self, intent: &SignedIntent) -> Result<(String, DoneBy), ClientError> {
         let request = v1::SuspendTokenRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::SuspendTokenRequest| async move { TokenServiceClient::new(c).suspend_token(r).await };
         let read = |r: v1::SuspendTokenResponse| Ok((r.state, done_by(r.rule, &r.home)?));
@@ -181,7 +181,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn resume_token(&self, intent: &SealedIntent) -> Result<(String, DoneBy), ClientError> {
+    pub async fn resume_token(&self, intent: &SignedIntent) -> Result<(String, DoneBy), ClientError> {
         let request = v1::ResumeTokenRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::ResumeTokenRequest| async move { TokenServiceClient::new(c).resume_token(r).await };
         let read = |r: v1::ResumeTokenResponse| Ok((r.state, done_by(r.rule, &r.home)?));
@@ -192,11 +192,11 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn delete_token(&self, intent: &SealedIntent, whose: Option<&BoundCard>) -> Result<Deleted, ClientError> {
+    pub async fn delete_token(&self, intent: &SignedIntent, bound_subject: Option<&BoundCard>) -> Result<Deleted, ClientError> {
         let request = v1::DeleteTokenRequest {
             intent: Some(intent.to_wire()),
-            salt: whose.map(|whose| whose.salt.to_vec()).unwrap_or_default(),
-            subject: whose.map(BoundCard::subject).unwrap_or_default(),
+            salt: bound_subject.map(|bound_subject| bound_subject.salt.to_vec()).unwrap_or_default(),
+            subject: bound_subject.map(BoundCard::subject).unwrap_or_default(),
         };
         let send = |c, r: v1::DeleteTokenRequest| async move { TokenServiceClient::new(c).delete_token(r).await };
         self.call_home(&intent.intent().key, CALL, request, send, deleted).await

@@ -15,7 +15,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A change that a node reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Watched {
+pub struct RequestUpdate {
     /// The request in its present state; `None` in the first report, which says where the stream begins.
     pub request: Option<RequestInfo>,
     /// The cursor from which to resume without missing a change.
@@ -23,7 +23,7 @@ pub struct Watched {
 }
 
 impl Client {
-    /// Passes each request change at the first endpoint to `take`, until `take` breaks or the node stops.
+    /// Passes each request change at the first endpoint to `on_update`, until `on_update` breaks or the node stops.
     ///
     /// `cursor` comes from an earlier report of the same node. An empty cursor starts at the current time. There is
     /// only one attempt, because cursors are specific to a node.
@@ -33,18 +33,18 @@ impl Client {
     pub async fn watch_requests(
         &self,
         cursor: &str,
-        mut take: impl FnMut(Watched) -> ControlFlow<()>,
+        mut on_update: impl FnMut(RequestUpdate) -> ControlFlow<()>,
     ) -> Result<(), ClientError> {
         let Some(link) = self.first() else { return Ok(()) };
-        let broken = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
+        let to_error = |status: tonic::Status| ClientError::from_status(&link.endpoint, &status);
         let request = v1::WatchRequestsRequest { tenant: self.profile().tenant.to_string(), cursor: cursor.into() };
         let mut service = SigningServiceClient::new(link.channel.clone()).max_decoding_message_size(SUMMARY_MAX_BYTES);
-        let opened = timeout(OPEN_TIMEOUT, service.watch_requests(request)).await.map_err(|_| link.deadline())?;
-        let mut told = opened.map_err(broken)?.into_inner();
-        while let Some(one) = told.message().await.map_err(broken)? {
-            let request = one.request.map(|r| answer::request(Some(r))).transpose();
-            let request = request.map_err(|BadField(field)| link.wrong(field))?;
-            if take(Watched { request, cursor: one.cursor }).is_break() {
+        let opened = timeout(OPEN_TIMEOUT, service.watch_requests(request)).await.map_err(|_| link.deadline_error())?;
+        let mut updates = opened.map_err(to_error)?.into_inner();
+        while let Some(update) = updates.message().await.map_err(to_error)? {
+            let request = update.request.map(|r| answer::request(Some(r))).transpose();
+            let request = request.map_err(|BadField(field)| link.invalid_field(field))?;
+            if on_update(RequestUpdate { request, cursor: update.cursor }).is_break() {
                 return Ok(());
             }
         }

@@ -9,12 +9,12 @@ pub(crate) struct Witnesses(Arc<Mutex<BTreeSet<Arc<str>>>>);
 
 impl Witnesses {
     /// Whether this endpoint is known as a witness.
-    pub(crate) fn has(&self, endpoint: &str) -> bool {
+    pub(crate) fn contains(&self, endpoint: &str) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(endpoint)
     }
 
     /// Remembers that this endpoint is a witness.
-    pub(crate) fn note(&self, endpoint: &Arc<str>) {
+    pub(crate) fn insert(&self, endpoint: &Arc<str>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(endpoint.clone());
     }
 }

@@ -6,10 +6,10 @@ use crate::answer::{
 };
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::{SealedIntent, draw_request_id};
+use crate::order::{SignedIntent, random_request_id};
 use crate::profile::Profile;
-use crate::pulse::Patience;
-use crate::times::{CREATE_KEY, Limits, READ};
+use crate::pulse::ProbeTimeouts;
+use crate::times::{CREATE_KEY, Timeouts, READ};
 use tally_domain::digest::TaggedHash;
 use tally_domain::wrap::{SALT_BYTES, commitment};
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
@@ -17,16 +17,16 @@ use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_client::KeyWrapServiceClient;
 
 /// Wrapping normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
-const WRAP: Limits = Limits::of(10, 30, Patience::USUAL);
+const WRAP: Timeouts = Timeouts::new(10, 30, ProbeTimeouts::DEFAULT);
 
 /// A plaintext to be wrapped, bound to one request. The intent holds only a commitment to it; it is sent beside the
 /// intent.
-pub struct Plain {
+pub struct BoundPlaintext {
     salt: [u8; SALT_BYTES],
     plaintext: SecretBytes,
 }
 
-impl Plain {
+impl BoundPlaintext {
     /// Binds a plaintext to a request. The salt is derived from a signature by the intent key, so nobody else can
     /// compute it. The same request always produces the same commitment, so the salt need not be stored.
     ///
@@ -51,7 +51,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Randomness`].
     pub fn draw_request_id(&self) -> Result<RequestId, ClientError> {
-        draw_request_id()
+        random_request_id()
     }
 
     /// Generates a data key under a KEK. Resending the intent returns the same key.
@@ -59,7 +59,7 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. After [`ClientError::Deadline`] or [`ClientError::Unreachable`], the call may still complete.
     /// This also applies to the calls below.
-    pub async fn generate_data_key(&self, intent: &SealedIntent) -> Result<DataKey, ClientError> {
+    pub async fn generate_data_key(&self, intent: &SignedIntent) -> Result<DataKey, ClientError> {
         let request = v1::GenerateDataKeyRequest { intent: Some(intent.to_wire()) };
         let send =
             |c, r: v1::GenerateDataKeyRequest| async move { KeyWrapServiceClient::new(c).generate_data_key(r).await };
@@ -70,7 +70,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn wrap(&self, intent: &SealedIntent, plain: &Plain) -> Result<Wrapped, ClientError> {
+    pub async fn wrap(&self, intent: &SignedIntent, plain: &BoundPlaintext) -> Result<Wrapped, ClientError> {
         let request = v1::WrapRequest {
             intent: Some(intent.to_wire()),
             salt: plain.salt.to_vec(),
@@ -84,7 +84,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn unwrap(&self, intent: &SealedIntent, wrapped: &[u8]) -> Result<Unwrapped, ClientError> {
+    pub async fn unwrap(&self, intent: &SignedIntent, wrapped: &[u8]) -> Result<Unwrapped, ClientError> {
         let request = v1::UnwrapRequest { intent: Some(intent.to_wire()), wrapped: wrapped.to_vec() };
         let send = |c, r: v1::UnwrapRequest| async move { KeyWrapServiceClient::new(c).unwrap(r).await };
         self.call_home(&intent.intent().key, WRAP, request, send, unwrapped).await
@@ -94,7 +94,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn rewrap(&self, intent: &SealedIntent, wrapped: &[u8]) -> Result<Wrapped, ClientError> {
+    pub async fn rewrap(&self, intent: &SignedIntent, wrapped: &[u8]) -> Result<Wrapped, ClientError> {
         let request = v1::RewrapRequest { intent: Some(intent.to_wire()), wrapped: wrapped.to_vec() };
         let send = |c, r: v1::RewrapRequest| async move { KeyWrapServiceClient::new(c).rewrap(r).await };
         self.call_home(&intent.intent().key, WRAP, request, send, answer::rewrapped).await
@@ -104,7 +104,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn create_kek(&self, intent: &SealedIntent) -> Result<CreatedKek, ClientError> {
+    pub async fn create_kek(&self, intent: &SignedIntent) -> Result<CreatedKek, ClientError> {
         let request = v1::CreateKekRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateKekRequest| async move { KeyWrapServiceClient::new(c).create_kek(r).await };
         self.call_home(&intent.intent().key, CREATE_KEY, request, send, created_kek).await
@@ -114,7 +114,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError`].
-    pub async fn change_kek(&self, intent: &SealedIntent) -> Result<ChangedKek, ClientError> {
+    pub async fn change_kek(&self, intent: &SignedIntent) -> Result<ChangedKek, ClientError> {
         let request = v1::ChangeKekRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::ChangeKekRequest| async move { KeyWrapServiceClient::new(c).change_kek(r).await };
         self.call_home(&intent.intent().key, WRAP, request, send, changed_kek).await

@@ -12,17 +12,17 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let done = match words.as_slice() {
+    let args: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let result = match args.as_slice() {
         ["serve"] => harden().and_then(|()| serve()),
         ["doctor"] => doctor(),
         ["checks"] => harden().and_then(|()| checks()),
-        _ => Err(no_use()),
+        _ => Err(usage_error()),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            say(&e);
+            print_error(&e);
             ExitCode::FAILURE
         }
     }
@@ -50,33 +50,33 @@ fn harden() -> std::io::Result<()> {
 fn serve() -> std::io::Result<()> {
     let input = std::io::stdin();
     if input.is_terminal() {
-        return Err(no_use());
+        return Err(usage_error());
     }
     let socket = UnixStream::from(input.as_fd().try_clone_to_owned()?);
-    let served = tally_hsm_adapter::serve(socket, start_log);
-    if let Err(e) = &served {
-        say(e);
+    let result = tally_hsm_adapter::serve(socket, start_log);
+    if let Err(e) = &result {
+        print_error(e);
     }
     // Do not return from `main`: SoftHSM crashes in its cleanup if the process exits while a call is hung inside it.
     kill_process(getpid(), Signal::KILL)?;
-    served
+    result
 }
 
 /// Reads the parameters from standard input, examines the HSM, and writes the report to standard output.
 fn doctor() -> std::io::Result<()> {
-    let order = serde_json::from_reader(std::io::stdin())?;
-    let report = tally_hsm_adapter::doctor::examine(&order, &std::env::current_exe()?)?;
+    let params = serde_json::from_reader(std::io::stdin())?;
+    let report = tally_hsm_adapter::doctor::examine(&params, &std::env::current_exe()?)?;
     Ok(serde_json::to_writer(std::io::stdout(), &report)?)
 }
 
 /// Runs the checks for [`doctor`], in a process of their own: a crash of the module does not end the doctor.
 fn checks() -> std::io::Result<()> {
-    let attended = tally_hsm_adapter::doctor::attend(std::io::stdin(), std::io::stdout());
+    let result = tally_hsm_adapter::doctor::run_checks(std::io::stdin(), std::io::stdout());
     kill_process(getpid(), Signal::KILL)?;
-    attended
+    result
 }
 
-fn no_use() -> std::io::Error {
+fn usage_error() -> std::io::Error {
     std::io::Error::other("this program is started by tallyd and `tally hsm doctor`; do not run it directly")
 }
 
@@ -94,7 +94,7 @@ fn start_log(level: &str, json: bool) -> Result<(), String> {
     Ok(())
 }
 
-fn say(e: &std::io::Error) {
+fn print_error(e: &std::io::Error) {
     let line = format!("hsmd: {e}\n");
     let _unread = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
 }

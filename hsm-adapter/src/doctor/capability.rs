@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 
 /// Returns the text of the file, or `None` if the HSM was not examined at all. Capabilities that were not observed come
 /// from the built-in profile of the HSM's model.
-pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
-    let (manufacturer, model) = (seen.get("manufacturer")?, seen.get("model")?);
-    let known = Profile::of(manufacturer, model).ok()?;
+pub fn file(observed: &BTreeMap<String, String>) -> Option<String> {
+    let (manufacturer, model) = (observed.get("manufacturer")?, observed.get("model")?);
+    let built_in = Profile::of(manufacturer, model).ok()?;
     let mut text =
         String::from("# Written by `tally hsm doctor`: the observed capabilities of an HSM. For [hsm] profile = \"FILE\".\n");
     let string = |text: &str| toml::Value::from(text).to_string();
@@ -21,21 +21,21 @@ pub fn file(seen: &BTreeMap<String, String>) -> Option<String> {
     line("run", "false", "only the doctor's checks were run, not the full test suite");
     line("manufacturer", &string(manufacturer), "");
     line("model", &string(model), "");
-    let words = toml::Value::try_from(&known).ok()?;
+    let defaults = toml::Value::try_from(&built_in).ok()?;
     for key in ["gcm_iv", "ec_point", "unwrap_value_len"] {
-        match seen.get(key) {
-            Some(word) => line(key, &string(word), ""),
-            None => line(key, &words.get(key)?.to_string(), "not observed: taken from the built-in profile"),
+        match observed.get(key) {
+            Some(value) => line(key, &string(value), ""),
+            None => line(key, &defaults.get(key)?.to_string(), "not observed: taken from the built-in profile"),
         }
     }
-    if let Some(number) = seen.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
+    if let Some(number) = observed.get("kwp_mechanism").and_then(|number| number.parse::<u64>().ok()) {
         line("kwp_mechanism", &format!("{number:#06x}"), "");
     }
-    match seen.get("restart") {
-        Some(word) => line("restart", word, ""),
+    match observed.get("restart") {
+        Some(value) => line("restart", value, ""),
         None => line("restart", "false", "not observed"),
     }
-    if let Some(table) = seen.get("templates") {
+    if let Some(table) = observed.get("templates") {
         line("templates", table, "");
     }
     Some(text)
@@ -48,9 +48,9 @@ mod tests {
     #[test]
     fn capability_file_round_trips_with_any_hsm_name() {
         for name in ["ACME", "", "A \"quoted\" name", "back\\slash", "new\nline", "# not a comment"] {
-            let said = [("manufacturer", name), ("model", name), ("gcm_iv", "token"), ("kwp_mechanism", "8459")];
-            let seen = said.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-            let profile = Profile::parse(&file(&seen).unwrap()).unwrap();
+            let reported = [("manufacturer", name), ("model", name), ("gcm_iv", "token"), ("kwp_mechanism", "8459")];
+            let observed = reported.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+            let profile = Profile::parse(&file(&observed).unwrap()).unwrap();
             assert!(!profile.run, "an examination is not the suite");
             assert_eq!((profile.gcm_iv, profile.kwp_mechanism), (crate::profile::GcmIv::Token, Some(0x210b)), "{name}");
         }

@@ -2,15 +2,15 @@
 //! hangs, a new one continues with the next check.
 
 use super::capability;
-use super::patient::Patient;
-use super::{CHECKS, Check, Finding, Order, Report, Verdict, stored};
+use super::patient::Target;
+use super::{CHECKS, Check, Finding, DoctorParams, Report, Verdict, stored};
 use crate::config::{Config, Mode, Role};
 use crate::fault::Fault;
-use crate::hsm::CONNECT_MAX;
+use crate::hsm::CONNECT_TIMEOUT;
 use crate::module::Module;
 use crate::pin::read_pin_file;
-use crate::token::Token;
-use crate::turn::Turn;
+use crate::token::Pkcs11Token;
+use crate::turn::OpDeadline;
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ const CONNECTING: &str = "connecting";
 /// The input of the child process that calls the module.
 #[derive(Serialize, Deserialize)]
 struct Job {
-    order: Order,
+    order: DoctorParams,
     /// The label of every object that the checks create.
     label: String,
     /// Index of the first check to run.
@@ -60,15 +60,15 @@ pub enum Event {
 ///
 /// # Errors
 /// If the job cannot be parsed.
-pub fn attend(from: impl Read, to: impl Write) -> std::io::Result<()> {
+pub fn run_checks(from: impl Read, to: impl Write) -> std::io::Result<()> {
     let job: Job = serde_json::from_reader(from)?;
     let to = std::cell::RefCell::new(to);
-    let tell = |event: &Event| {
+    let emit = |event: &Event| {
         let mut to = to.borrow_mut();
         // If the write fails, there is no reader left to report it to. The parent will terminate this process.
         let _told = serde_json::to_string(event).map(|line| writeln!(to, "{line}").and_then(|()| to.flush()));
     };
-    if let Err(fault) = attended(&job, &tell) {
+    if let Err(fault) = connect_and_check(&job, &emit) {
         let todo = match &fault.error {
             HsmError::PinRefused => "check the PIN file; it was tried once",
             _ => "fix this first; no other check can run until then",
@@ -83,22 +83,22 @@ pub fn attend(from: impl Read, to: impl Write) -> std::io::Result<()> {
             },
             todo: Some(todo.into()),
         };
-        tell(&Event::Stopped(finding));
+        emit(&Event::Stopped(finding));
     }
     Ok(())
 }
 
-fn attended(job: &Job, tell: &dyn Fn(&Event)) -> Result<(), Fault> {
-    let calling = |function: &str| tell(&Event::Calling(function.into()));
-    let order = &job.order;
-    let turn = Turn::new(CONNECTING, CONNECT_MAX);
+fn connect_and_check(job: &Job, emit: &dyn Fn(&Event)) -> Result<(), Fault> {
+    let calling = |function: &str| emit(&Event::Calling(function.into()));
+    let params = &job.order;
+    let op_deadline = OpDeadline::new(CONNECTING, CONNECT_TIMEOUT);
     let config = Config {
-        module: order.module.clone(),
-        token_label: order.label.clone(),
-        token_serial: order.serial.clone(),
-        pin: read_pin_file(&order.pin_file)?,
+        module: params.module.clone(),
+        token_label: params.label.clone(),
+        token_serial: params.serial.clone(),
+        pin: read_pin_file(&params.pin_file)?,
         workers: 1,
-        deadline: CONNECT_MAX,
+        deadline: CONNECT_TIMEOUT,
         role: Role::Only,
         recoverable: false,
         // A module that logs its calls would log the PIN.
@@ -107,61 +107,61 @@ fn attended(job: &Job, tell: &dyn Fn(&Event)) -> Result<(), Fault> {
     };
     calling("C_Initialize");
     let module = Module::load(&config.module, config.mode)?;
-    let inside = module.gate.enter(turn.due).ok_or_else(|| turn.late())?;
+    let inside = module.gate.enter(op_deadline.due).ok_or_else(|| op_deadline.timeout_fault())?;
     calling("C_GetTokenInfo");
-    let token = module.token(&config, &inside)?;
+    let token = module.find_token(&config, &inside)?;
     calling("C_Login");
-    let _login = token.log_in(&config.pin, &turn, &inside)?;
-    let seen = Seen { module, token, info: token.info()?, label: &job.label, tell };
-    if order.write_token_objects {
+    let _login = token.log_in(&config.pin, &op_deadline, &inside)?;
+    let connection = Seen { module, token, info: token.info()?, label: &job.label, emit };
+    if params.write_token_objects {
         // Remove objects that an earlier process had not removed when it ended.
-        stored::sweep(&seen.patient()?)?;
+        stored::remove_leftovers(&connection.target()?)?;
     }
     for (number, check) in CHECKS.iter().enumerate().skip(job.from) {
-        tell(&Event::Begun(number));
-        for finding in seen.examined(check, order) {
-            tell(&Event::Found(finding));
+        emit(&Event::Begun(number));
+        for finding in connection.run_check(check, params) {
+            emit(&Event::Found(finding));
         }
     }
-    tell(&Event::Done);
+    emit(&Event::Done);
     Ok(())
 }
 
 /// The HSM after login.
 struct Seen<'a> {
     module: &'static Module,
-    token: &'static Token,
+    token: &'static Pkcs11Token,
     info: TokenInfo,
     label: &'a str,
-    tell: &'a dyn Fn(&Event),
+    emit: &'a dyn Fn(&Event),
 }
 
 impl Seen<'_> {
     /// Opens a new session for each check, because a check may leave an operation stuck in its session.
-    fn patient(&self) -> Result<Patient<'_>, Fault> {
-        (self.tell)(&Event::Calling("C_OpenSession".into()));
+    fn target(&self) -> Result<Target<'_>, Fault> {
+        (self.emit)(&Event::Calling("C_OpenSession".into()));
         let session = self.module.context.open_rw_session(self.token.slot())?;
         let (context, slot, label) = (&self.module.context, self.token.slot(), self.label.to_owned());
-        Ok(Patient::new(context, slot, session, self.info.clone(), label, self.tell))
+        Ok(Target::new(context, slot, session, self.info.clone(), label, self.emit))
     }
 
-    fn examined(&self, check: &Check, order: &Order) -> Vec<Finding> {
-        if check.stores && !order.write_token_objects {
-            let what = format!("skipped, because it creates {}: pass --write-token-objects to run it", check.makes);
+    fn run_check(&self, check: &Check, params: &DoctorParams) -> Vec<Finding> {
+        if check.persistent && !params.write_token_objects {
+            let what = format!("skipped, because it creates {}: pass --write-token-objects to run it", check.creates);
             return vec![check.finding(Verdict::Planned, what)];
         }
-        let patient = match self.patient() {
-            Ok(patient) => patient,
+        let target = match self.target() {
+            Ok(target) => target,
             Err(fault) => return vec![check.failed(&fault)],
         };
-        let mut findings = match (check.run)(&patient) {
+        let mut findings = match (check.run)(&target) {
             Ok(findings) => findings
                 .into_iter()
                 .map(|f| Finding { check: check.name.into(), needed: f.needed && check.needed, ..f })
                 .collect(),
             Err(fault) => vec![check.failed(&fault)],
         };
-        if let Err(fault) = patient.clear() {
+        if let Err(fault) = target.destroy_created() {
             let todo = format!("look for objects with the label `{}` on the HSM, and remove them", self.label);
             let what = format!("the test objects cannot be removed: {}", fault.error);
             findings.push(Finding { todo: Some(todo), ..check.finding(Verdict::Failed, what) });
@@ -174,31 +174,31 @@ impl Seen<'_> {
 ///
 /// # Errors
 /// When such a process cannot be started.
-pub fn examine(order: &Order, program: &Path) -> std::io::Result<Report> {
-    if order.dry_run {
-        return Ok(planned(order));
+pub fn examine(params: &DoctorParams, program: &Path) -> std::io::Result<Report> {
+    if params.dry_run {
+        return Ok(dry_run_report(params));
     }
     let label = format!("tally-doctor-{:08x}", RandomState::new().hash_one(Instant::now()) as u32);
-    let mut job = Job { order: order.clone(), label, from: 0 };
-    let (mut findings, mut seen) = (Vec::new(), BTreeMap::new());
+    let mut job = Job { order: params.clone(), label, from: 0 };
+    let (mut findings, mut observed) = (Vec::new(), BTreeMap::new());
     while job.from < CHECKS.len() {
-        let mut visit = Visit { findings: &mut findings, seen: &mut seen, check: None, calling: String::new() };
-        match visit.make(&job, program)? {
+        let mut child_run = ChildRun { findings: &mut findings, observed: &mut observed, check: None, calling: String::new() };
+        match child_run.run(&job, program)? {
             Some(next) => job.from = next,
             None => break,
         }
     }
-    let usable = findings.iter().all(|f| !f.needed || !f.verdict.is_bad());
-    Ok(Report { capability: capability::file(&seen), usable: Some(usable), findings })
+    let usable = findings.iter().all(|f| !f.needed || !f.verdict.is_failure());
+    Ok(Report { capability: capability::file(&observed), usable: Some(usable), findings })
 }
 
-fn planned(order: &Order) -> Report {
+fn dry_run_report(params: &DoctorParams) -> Report {
     let plan = |check: &Check| {
-        let what = match (check.stores, order.write_token_objects) {
+        let what = match (check.persistent, params.write_token_objects) {
             (true, false) => "skipped without --write-token-objects".into(),
-            (true, true) => format!("creates {}, stored under a dedicated label, and removes it", check.makes),
-            (false, _) if check.makes == super::NOTHING => "creates nothing".into(),
-            (false, _) => format!("creates {} in a session, and removes it", check.makes),
+            (true, true) => format!("creates {}, stored under a dedicated label, and removes it", check.creates),
+            (false, _) if check.creates == super::NOTHING => "creates nothing".into(),
+            (false, _) => format!("creates {} in a session, and removes it", check.creates),
         };
         check.finding(Verdict::Planned, what)
     };
@@ -206,17 +206,17 @@ fn planned(order: &Order) -> Report {
 }
 
 /// One run of the process that calls the module.
-struct Visit<'a> {
+struct ChildRun<'a> {
     findings: &'a mut Vec<Finding>,
-    seen: &'a mut BTreeMap<String, String>,
+    observed: &'a mut BTreeMap<String, String>,
     check: Option<usize>,
     calling: String,
 }
 
-impl Visit<'_> {
+impl ChildRun<'_> {
     /// Starts the child process and collects its findings. Returns the next check to run, or `None` if the examination
     /// is over.
-    fn make(&mut self, job: &Job, program: &Path) -> std::io::Result<Option<usize>> {
+    fn run(&mut self, job: &Job, program: &Path) -> std::io::Result<Option<usize>> {
         let mut child = Command::new(program)
             .arg("checks")
             .stdin(Stdio::piped())
@@ -227,9 +227,9 @@ impl Visit<'_> {
             // A process that is gone already is noticed below.
             let _gone = stdin.write_all(&serde_json::to_vec(job)?);
         }
-        let (events, patience) = (events(&mut child)?, Duration::from_secs(job.order.patience_s));
-        let how = loop {
-            match events.recv_timeout(patience) {
+        let (events, timeout) = (events(&mut child)?, Duration::from_secs(job.order.patience_s));
+        let failure = loop {
+            match events.recv_timeout(timeout) {
                 Ok(Event::Done) => break None,
                 Ok(Event::Stopped(finding)) => {
                     self.findings.push(finding);
@@ -237,7 +237,7 @@ impl Visit<'_> {
                 }
                 Ok(Event::Begun(number)) => self.check = Some(number),
                 Ok(Event::Calling(function)) => self.calling = function,
-                Ok(Event::Seen(key, value)) => drop(self.seen.insert(key, value)),
+                Ok(Event::Seen(key, value)) => drop(self.observed.insert(key, value)),
                 Ok(Event::Found(finding)) => self.findings.push(finding),
                 Err(RecvTimeoutError::Timeout) => {
                     let what = format!("{} did not return in time", self.calling);
@@ -252,7 +252,7 @@ impl Visit<'_> {
         // Always kill the child, because a hung one would never exit.
         let _gone = child.kill();
         child.wait()?;
-        let Some((verdict, what)) = how else { return Ok(None) };
+        let Some((verdict, what)) = failure else { return Ok(None) };
         let Some(number) = self.check else {
             let todo = "no node can start with it: look at the module's configuration, and report it to the vendor";
             let check = CONNECTING.into();
@@ -273,8 +273,8 @@ fn events(child: &mut Child) -> std::io::Result<Receiver<Event>> {
     let Some(stdout) = child.stdout.take() else { return Ok(events) };
     std::thread::Builder::new().name("tally-doctor".into()).spawn(move || {
         let lines = BufReader::new(stdout).lines().map_while(Result::ok);
-        let understood = lines.filter_map(|line| serde_json::from_str(&line).ok());
-        understood.map(|event| sender.send(event)).take_while(Result::is_ok).for_each(drop);
+        let parsed = lines.filter_map(|line| serde_json::from_str(&line).ok());
+        parsed.map(|event| sender.send(event)).take_while(Result::is_ok).for_each(drop);
     })?;
     Ok(events)
 }

@@ -1,7 +1,7 @@
 //! Checks HMAC-SHA-256.
 
-use super::patient::Patient;
-use super::{Finding, Verdict, found};
+use super::patient::Target;
+use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType};
@@ -17,19 +17,19 @@ const MAC: [u8; 32] = [
 /// RFC 4231, test case 2: a key of four bytes.
 const SHORT_KEY: &[u8] = b"Jefe";
 
-pub fn hmac(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn hmac(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let usage = [Attribute::Sign(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    let key = patient.imported(KeyType::GENERIC_SECRET, &KEY, &usage)?;
-    let mac = patient.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA))?;
+    let key = target.import_key(KeyType::GENERIC_SECRET, &KEY, &usage)?;
+    let mac = target.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA))?;
     if mac != MAC {
-        return Ok(vec![found(Verdict::Wrong, "the result does not match RFC 4231, test case 6")]);
+        return Ok(vec![new_finding(Verdict::Wrong, "the result does not match RFC 4231, test case 6")]);
     }
-    let short = patient
-        .imported(KeyType::GENERIC_SECRET, SHORT_KEY, &usage)
-        .and_then(|key| patient.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA)));
+    let short = target
+        .import_key(KeyType::GENERIC_SECRET, SHORT_KEY, &usage)
+        .and_then(|key| target.call("C_Sign", |s| s.sign(&Mechanism::Sha256Hmac, key, DATA)));
     let what = "RFC 4231, test case 6";
     Ok(vec![match short {
-        Ok(_) => found(Verdict::Ok, what),
-        Err(refused) => found(Verdict::Differs, format!("{what}; a key of 4 bytes is refused ({})", refused.error)),
+        Ok(_) => new_finding(Verdict::Ok, what),
+        Err(refused) => new_finding(Verdict::Differs, format!("{what}; a key of 4 bytes is refused ({})", refused.error)),
     }])
 }

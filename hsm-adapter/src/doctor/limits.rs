@@ -1,8 +1,8 @@
 //! Measures how many sessions the HSM allows, whether they share handles, and how fast it is.
 
-use super::patient::Patient;
+use super::patient::Target;
 use super::signing::pair;
-use super::{Finding, Verdict, found};
+use super::{Finding, Verdict, new_finding};
 use crate::config::WORKERS_MAX;
 use crate::fault::Fault;
 use crate::probe;
@@ -14,12 +14,12 @@ use tally_domain::HsmScheme;
 /// A node needs one session for a worker, one to hold the login, and one to test new keys.
 const SESSIONS_MIN: usize = 3;
 
-pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let said: Option<u64> = patient.info.max_rw_session_count().into();
-    let most = usize::try_from(WORKERS_MAX).unwrap_or(usize::MAX);
+pub fn sessions(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let reported_limit: Option<u64> = target.info.max_rw_session_count().into();
+    let max_sessions = usize::try_from(WORKERS_MAX).unwrap_or(usize::MAX);
     let mut open = Vec::new();
-    while open.len() < most {
-        match patient.ask("C_OpenSession", |_| patient.context.open_rw_session(patient.slot)) {
+    while open.len() < max_sessions {
+        match target.call_raw("C_OpenSession", |_| target.context.open_rw_session(target.slot)) {
             Ok(session) => open.push(session),
             Err(_) => break,
         }
@@ -27,48 +27,48 @@ pub fn sessions(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
     // Add the session that this check runs on.
     let count = open.len() + 1;
     for session in open {
-        patient.ask("C_CloseSession", |_| session.close())?;
+        target.call_raw("C_CloseSession", |_| session.close())?;
     }
-    let said = said.map_or_else(|| "no limit".into(), |n| format!("a limit of {n}"));
-    let what = format!("{count} concurrent sessions; the HSM reports {said}");
+    let reported_limit = reported_limit.map_or_else(|| "no limit".into(), |n| format!("a limit of {n}"));
+    let what = format!("{count} concurrent sessions; the HSM reports {reported_limit}");
     Ok(vec![if count < SESSIONS_MIN {
-        found(Verdict::Failed, what).so("a node needs at least three: stop other programs that use the HSM")
-    } else if count <= most {
-        found(Verdict::Differs, what).so("set `workers` to at most this number minus two")
+        new_finding(Verdict::Failed, what).with_advice("a node needs at least three: stop other programs that use the HSM")
+    } else if count <= max_sessions {
+        new_finding(Verdict::Differs, what).with_advice("set `workers` to at most this number minus two")
     } else {
-        found(Verdict::Ok, what)
+        new_finding(Verdict::Ok, what)
     }])
 }
 
-pub fn handles(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn handles(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     // Create two keys, because sessions that each number their handles from one would agree on the first.
-    patient.aes(&[Attribute::Sensitive(true)])?;
-    let id = Attribute::Id(patient.id().to_vec());
-    let here = patient.aes(&[Attribute::Sensitive(true), id.clone()])?;
-    let elsewhere = patient.call("C_OpenSession", |_| patient.context.open_rw_session(patient.slot))?;
-    let wanted = [id, Attribute::Label(patient.label.clone().into())];
-    let there = patient.call("C_FindObjects", |_| elsewhere.find_objects(&wanted))?;
-    patient.call("C_CloseSession", |_| elsewhere.close())?;
-    Ok(vec![if there == [here] {
-        found(Verdict::Ok, "a key has the same handle in two sessions")
+    target.aes(&[Attribute::Sensitive(true)])?;
+    let id = Attribute::Id(target.id().to_vec());
+    let handle = target.aes(&[Attribute::Sensitive(true), id.clone()])?;
+    let other_session = target.call("C_OpenSession", |_| target.context.open_rw_session(target.slot))?;
+    let wanted = [id, Attribute::Label(target.label.clone().into())];
+    let other_handles = target.call("C_FindObjects", |_| other_session.find_objects(&wanted))?;
+    target.call("C_CloseSession", |_| other_session.close())?;
+    Ok(vec![if other_handles == [handle] {
+        new_finding(Verdict::Ok, "a key has the same handle in two sessions")
     } else {
-        found(Verdict::Differs, "a handle is valid only in its own session").so("nothing: each session looks up its own handles")
+        new_finding(Verdict::Differs, "a handle is valid only in its own session").with_advice("nothing: each session looks up its own handles")
     }])
 }
 
-pub fn timing(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let key = patient.aes(&[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
-    let (signing, id) = pair(patient, HsmScheme::EcdsaP256)?;
+pub fn timing(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let key = target.aes(&[Attribute::Encrypt(true), Attribute::Sensitive(true), Attribute::Extractable(false)])?;
+    let (signing, id) = pair(target, HsmScheme::EcdsaP256)?;
     let wanted = [Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(id.0.to_vec())];
-    let find = patient.time("C_FindObjects", |s| s.find_objects(&wanted))?;
-    let who = patient.call("C_Encrypt", probe::gcm_iv)?;
-    let seal = patient.time("C_Encrypt", |s| {
-        encrypt(s, key, who, &mut [3; 12], b"aad", &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
+    let find = target.time("C_FindObjects", |s| s.find_objects(&wanted))?;
+    let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
+    let seal = target.time("C_Encrypt", |s| {
+        encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
     })?;
-    let sign = patient.time("C_Sign", |s| {
+    let sign = target.time("C_Sign", |s| {
         resident::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
     })?;
     let [find, seal, sign] = [find, seal, sign].map(|took| took.as_micros());
     let what = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (medians)");
-    Ok(vec![found(Verdict::Ok, what)])
+    Ok(vec![new_finding(Verdict::Ok, what)])
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const AES_KEY_BYTES: u64 = 32;
 
 /// A logged-in session on the HSM under examination.
-pub struct Patient<'a> {
+pub struct Target<'a> {
     pub context: &'a Pkcs11,
     pub slot: Slot,
     pub session: Session,
@@ -23,21 +23,21 @@ pub struct Patient<'a> {
     /// The label of every object that the checks create.
     pub label: String,
     /// Reports an event to the process that started this one.
-    pub tell: &'a dyn Fn(&Event),
-    made: RefCell<Vec<ObjectHandle>>,
+    pub emit: &'a dyn Fn(&Event),
+    created: RefCell<Vec<ObjectHandle>>,
     next_id: Cell<u8>,
 }
 
-impl<'a> Patient<'a> {
+impl<'a> Target<'a> {
     pub fn new(
         context: &'a Pkcs11,
         slot: Slot,
         session: Session,
         info: TokenInfo,
         label: String,
-        tell: &'a dyn Fn(&Event),
+        emit: &'a dyn Fn(&Event),
     ) -> Self {
-        Self { context, slot, session, info, label, tell, made: RefCell::default(), next_id: Cell::new(0) }
+        Self { context, slot, session, info, label, emit, created: RefCell::default(), next_id: Cell::new(0) }
     }
 
     /// Reports `function` and then calls the module, so that the report can name a call that never returns.
@@ -46,27 +46,27 @@ impl<'a> Patient<'a> {
         function: &str,
         work: impl FnOnce(&Session) -> Result<T, E>,
     ) -> Result<T, Fault> {
-        (self.tell)(&Event::Calling(function.into()));
+        (self.emit)(&Event::Calling(function.into()));
         work(&self.session).map_err(Into::into)
     }
 
-    /// As [`Patient::call`], with the module's own error.
-    pub fn ask<T>(&self, function: &str, work: impl FnOnce(&Session) -> Result<T, Error>) -> Result<T, Error> {
-        (self.tell)(&Event::Calling(function.into()));
+    /// As [`Target::call`], with the module's own error.
+    pub fn call_raw<T>(&self, function: &str, work: impl FnOnce(&Session) -> Result<T, Error>) -> Result<T, Error> {
+        (self.emit)(&Event::Calling(function.into()));
         work(&self.session)
     }
 
     /// The median time of a call.
     pub fn time<T>(&self, function: &str, work: impl Fn(&Session) -> Result<T, Error>) -> Result<Duration, Fault> {
-        const TIMES: usize = 51;
-        let mut took = Vec::with_capacity(TIMES);
-        for _ in 0..TIMES {
-            let begun = Instant::now();
+        const SAMPLES: usize = 51;
+        let mut durations = Vec::with_capacity(SAMPLES);
+        for _ in 0..SAMPLES {
+            let started_at = Instant::now();
             self.call(function, &work)?;
-            took.push(begun.elapsed());
+            durations.push(started_at.elapsed());
         }
-        took.sort_unstable();
-        Ok(took.get(TIMES / 2).copied().unwrap_or_default())
+        durations.sort_unstable();
+        Ok(durations.get(SAMPLES / 2).copied().unwrap_or_default())
     }
 
     /// Probes which attributes the HSM accepts. If the probe fails, all are used, and the check `templates` reports
@@ -76,8 +76,8 @@ impl<'a> Patient<'a> {
     }
 
     /// Notes a capability.
-    pub fn note(&self, key: &str, value: impl ToString) {
-        (self.tell)(&Event::Seen(key.into(), value.to_string()));
+    pub fn record_capability(&self, key: &str, value: impl ToString) {
+        (self.emit)(&Event::Seen(key.into(), value.to_string()));
     }
 
     /// Returns an object ID that is very unlikely to be in use in the HSM.
@@ -91,7 +91,7 @@ impl<'a> Patient<'a> {
     }
 
     /// The template of a key of this session with this `usage`.
-    pub fn temporary(&self, key_type: KeyType, usage: &[Attribute]) -> Vec<Attribute> {
+    pub fn session_template(&self, key_type: KeyType, usage: &[Attribute]) -> Vec<Attribute> {
         let common = [
             Attribute::Class(ObjectClass::SECRET_KEY),
             Attribute::KeyType(key_type),
@@ -104,31 +104,31 @@ impl<'a> Patient<'a> {
 
     /// Generates an AES key as a session object.
     pub fn aes(&self, usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
-        let mut template = self.temporary(KeyType::AES, usage);
+        let mut template = self.session_template(KeyType::AES, usage);
         template.push(Attribute::ValueLen(AES_KEY_BYTES.into()));
-        self.generated(&template)
+        self.generate_key(&template)
     }
 
     /// Generates a key from this template.
-    pub fn generated(&self, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
-        self.keep(self.call("C_GenerateKey", |s| s.generate_key(&Mechanism::AesKeyGen, template)))
+    pub fn generate_key(&self, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
+        self.track(self.call("C_GenerateKey", |s| s.generate_key(&Mechanism::AesKeyGen, template)))
     }
 
     /// Imports a key with this value.
-    pub fn imported(&self, key_type: KeyType, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
-        let mut template = self.temporary(key_type, usage);
+    pub fn import_key(&self, key_type: KeyType, value: &[u8], usage: &[Attribute]) -> Result<ObjectHandle, Fault> {
+        let mut template = self.session_template(key_type, usage);
         template.push(Attribute::Value(value.to_vec()));
-        self.keep(self.call("C_CreateObject", |s| s.create_object(&template)))
+        self.track(self.call("C_CreateObject", |s| s.create_object(&template)))
     }
 
     /// Registers an object for removal when the check ends.
-    pub fn keep(&self, made: Result<ObjectHandle, Fault>) -> Result<ObjectHandle, Fault> {
-        made.inspect(|object| self.made.borrow_mut().push(*object))
+    pub fn track(&self, created: Result<ObjectHandle, Fault>) -> Result<ObjectHandle, Fault> {
+        created.inspect(|object| self.created.borrow_mut().push(*object))
     }
 
     /// Removes what a check has made.
-    pub fn clear(&self) -> Result<(), Fault> {
-        let made = std::mem::take(&mut *self.made.borrow_mut());
-        made.into_iter().try_for_each(|object| self.call("C_DestroyObject", |s| s.destroy_object(object)))
+    pub fn destroy_created(&self) -> Result<(), Fault> {
+        let created = std::mem::take(&mut *self.created.borrow_mut());
+        created.into_iter().try_for_each(|object| self.call("C_DestroyObject", |s| s.destroy_object(object)))
     }
 }

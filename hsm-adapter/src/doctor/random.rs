@@ -1,31 +1,31 @@
 //! Checks the HSM's random numbers for gross faults. No test can show that they are good.
 
-use super::patient::Patient;
-use super::{Finding, Verdict, found};
+use super::patient::Target;
+use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 
 /// A sample large enough to detect a bit bias of 1%.
 const BYTES: usize = 64 * 1024;
 
 /// The most that Nitrokey's NetHSM returns in one call, according to its module's feature list. A node requests less.
-const AT_ONCE_BYTES: usize = 1024;
+const CALL_MAX_BYTES: usize = 1024;
 
 /// The accepted fraction of one bits: about fifteen standard deviations for an unbiased source.
 const ONES: std::ops::RangeInclusive<f64> = 0.49..=0.51;
 
-pub fn numbers(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn numbers(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let draw = || {
         let mut bytes = vec![0; BYTES];
-        let fill = |piece: &mut [u8]| patient.call("C_GenerateRandom", |s| s.generate_random_slice(piece));
-        bytes.chunks_mut(AT_ONCE_BYTES).try_for_each(fill).map(|()| bytes)
+        let fill = |chunk: &mut [u8]| target.call("C_GenerateRandom", |s| s.generate_random_slice(chunk));
+        bytes.chunks_mut(CALL_MAX_BYTES).try_for_each(fill).map(|()| bytes)
     };
     let (first, second) = (draw()?, draw()?);
     let ones: u32 = first.iter().map(|byte| byte.count_ones()).sum();
-    let share = f64::from(ones) / (BYTES * 8) as f64;
-    Ok(vec![if first == second || !ONES.contains(&share) {
-        found(Verdict::Wrong, format!("the output repeats or is biased ({share:.3} of the bits are ones)"))
-            .so("do not use this HSM: its keys can be guessed")
+    let ones_fraction = f64::from(ones) / (BYTES * 8) as f64;
+    Ok(vec![if first == second || !ONES.contains(&ones_fraction) {
+        new_finding(Verdict::Wrong, format!("the output repeats or is biased ({ones_fraction:.3} of the bits are ones)"))
+            .with_advice("do not use this HSM: its keys can be guessed")
     } else {
-        found(Verdict::Ok, format!("two samples of {BYTES} bytes"))
+        new_finding(Verdict::Ok, format!("two samples of {BYTES} bytes"))
     }])
 }

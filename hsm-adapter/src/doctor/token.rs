@@ -1,7 +1,7 @@
 //! Checks what the HSM and its module report about themselves.
 
-use super::patient::Patient;
-use super::{Finding, Verdict, found};
+use super::patient::Target;
+use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::profile::Profile;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags};
@@ -24,13 +24,13 @@ const MECHANISMS: [(MechanismType, &str); 13] = [
     (MechanismType::SHA256, "nothing: the node computes digests itself"),
 ];
 
-pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let info = &patient.info;
-    let library = patient.call("C_GetInfo", |_| patient.context.get_library_info())?;
+pub fn info(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let info = &target.info;
+    let library = target.call("C_GetInfo", |_| target.context.get_library_info())?;
     let profile = Profile::of(info.manufacturer_id(), info.model())?;
-    patient.note("manufacturer", info.manufacturer_id());
-    patient.note("model", info.model());
-    patient.note("known as", &profile.name);
+    target.record_capability("manufacturer", info.manufacturer_id());
+    target.record_capability("model", info.model());
+    target.record_capability("known as", &profile.name);
     let what = format!(
         "{} {}, serial {}, hardware {}, firmware {}; {} {}, PKCS#11 {}; built-in profile {}",
         info.manufacturer_id(),
@@ -43,7 +43,7 @@ pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         library.cryptoki_version(),
         profile.name,
     );
-    let mut findings = vec![found(Verdict::Ok, what)];
+    let mut findings = vec![new_finding(Verdict::Ok, what)];
     let problems = [
         (info.write_protected(), "the HSM is write protected", "remove the write protection, because a node creates keys"),
         (
@@ -59,44 +59,44 @@ pub fn info(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
         ),
     ];
     findings.extend(
-        problems.into_iter().filter(|(is, ..)| *is).map(|(_, what, todo)| found(Verdict::Failed, what).so(todo)),
+        problems.into_iter().filter(|(applies, ..)| *applies).map(|(_, what, todo)| new_finding(Verdict::Failed, what).with_advice(todo)),
     );
     if !info.login_required() {
         let what = "the HSM does not require a PIN";
-        findings.push(found(Verdict::Differs, what).so("set a PIN: without one, anyone with access to the module can use its keys"));
+        findings.push(new_finding(Verdict::Differs, what).with_advice("set a PIN: without one, anyone with access to the module can use its keys"));
     }
     Ok(findings)
 }
 
-pub fn mechanisms(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
+pub fn mechanisms(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     let (mut offered, mut missing) = (Vec::new(), Vec::new());
-    for (mechanism, of) in MECHANISMS {
-        let asked = patient.ask("C_GetMechanismInfo", |_| patient.context.get_mechanism_info(patient.slot, mechanism));
-        match asked {
+    for (mechanism, purpose) in MECHANISMS {
+        let result = target.call_raw("C_GetMechanismInfo", |_| target.context.get_mechanism_info(target.slot, mechanism));
+        match result {
             Ok(info) => offered.push(format!("{mechanism} {}-{}", info.min_key_size(), info.max_key_size())),
             Err(_) => missing
-                .push(found(Verdict::NotOffered, format!("{mechanism}")).so(&format!("needed for: {of}")).optional()),
+                .push(new_finding(Verdict::NotOffered, format!("{mechanism}")).with_advice(&format!("needed for: {purpose}")).optional()),
         }
     }
     let what = format!("supported, out of {} queried: {}", MECHANISMS.len(), offered.join(", "));
-    Ok(std::iter::once(found(Verdict::Ok, what)).chain(missing).collect())
+    Ok(std::iter::once(new_finding(Verdict::Ok, what)).chain(missing).collect())
 }
 
 /// Reinitializes the module. This check must be last, because it destroys all sessions and their objects.
-pub fn restart(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    patient.call("C_Finalize", |_| patient.context.clone().finalize())?;
-    let begin = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
-    patient.call("C_Initialize", |_| patient.context.initialize(begin))?;
-    let slots = patient.call("C_GetSlotList", |_| patient.context.get_slots_with_token())?;
-    let there = slots.into_iter().any(|slot| {
-        let info = patient.context.get_token_info(slot);
-        info.is_ok_and(|i| i.serial_number() == patient.info.serial_number() && i.label() == patient.info.label())
+pub fn restart(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    target.call("C_Finalize", |_| target.context.clone().finalize())?;
+    let init_args = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
+    target.call("C_Initialize", |_| target.context.initialize(init_args))?;
+    let slots = target.call("C_GetSlotList", |_| target.context.get_slots_with_token())?;
+    let rediscovered = slots.into_iter().any(|slot| {
+        let info = target.context.get_token_info(slot);
+        info.is_ok_and(|i| i.serial_number() == target.info.serial_number() && i.label() == target.info.label())
     });
-    patient.note("restart", there);
-    Ok(vec![if there {
-        found(Verdict::Ok, "the module finds its HSM again after C_Finalize and C_Initialize")
+    target.record_capability("restart", rediscovered);
+    Ok(vec![if rediscovered {
+        new_finding(Verdict::Ok, "the module finds its HSM again after C_Finalize and C_Initialize")
     } else {
-        found(Verdict::Differs, "the module does not find its HSM again after C_Finalize and C_Initialize")
-            .so("nothing: a node with `isolation = \"process\"` starts another process instead")
+        new_finding(Verdict::Differs, "the module does not find its HSM again after C_Finalize and C_Initialize")
+            .with_advice("nothing: a node with `isolation = \"process\"` starts another process instead")
     }])
 }

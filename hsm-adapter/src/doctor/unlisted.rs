@@ -11,7 +11,7 @@ use cryptoki::mechanism::vendor_defined::VendorDefinedMechanism;
 const CKM_AES_KEY_WRAP_KWP: u64 = 0x210b;
 
 /// `CKM_AES_KEY_WRAP_KWP` without parameters.
-pub fn kwp_of_the_standard() -> VendorDefinedMechanism<'static> {
+pub fn standard_kwp() -> VendorDefinedMechanism<'static> {
     without_parameters(CKM_AES_KEY_WRAP_KWP)
 }
 

@@ -1,8 +1,8 @@
 //! Wrapping keys under keys: AES-KW (RFC 3394) and AES-KWP (RFC 5649).
 
-use super::patient::Patient;
-use super::unlisted::kwp_of_the_standard;
-use super::{Finding, Verdict, found};
+use super::patient::Target;
+use super::unlisted::standard_kwp;
+use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::probe;
 use crate::profile::{SelfTest, UnwrapValueLen};
@@ -30,86 +30,86 @@ const KWP_WRAPPED: [u8; 32] = [
 const KWP: u64 = 0x210b;
 const KEY_WRAP_PAD: u64 = 0x210a;
 
-pub fn value_len(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let seen = patient.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
-    let (word, finding) = match seen {
-        UnwrapValueLen::Allowed => ("allowed", found(Verdict::Ok, "a template for unwrapping may have a length")),
+pub fn value_len(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let probed = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
+    let (value, finding) = match probed {
+        UnwrapValueLen::Allowed => ("allowed", new_finding(Verdict::Ok, "a template for unwrapping may have a length")),
         UnwrapValueLen::Forbidden => {
-            ("forbidden", found(Verdict::Differs, "a template for unwrapping must not have a length"))
+            ("forbidden", new_finding(Verdict::Differs, "a template for unwrapping must not have a length"))
         }
         UnwrapValueLen::Required => {
-            ("required", found(Verdict::Differs, "a template for unwrapping must have a length"))
+            ("required", new_finding(Verdict::Differs, "a template for unwrapping must have a length"))
         }
         UnwrapValueLen::Unavailable => (
             "unavailable",
-            found(Verdict::NotOffered, "the HSM does not support RFC 3394 key wrapping")
-                .so("the node's KEKs cannot be replicated to or from another HSM"),
+            new_finding(Verdict::NotOffered, "the HSM does not support RFC 3394 key wrapping")
+                .with_advice("the node's KEKs cannot be replicated to or from another HSM"),
         ),
     };
-    patient.note("unwrap_value_len", word);
+    target.record_capability("unwrap_value_len", value);
     Ok(vec![finding])
 }
 
-pub fn vector(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let len = patient.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
-    let who = patient.call("C_Encrypt", probe::gcm_iv)?;
+pub fn vector(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let len = target.call("C_WrapKey or C_UnwrapKey", probe::unwrap_value_len)?;
+    let iv_mode = target.call("C_Encrypt", probe::gcm_iv)?;
     if len == UnwrapValueLen::Unavailable {
-        return Ok(vec![found(Verdict::NotOffered, "see AES-KW lengths")]);
+        return Ok(vec![new_finding(Verdict::NotOffered, "see AES-KW lengths")]);
     }
-    let how = patient.call("C_WrapKey or C_UnwrapKey", |s| selftest::key_wrap(s, who, len))?;
-    Ok(vec![tested("RFC 3394, section 4.6", how)])
+    let method = target.call("C_WrapKey or C_UnwrapKey", |s| selftest::key_wrap(s, iv_mode, len))?;
+    Ok(vec![self_test_finding("RFC 3394, section 4.6", method)])
 }
 
 /// The finding for a self-test that passed.
-pub fn tested(vector: &str, how: SelfTest) -> Finding {
-    match how {
-        SelfTest::Vectors => found(Verdict::Ok, vector),
-        SelfTest::RoundTrip => found(Verdict::Differs, "the HSM does not import keys, so it was tested with a round trip"),
+pub fn self_test_finding(vector: &str, method: SelfTest) -> Finding {
+    match method {
+        SelfTest::Vectors => new_finding(Verdict::Ok, vector),
+        SelfTest::RoundTrip => new_finding(Verdict::Differs, "the HSM does not import keys, so it was tested with a round trip"),
     }
 }
 
-fn wrapping(patient: &Patient<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
+fn wrapping(target: &Target<'_>, value: &[u8]) -> Result<ObjectHandle, Fault> {
     let usage =
         [Attribute::Wrap(true), Attribute::Unwrap(true), Attribute::Sensitive(true), Attribute::Extractable(false)];
-    patient.imported(KeyType::AES, value, &usage)
+    target.import_key(KeyType::AES, value, &usage)
 }
 
-fn data(patient: &Patient<'_>) -> Result<ObjectHandle, Fault> {
+fn data(target: &Target<'_>) -> Result<ObjectHandle, Fault> {
     let usage = [Attribute::Sensitive(true), Attribute::Extractable(true)];
-    patient.imported(KeyType::GENERIC_SECRET, &KWP_DATA, &usage)
+    target.import_key(KeyType::GENERIC_SECRET, &KWP_DATA, &usage)
 }
 
-pub fn odd_length(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (wrapping(patient, &[7; 32])?, data(patient)?);
-    let wrapped = patient.ask("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
+pub fn odd_length(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let (key, data) = (wrapping(target, &[7; 32])?, data(target)?);
+    let wrapped = target.call_raw("C_WrapKey", |s| s.wrap_key(&Mechanism::AesKeyWrap, key, data));
     Ok(vec![match wrapped {
-        Err(e) => found(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
-        Ok(bytes) => found(Verdict::Differs, format!("20 bytes become {}: the key is silently padded with zeros", bytes.len()))
-            .so("nothing: a node wraps only 32-byte keys this way; a padded key is longer after unwrapping"),
+        Err(e) => new_finding(Verdict::Ok, format!("20 bytes are refused ({})", Fault::from(e).error)),
+        Ok(bytes) => new_finding(Verdict::Differs, format!("20 bytes become {}: the key is silently padded with zeros", bytes.len()))
+            .with_advice("nothing: a node wraps only 32-byte keys this way; a padded key is longer after unwrapping"),
     }])
 }
 
-pub fn kwp(patient: &Patient<'_>) -> Result<Vec<Finding>, Fault> {
-    let (key, data) = (wrapping(patient, &KWP_KEY)?, data(patient)?);
-    let standard = Mechanism::VendorDefined(kwp_of_the_standard());
+pub fn kwp(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
+    let (key, data) = (wrapping(target, &KWP_KEY)?, data(target)?);
+    let standard = Mechanism::VendorDefined(standard_kwp());
     let mut findings = Vec::new();
     for (number, mechanism) in [(KWP, standard), (KEY_WRAP_PAD, Mechanism::AesKeyWrapPad)] {
-        let answer = patient.ask("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
-        if answer.is_ok() && findings.iter().all(|f: &Finding| f.verdict.is_bad()) {
-            patient.note("kwp_mechanism", number);
+        let result = target.call_raw("C_WrapKey", |s| s.wrap_key(&mechanism, key, data));
+        if result.is_ok() && findings.iter().all(|f: &Finding| f.verdict.is_failure()) {
+            target.record_capability("kwp_mechanism", number);
         }
-        findings.push(kwp_finding(number, answer).optional());
+        findings.push(kwp_finding(number, result).optional());
     }
     Ok(findings)
 }
 
-fn kwp_finding(number: u64, answer: Result<Vec<u8>, Error>) -> Finding {
-    match answer {
-        Ok(bytes) if bytes == KWP_WRAPPED => found(Verdict::Ok, format!("{number:#06x}: RFC 5649, section 6")),
+fn kwp_finding(number: u64, result: Result<Vec<u8>, Error>) -> Finding {
+    match result {
+        Ok(bytes) if bytes == KWP_WRAPPED => new_finding(Verdict::Ok, format!("{number:#06x}: RFC 5649, section 6")),
         Ok(bytes) => {
             let what = format!("{number:#06x} does not match the RFC 5649 test vector ({} bytes of output)", bytes.len());
-            found(Verdict::Differs, what).so("nothing for a node: it does not use KWP for keys of odd length")
+            new_finding(Verdict::Differs, what).with_advice("nothing for a node: it does not use KWP for keys of odd length")
         }
-        Err(e) => found(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),
+        Err(e) => new_finding(Verdict::NotOffered, format!("{number:#06x}: {}", Fault::from(e).error)),
     }
 }

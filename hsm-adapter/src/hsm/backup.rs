@@ -5,12 +5,12 @@ use crate::health::Operation;
 use std::cell::RefCell;
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, Installed, Recoverable};
+use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
 
 impl BackupHsm for Pkcs11Hsm {
-    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>> {
-        let kept = RefCell::default();
-        self.ask(Operation::MakeRecoverable, move |worker, _| worker.make_recoverable(key, &modulus, &kept))
+    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
+        let saved_backup = RefCell::default();
+        self.submit(Operation::CreateRecoverable, move |worker, _| worker.create_recoverable(key, &modulus, &saved_backup))
     }
 
     fn restore_key(
@@ -18,7 +18,7 @@ impl BackupHsm for Pkcs11Hsm {
         key: HomeKey,
         carrier: SecretBytes,
         wrapped: Vec<u8>,
-    ) -> Pending<Result<Installed, HsmError>> {
-        self.ask(Operation::RestoreKey, move |worker, _| worker.restore(key, &carrier, &wrapped))
+    ) -> Pending<Result<InstalledKey, HsmError>> {
+        self.submit(Operation::RestoreKey, move |worker, _| worker.restore(key, &carrier, &wrapped))
     }
 }

@@ -1,13 +1,13 @@
 //! Backups with two HSMs. The primary creates and restores keys, and the caller replicates them to the standby as
 //! usual.
 
-use super::TokenPair;
+use super::HsmPair;
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, Installed, Recoverable};
+use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
 
-impl BackupHsm for TokenPair {
-    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>> {
+impl BackupHsm for HsmPair {
+    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
         self.primary.create_recoverable(key, modulus)
     }
 
@@ -16,7 +16,7 @@ impl BackupHsm for TokenPair {
         key: HomeKey,
         carrier: SecretBytes,
         wrapped: Vec<u8>,
-    ) -> Pending<Result<Installed, HsmError>> {
+    ) -> Pending<Result<InstalledKey, HsmError>> {
         self.primary.restore_key(key, carrier, wrapped)
     }
 }

@@ -28,14 +28,14 @@ fn pool(workers: usize, deadline_ms: u64) -> Pool<()> {
     Pool::start(workers, Duration::from_millis(deadline_ms), callbacks).unwrap()
 }
 
-fn ask<T: Send + 'static>(
+fn submit<T: Send + 'static>(
     pool: &Pool<()>,
     operation: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Pending<Result<T, HsmError>> {
     pool.work_queue().submit(
         Priority::Seal,
-        Turn::new(operation, pool.work_queue().deadline()),
+        OpDeadline::new(operation, pool.work_queue().deadline()),
         move |(), _| Ok(work()),
     )
 }
@@ -44,12 +44,12 @@ fn ask<T: Send + 'static>(
 fn hang(pool: &Pool<()>) -> (Pending<Result<(), HsmError>>, std::sync::mpsc::SyncSender<()>) {
     let (release, hung) = sync_channel::<()>(0);
     let (entered, inside) = sync_channel::<()>(1);
-    let answer = ask(pool, "hang", move || {
+    let response = submit(pool, "hang", move || {
         entered.send(()).unwrap();
         let _released = hung.recv();
     });
     inside.recv().unwrap();
-    (answer, release)
+    (response, release)
 }
 
 fn until(mut holds: impl FnMut() -> bool) {
@@ -70,14 +70,14 @@ fn hung_operation_times_out_and_work_queued_behind_it_never_starts() {
     let (second, two) = hang(&pool);
     let started = Arc::new(AtomicU32::new(0));
     let count = Arc::clone(&started);
-    let behind = ask(&pool, "behind", move || count.fetch_add(1, Ordering::SeqCst));
+    let behind = submit(&pool, "behind", move || count.fetch_add(1, Ordering::SeqCst));
     assert_eq!(wait(second), Err(HsmError::Deadline { operation: "hang", started: true }));
     let refused = wait(behind);
     assert!(matches!(refused, Err(HsmError::Down { .. } | HsmError::Deadline { started: false, .. })), "{refused:?}");
-    assert!(matches!(wait(ask(&pool, "now", || ())), Err(HsmError::Down { why }) if why.starts_with("2 calls")));
+    assert!(matches!(wait(submit(&pool, "now", || ())), Err(HsmError::Down { detail: why }) if why.starts_with("2 calls")));
     drop((one, two));
     until(|| pool.work_queue().hung() == 0);
-    assert_eq!(wait(ask(&pool, "after", || 7)), Ok(7));
+    assert_eq!(wait(submit(&pool, "after", || 7)), Ok(7));
     assert_eq!(started.load(Ordering::SeqCst), 0);
     // The surplus thread exits once the hung calls return.
     until(|| pool.work_queue().live() == 1);
@@ -93,7 +93,7 @@ fn higher_priorities_go_first() {
         .into_iter()
         .map(|priority| {
             let order = Arc::clone(&order);
-            pool.work_queue().submit(priority, Turn::new("x", pool.work_queue().deadline()), move |(), _| {
+            pool.work_queue().submit(priority, OpDeadline::new("x", pool.work_queue().deadline()), move |(), _| {
                 order.lock().unwrap().push(priority);
                 Ok(())
             })
@@ -111,13 +111,13 @@ fn higher_priorities_go_first() {
 fn a_full_queue_is_busy_and_dropping_the_pool_answers_what_is_queued() {
     let pool = pool(1, 60_000);
     let (first, release) = hang(&pool);
-    let queued: Vec<_> = (0..QUEUE_MAX).map(|n| ask(&pool, "queued", move || n)).collect();
-    assert_eq!(wait(ask(&pool, "too many", || ())), Err(HsmError::Busy));
+    let queued: Vec<_> = (0..QUEUE_MAX).map(|n| submit(&pool, "queued", move || n)).collect();
+    assert_eq!(wait(submit(&pool, "too many", || ())), Err(HsmError::Busy));
     drop(release);
     drop(pool);
     assert_eq!(wait(first), Ok(()));
-    for (n, answer) in queued.into_iter().enumerate() {
-        assert_eq!(wait(answer), Ok(n));
+    for (n, response) in queued.into_iter().enumerate() {
+        assert_eq!(wait(response), Ok(n));
     }
 }
 
@@ -133,7 +133,7 @@ fn a_pool_whose_worker_hangs_can_still_be_dropped() {
 #[test]
 fn a_worker_that_dies_is_replaced() {
     let pool = pool(1, 60_000);
-    let died = wait(ask(&pool, "die", || panic!("on purpose")));
+    let died = wait(submit(&pool, "die", || panic!("on purpose")));
     assert!(matches!(died, Err(HsmError::Device { operation: "die", .. })), "{died:?}");
-    assert_eq!(wait(ask(&pool, "after", || 7)), Ok(7));
+    assert_eq!(wait(submit(&pool, "after", || 7)), Ok(7));
 }

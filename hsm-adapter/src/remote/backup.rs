@@ -2,14 +2,14 @@
 
 use super::RemoteHsm;
 use crate::health::Operation;
-use crate::wire::{Ask, Bytes};
+use crate::wire::{Request, Bytes};
 use tally_domain::SecretBytes;
 use tally_domain::ports::Pending;
-use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, Installed, Recoverable};
+use tally_domain::ports::hsm::{BackupHsm, HomeKey, HsmError, InstalledKey, RecoverableKey};
 
 impl BackupHsm for RemoteHsm {
-    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>> {
-        self.ask(Operation::MakeRecoverable, &Ask::CreateRecoverable { key: key.into(), modulus: Bytes(&modulus) })
+    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
+        self.call(Operation::CreateRecoverable, &Request::CreateRecoverable { key: key.into(), modulus: Bytes(&modulus) })
     }
 
     fn restore_key(
@@ -17,8 +17,8 @@ impl BackupHsm for RemoteHsm {
         key: HomeKey,
         carrier: SecretBytes,
         wrapped: Vec<u8>,
-    ) -> Pending<Result<Installed, HsmError>> {
-        let ask = Ask::RestoreKey { key: key.into(), carrier: Bytes(carrier.expose()), wrapped: Bytes(&wrapped) };
-        self.ask(Operation::RestoreKey, &ask)
+    ) -> Pending<Result<InstalledKey, HsmError>> {
+        let request = Request::RestoreKey { key: key.into(), carrier: Bytes(carrier.expose()), wrapped: Bytes(&wrapped) };
+        self.call(Operation::RestoreKey, &request)
     }
 }

@@ -1,6 +1,6 @@
 //! Locates, starts and stops the `hsmd` process.
 
-use crate::config::configuration;
+use crate::config::config_error;
 use crate::environment;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -13,26 +13,26 @@ use tally_domain::ports::hsm::HsmError;
 const PROGRAM: &str = "hsmd";
 
 /// Time allowed for a process to exit after its socket has closed. Its own exit status shows why it ended.
-const ENDING_MAX: Duration = Duration::from_millis(200);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
 
-const ENDING_TICK: Duration = Duration::from_millis(2);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Returns the path of the `hsmd` installed next to the running program.
 ///
 /// # Errors
 /// [`HsmError::Configuration`] that says where it should be.
-pub fn beside_this_program() -> Result<PathBuf, HsmError> {
-    let here = std::env::current_exe()
-        .map_err(|e| configuration(format!("cannot determine the path of this program: {e}")))?;
-    let program = here.with_file_name(PROGRAM);
+pub fn hsmd_path() -> Result<PathBuf, HsmError> {
+    let current_exe = std::env::current_exe()
+        .map_err(|e| config_error(format!("cannot determine the path of this program: {e}")))?;
+    let program = current_exe.with_file_name(PROGRAM);
     if program.is_file() {
         return Ok(program);
     }
-    let shown = program.display();
-    Err(configuration(format!(
-        "cannot find `{shown}`, the program that hosts the PKCS#11 module: install `{PROGRAM}` (Cargo package hsmd) \
+    let path_text = program.display();
+    Err(config_error(format!(
+        "cannot find `{path_text}`, the program that hosts the PKCS#11 module: install `{PROGRAM}` (Cargo package hsmd) \
          in the same directory as `{}`, or set `isolation = \"thread\"` under [hsm]",
-        here.display()
+        current_exe.display()
     )))
 }
 
@@ -43,19 +43,19 @@ impl Process {
     /// Starts a process, and returns it with the socket that it serves. The calling thread must outlive the process,
     /// which is killed when that thread exits.
     pub fn start(config: &super::RemoteConfig) -> Result<(Self, UnixStream), HsmError> {
-        let failed = |e: std::io::Error| configuration(format!("cannot start `{}`: {e}", config.program.display()));
-        let (ours, theirs) = UnixStream::pair().map_err(failed)?;
+        let failed = |e: std::io::Error| config_error(format!("cannot start `{}`: {e}", config.program.display()));
+        let (parent_socket, child_socket) = UnixStream::pair().map_err(failed)?;
         let child = Command::new(&config.program)
             .arg("serve")
             .env_clear()
-            .envs(environment::of_module(std::env::vars_os(), &config.env))
-            .stdin(Stdio::from(OwnedFd::from(theirs)))
+            .envs(environment::for_module(std::env::vars_os(), &config.env))
+            .stdin(Stdio::from(OwnedFd::from(child_socket)))
             .stdout(Stdio::null())
             // Ctrl-C at a terminal should reach only the node, which then shuts this process down cleanly.
             .process_group(0)
             .spawn()
             .map_err(failed)?;
-        Ok((Self(child), ours))
+        Ok((Self(child), parent_socket))
     }
 
     /// The process id.
@@ -64,8 +64,8 @@ impl Process {
     }
 
     /// Waits briefly for the process to exit, and otherwise kills it. Returns its exit status as text.
-    pub fn end(mut self) -> String {
-        match self.wait(ENDING_MAX) {
+    pub fn wait_or_kill(mut self) -> String {
+        match self.wait(EXIT_TIMEOUT) {
             Some(status) => status.to_string(),
             None => self.kill(),
         }
@@ -86,7 +86,7 @@ impl Process {
         loop {
             match self.0.try_wait() {
                 Ok(Some(status)) => return Some(status),
-                Ok(None) if Instant::now() < end => std::thread::sleep(ENDING_TICK),
+                Ok(None) if Instant::now() < end => std::thread::sleep(EXIT_POLL_INTERVAL),
                 _ => return None,
             }
         }

@@ -5,7 +5,7 @@ mod outgoing;
 
 use super::too_long;
 use crate::fault::Fault;
-use crate::wire::{self, Carried, Malformed};
+use crate::wire::{self, WireResult, Malformed};
 use futures_channel::oneshot;
 use outgoing::Outgoing;
 use serde::Serialize;
@@ -28,25 +28,25 @@ pub struct Link {
     outgoing: Arc<Outgoing>,
     next: AtomicU64,
     /// Whether any answer said that the PIN was refused.
-    refused: AtomicBool,
-    answered: AtomicBool,
+    pin_refused: AtomicBool,
+    responded: AtomicBool,
 }
 
 #[derive(Default)]
 struct Calls {
-    open: HashMap<u64, Call>,
+    in_flight: HashMap<u64, Call>,
     /// The connection accepts no more calls.
-    ended: bool,
+    closed: bool,
 }
 
 struct Call {
     operation: &'static str,
     due: Instant,
-    answer: Answer,
+    respond: Responder,
 }
 
 /// Gives the caller its answer. Fails if the answer breaks the protocol.
-type Answer = Box<dyn FnOnce(Reply<'_>) -> Result<(), Malformed> + Send>;
+type Responder = Box<dyn FnOnce(Reply<'_>) -> Result<(), Malformed> + Send>;
 
 /// The answer to a call: a body that the process sent, or an error.
 enum Reply<'a> {
@@ -56,8 +56,8 @@ enum Reply<'a> {
 
 impl Link {
     /// Starts the threads that read and write. They end with the socket.
-    pub fn over(socket: UnixStream) -> Result<Arc<Self>, HsmError> {
-        let reading = socket.try_clone().map_err(|e| broken("starting a process", e.to_string()))?;
+    pub fn new(socket: UnixStream) -> Result<Arc<Self>, HsmError> {
+        let reading = socket.try_clone().map_err(|e| device_error("starting a process", e.to_string()))?;
         let outgoing = Arc::new(Outgoing::new(socket));
         let flushing = Arc::clone(&outgoing);
         crate::pool::spawn("tally-hsmd-out", move || flushing.flush())?;
@@ -66,8 +66,8 @@ impl Link {
             changed: Condvar::new(),
             outgoing,
             next: AtomicU64::new(1),
-            refused: AtomicBool::new(false),
-            answered: AtomicBool::new(false),
+            pin_refused: AtomicBool::new(false),
+            responded: AtomicBool::new(false),
         });
         let reader = Arc::clone(&link);
         crate::pool::spawn("tally-hsmd-in", move || reader.read(reading))?;
@@ -75,107 +75,107 @@ impl Link {
     }
 
     /// Sends a request immediately. The future returns the response, or an error by the deadline.
-    pub fn call<T: Carried>(
+    pub fn call<T: WireResult>(
         self: &Arc<Self>,
         operation: &'static str,
-        time: Duration,
-        ask: &impl Serialize,
+        timeout: Duration,
+        request: &impl Serialize,
     ) -> Pending<Result<T, HsmError>> {
-        let (sender, later) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let link = Arc::downgrade(self);
-        let answer: Answer = Box::new(move |reply| {
+        let respond: Responder = Box::new(move |reply| {
             let outcome: Result<T, HsmError> = match reply {
                 Reply::Body(body) => {
                     let outcome = wire::outcome(body)?;
                     if let Some(link) = link.upgrade() {
-                        link.answered.store(true, Ordering::SeqCst);
+                        link.responded.store(true, Ordering::SeqCst);
                     }
                     outcome
                 }
                 Reply::Error(error) => Err(error),
             };
             if let (Err(HsmError::PinRefused), Some(link)) = (&outcome, link.upgrade()) {
-                link.refused.store(true, Ordering::SeqCst);
+                link.pin_refused.store(true, Ordering::SeqCst);
             }
             // If the caller has gone, nobody needs the answer.
             drop(sender.send(outcome));
             Ok(())
         });
-        let call = Call { operation, due: Instant::now() + time, answer };
-        if let Err((call, why)) = self.begin(id, call, ask) {
-            let _answered = (call.answer)(Reply::Error(why));
+        let call = Call { operation, due: Instant::now() + timeout, respond };
+        if let Err((call, why)) = self.begin(id, call, request) {
+            let _answered = (call.respond)(Reply::Error(why));
         }
-        let lost = move |_| Err(broken(operation, "a closed connection".into()));
-        Box::pin(async move { later.await.unwrap_or_else(lost) })
+        let lost = move |_| Err(device_error(operation, "a closed connection".into()));
+        Box::pin(async move { receiver.await.unwrap_or_else(lost) })
     }
 
-    fn begin(&self, id: u64, call: Call, ask: &impl Serialize) -> Result<(), (Call, HsmError)> {
-        let Some(frame) = wire::frame(id, ask) else { return Err((call, too_long())) };
+    fn begin(&self, id: u64, call: Call, request: &impl Serialize) -> Result<(), (Call, HsmError)> {
+        let Some(frame) = wire::frame(id, request) else { return Err((call, too_long())) };
         {
             let mut calls = self.calls();
-            if calls.ended {
-                return Err((call, HsmError::Down { why: "its process is being replaced".into() }));
+            if calls.closed {
+                return Err((call, HsmError::Down { detail: "its process is being replaced".into() }));
             }
-            if calls.open.len() >= CALLS_MAX {
+            if calls.in_flight.len() >= CALLS_MAX {
                 return Err((call, HsmError::Busy));
             }
-            calls.open.insert(id, call);
+            calls.in_flight.insert(id, call);
         }
         if self.outgoing.send(id, frame) {
             return Ok(());
         }
         // If the call is no longer there, the connection has ended, and the caller has been answered.
-        self.calls().open.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
+        self.calls().in_flight.remove(&id).map_or(Ok(()), |call| Err((call, HsmError::Busy)))
     }
 
     /// Fails calls whose deadline has passed. A request that is still wholly unsent is never sent.
     pub fn expire(&self, now: Instant) {
-        let due: Vec<_> = self.calls().open.extract_if(|_, call| now >= call.due).collect();
+        let due: Vec<_> = self.calls().in_flight.extract_if(|_, call| now >= call.due).collect();
         for (id, call) in due {
             let started = !self.outgoing.cancel(id);
-            let _answered = (call.answer)(Reply::Error(HsmError::Deadline { operation: call.operation, started }));
+            let _answered = (call.respond)(Reply::Error(HsmError::Deadline { operation: call.operation, started }));
         }
     }
 
-    /// Waits for `time`, or until the connection ends. Returns whether it has ended.
-    pub fn rest(&self, time: Duration) -> bool {
+    /// Waits for `timeout`, or until the connection ends. Returns whether it has ended.
+    pub fn wait_for_close(&self, timeout: Duration) -> bool {
         let calls = self.calls();
-        if calls.ended {
+        if calls.closed {
             return true;
         }
-        self.changed.wait_timeout(calls, time).unwrap_or_else(PoisonError::into_inner).0.ended
+        self.changed.wait_timeout(calls, timeout).unwrap_or_else(PoisonError::into_inner).0.closed
     }
 
     /// Closes the connection. Calls in flight stay pending until [`Link::fail`].
-    pub fn end(&self) {
-        self.calls().ended = true;
-        self.outgoing.end();
+    pub fn close(&self) {
+        self.calls().closed = true;
+        self.outgoing.close();
         self.changed.notify_all();
     }
 
     /// Signals to the process that no more requests will follow.
-    pub fn say_farewell(&self) {
-        self.outgoing.say_farewell();
+    pub fn shutdown_write(&self) {
+        self.outgoing.shutdown_write();
     }
 
     /// Ends the connection, and answers the calls that are still under way with an error.
     pub fn fail(&self, why: &str) {
-        self.end();
-        let open = std::mem::take(&mut self.calls().open);
+        self.close();
+        let open = std::mem::take(&mut self.calls().in_flight);
         for call in open.into_values() {
-            let _answered = (call.answer)(Reply::Error(broken(call.operation, why.into())));
+            let _answered = (call.respond)(Reply::Error(device_error(call.operation, why.into())));
         }
     }
 
     /// Whether the HSM has rejected the PIN.
-    pub fn has_refused(&self) -> bool {
-        self.refused.load(Ordering::SeqCst)
+    pub fn is_pin_refused(&self) -> bool {
+        self.pin_refused.load(Ordering::SeqCst)
     }
 
     /// Whether the process has sent any response. If so, its own error is more informative than its exit status.
-    pub fn has_answered(&self) -> bool {
-        self.answered.load(Ordering::SeqCst)
+    pub fn has_responded(&self) -> bool {
+        self.responded.load(Ordering::SeqCst)
     }
 
     /// The main loop of the thread that reads.
@@ -184,8 +184,8 @@ impl Link {
             match wire::read(&mut socket) {
                 Ok(Some((id, body))) => {
                     // A late response has no matching call, because the caller has already received a timeout.
-                    let call = self.calls().open.remove(&id);
-                    if call.is_some_and(|call| (call.answer)(Reply::Body(&body)).is_err()) {
+                    let call = self.calls().in_flight.remove(&id);
+                    if call.is_some_and(|call| (call.respond)(Reply::Body(&body)).is_err()) {
                         tracing::error!("the PKCS#11 module's process violated the protocol");
                         break;
                     }
@@ -197,7 +197,7 @@ impl Link {
                 }
             }
         }
-        self.end();
+        self.close();
     }
 
     fn calls(&self) -> MutexGuard<'_, Calls> {
@@ -205,6 +205,6 @@ impl Link {
     }
 }
 
-fn broken(operation: &'static str, code: String) -> HsmError {
-    Fault::broken(operation, &code).error
+fn device_error(operation: &'static str, code: String) -> HsmError {
+    Fault::bad_result(operation, &code).error
 }

@@ -1,12 +1,12 @@
 //! One HSM of a pair, with its module in a separate process.
 
 use super::child::Process;
-use super::keeper::{attend, blamed};
+use super::keeper::{await_response, stop_and_explain};
 use super::link::Link;
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;
-use crate::pairing::{Met, PAIR_MAX, PAIRING, Partner, compare, join};
-use crate::wire::{Bytes, Carried, Opening, Part};
+use crate::pairing::{PartnerInfo, PAIRING_TIMEOUT, PAIRING, Partner, compare, pair_up};
+use crate::wire::{Bytes, WireResult, ProcessTask, PairingRequest};
 use crate::worker_session::Proof;
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
@@ -25,9 +25,9 @@ struct RemotePartner {
 pub fn provision_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Result<VerifyingKey, HsmError> {
     let (mut primary, one) = RemotePartner::open(primary, Role::Primary)?;
     let (mut standby, other) = RemotePartner::open(standby, Role::Standby)?;
-    let identity = join((&mut primary, &one), (&mut standby, &other))?;
-    primary.leave();
-    standby.leave();
+    let identity = pair_up((&mut primary, &one), (&mut standby, &other))?;
+    primary.shut_down();
+    standby.shut_down();
     Ok(identity)
 }
 
@@ -36,56 +36,56 @@ pub fn compare_pair_remote(primary: &RemoteConfig, standby: &RemoteConfig) -> Re
     let (mut primary, _) = RemotePartner::open(primary, Role::Primary)?;
     let (mut standby, _) = RemotePartner::open(standby, Role::Standby)?;
     compare(&mut primary, &mut standby)?;
-    primary.leave();
-    standby.leave();
+    primary.shut_down();
+    standby.shut_down();
     Ok(())
 }
 
 impl RemotePartner {
-    fn open(config: &RemoteConfig, role: Role) -> Result<(Self, Met), HsmError> {
+    fn open(config: &RemoteConfig, role: Role) -> Result<(Self, PartnerInfo), HsmError> {
         let (process, socket) = Process::start(config)?;
-        let link = Link::over(socket)?;
-        let answer = link.call(PAIRING, PAIR_MAX + GRACE, &config.hello(Opening::Pair(config.chosen(role))));
-        match attend(&link, answer, || false) {
-            Ok(met) => Ok((Self { process, link }, met)),
-            Err(e) => Err(blamed(e, config, process, &link)),
+        let link = Link::new(socket)?;
+        let response = link.call(PAIRING, PAIRING_TIMEOUT + GRACE, &config.hello(ProcessTask::Pair(config.settings(role))));
+        match await_response(&link, response, || false) {
+            Ok(info) => Ok((Self { process, link }, info)),
+            Err(e) => Err(stop_and_explain(e, config, process, &link)),
         }
     }
 
-    fn ask<T: Carried>(&self, part: &Part<'_>) -> Result<T, HsmError> {
-        attend(&self.link, self.link.call(PAIRING, PAIR_MAX + GRACE, part), || false)
+    fn call<T: WireResult>(&self, request: &PairingRequest<'_>) -> Result<T, HsmError> {
+        await_response(&self.link, self.link.call(PAIRING, PAIRING_TIMEOUT + GRACE, request), || false)
     }
 
     /// Lets the process log out and end.
-    fn leave(mut self) {
-        self.link.say_farewell();
+    fn shut_down(mut self) {
+        self.link.shutdown_write();
         self.process.wait(GRACE);
     }
 }
 
 impl Partner for RemotePartner {
-    fn transport(&mut self) -> Result<Vec<u8>, HsmError> {
-        self.ask(&Part::Transport)
+    fn generate_transport_key(&mut self) -> Result<Vec<u8>, HsmError> {
+        self.call(&PairingRequest::Transport)
     }
 
     fn generate_transfer_key(&mut self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], HsmError> {
         let [one, other] = moduli.map(Bytes);
-        self.ask(&Part::Bear { one, other })
+        self.call(&PairingRequest::Bear { one, other })
     }
 
-    fn take(&mut self, wrapped: &[u8]) -> Result<(), HsmError> {
-        self.ask(&Part::Take { wrapped: Bytes(wrapped) })
+    fn import_transfer_key(&mut self, wrapped: &[u8]) -> Result<(), HsmError> {
+        self.call(&PairingRequest::Take { wrapped: Bytes(wrapped) })
     }
 
-    fn forget(&mut self) -> Result<(), HsmError> {
-        self.ask(&Part::Forget)
+    fn destroy_transfer_key(&mut self) -> Result<(), HsmError> {
+        self.call(&PairingRequest::Forget)
     }
 
-    fn prove(&mut self) -> Result<Proof, HsmError> {
-        self.ask(&Part::Prove)
+    fn create_proof(&mut self) -> Result<Proof, HsmError> {
+        self.call(&PairingRequest::Prove)
     }
 
-    fn must_open(&mut self, proof: &Proof) -> Result<(), HsmError> {
-        self.ask(&Part::MustOpen(proof.into()))
+    fn verify_proof(&mut self, proof: &Proof) -> Result<(), HsmError> {
+        self.call(&PairingRequest::MustOpen(proof.into()))
     }
 }

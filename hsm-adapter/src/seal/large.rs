@@ -6,7 +6,7 @@
 //! The data key decrypts only this share, which passes through this process anyway. Destroying the sealing key makes
 //! both unrecoverable.
 
-use super::{TAG_BYTES, open_in_token, seal_in_token};
+use super::{TAG_BYTES, open_in_hsm, seal_in_hsm};
 use crate::fault::Fault;
 use crate::iv::IV_BYTES;
 use crate::keys::Key;
@@ -22,17 +22,17 @@ pub const FORMAT: u8 = 4;
 
 /// Encrypts, and checks that the result decrypts before returning it.
 pub fn seal(worker: &WorkerSession, key: Key, aad: &[u8], plaintext: &[u8]) -> Result<Vec<u8>, Fault> {
-    let failed = || Fault::broken("sealing", "a fault of AES-GCM in software");
+    let failed = || Fault::bad_result("sealing", "a fault of AES-GCM in software");
     let mut data_key = Zeroizing::new([0; 32]);
     aws_lc_rs::rand::fill(data_key.as_mut_slice()).map_err(|_| failed())?;
-    let sealed_key = seal_in_token(worker, key, &key_aad(aad), data_key.as_slice())?;
+    let sealed_key = seal_in_hsm(worker, key, &key_aad(aad), data_key.as_slice())?;
     let length = u16::try_from(sealed_key.len()).map_err(|_| failed())?;
     let cipher = cipher(data_key.as_slice()).ok_or_else(failed)?;
     // Reserve space for the tag up front, because a growing buffer leaves a copy in freed memory.
     let mut body = Zeroizing::new(Vec::with_capacity(plaintext.len() + TAG_BYTES));
     body.extend_from_slice(plaintext);
-    cipher.seal_in_place_append_tag(only_nonce(), Aad::from(aad), &mut *body).map_err(|_| failed())?;
-    decrypted(&cipher, aad, &body).filter(|back| back.expose() == plaintext).ok_or_else(failed)?;
+    cipher.seal_in_place_append_tag(zero_nonce(), Aad::from(aad), &mut *body).map_err(|_| failed())?;
+    decrypted(&cipher, aad, &body).filter(|round_trip| round_trip.expose() == plaintext).ok_or_else(failed)?;
     Ok([&[FORMAT], length.to_be_bytes().as_slice(), &sealed_key, &body].concat())
 }
 
@@ -41,15 +41,15 @@ pub fn open(worker: &WorkerSession, key: Key, aad: &[u8], sealed: &[u8]) -> Resu
     let (length, rest) = sealed.split_first_chunk().ok_or(HsmError::Integrity)?;
     let length = usize::from(u16::from_be_bytes(*length));
     // A tampered length must not send the HSM more than it accepts, because the error would count as an HSM fault.
-    let parts = rest.split_at_checked(length).filter(|_| length <= super::IN_TOKEN_MAX_BYTES);
+    let parts = rest.split_at_checked(length).filter(|_| length <= super::IN_HSM_MAX_BYTES);
     let (sealed_key, body) = parts.ok_or(HsmError::Integrity)?;
-    let data_key = open_in_token(worker, key, &key_aad(aad), sealed_key)?;
+    let data_key = open_in_hsm(worker, key, &key_aad(aad), sealed_key)?;
     Ok(cipher(data_key.expose()).and_then(|cipher| decrypted(&cipher, aad, body)).ok_or(HsmError::Integrity)?)
 }
 
 fn decrypted(cipher: &LessSafeKey, aad: &[u8], body: &[u8]) -> Option<SecretBytes> {
     let mut body = Zeroizing::new(body.to_vec());
-    let plaintext = cipher.open_in_place(only_nonce(), Aad::from(aad), &mut body).ok()?;
+    let plaintext = cipher.open_in_place(zero_nonce(), Aad::from(aad), &mut body).ok()?;
     Some(SecretBytes::new(plaintext.to_vec()))
 }
 
@@ -58,7 +58,7 @@ fn cipher(data_key: &[u8]) -> Option<LessSafeKey> {
 }
 
 /// A data key encrypts once, so a constant IV is unique under it (NIST SP 800-38D, section 8).
-fn only_nonce() -> Nonce {
+fn zero_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; IV_BYTES])
 }
 

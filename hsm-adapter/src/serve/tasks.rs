@@ -23,7 +23,7 @@ impl Tasks {
         let (ready, woken) = channel::<Arc<Task>>();
         std::thread::Builder::new().name("hsmd-answers".into()).spawn(move || {
             while let Ok(task) = woken.recv() {
-                task.step();
+                task.poll();
             }
         })?;
         Ok(Self { ready })
@@ -31,12 +31,12 @@ impl Tasks {
 
     /// Drives a future to completion. The calling thread polls it first.
     pub fn spawn(&self, future: Pending<()>) {
-        Arc::new(Task { future: Mutex::new(Some(future)), ready: self.ready.clone() }).step();
+        Arc::new(Task { future: Mutex::new(Some(future)), ready: self.ready.clone() }).poll();
     }
 }
 
 impl Task {
-    fn step(self: Arc<Self>) {
+    fn poll(self: Arc<Self>) {
         let waker = Waker::from(Arc::clone(&self));
         let mut future = self.future.lock().unwrap_or_else(PoisonError::into_inner);
         let done = future.as_mut().is_some_and(|f| f.as_mut().poll(&mut Context::from_waker(&waker)).is_ready());

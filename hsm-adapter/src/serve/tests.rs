@@ -2,13 +2,13 @@ use super::*;
 use std::io::ErrorKind;
 use std::thread::JoinHandle;
 
-fn served(log: Result<(), String>) -> (UnixStream, JoinHandle<std::io::Result<()>>) {
+fn start_server(log: Result<(), String>) -> (UnixStream, JoinHandle<std::io::Result<()>>) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     (ours, std::thread::spawn(move || serve(theirs, |_, _| log)))
 }
 
 fn hello(version: &str, pin: &str) -> Hello {
-    let token = Chosen {
+    let settings = HsmSettings {
         module: "/nowhere/module.so".into(),
         token_label: "node-1".into(),
         token_serial: None,
@@ -20,40 +20,40 @@ fn hello(version: &str, pin: &str) -> Hello {
         mode: crate::config::Mode::Production,
         profile: None,
     };
-    Hello { version: version.into(), opening: Opening::Serve(token), log_level: "info".into(), log_json: false }
+    Hello { version: version.into(), opening: ProcessTask::Serve(settings), log_level: "info".into(), log_json: false }
 }
 
 /// Sends a hello that must be rejected, checks that the connection closes, and returns the error message.
-fn refused(hello: &Hello, log: Result<(), String>) -> String {
-    let (mut ours, serving) = served(log);
+fn rejection_message(hello: &Hello, log: Result<(), String>) -> String {
+    let (mut ours, serving) = start_server(log);
     ours.write_all(&wire::frame(7, hello).unwrap()).unwrap();
     let (id, body) = wire::read(&mut ours).unwrap().unwrap();
-    let said = wire::outcome::<()>(&body).unwrap().unwrap_err();
+    let error = wire::outcome::<()>(&body).unwrap().unwrap_err();
     assert_eq!(id, 7);
     assert!(wire::read(&mut ours).unwrap().is_none());
     serving.join().unwrap().unwrap();
-    said.to_string()
+    error.to_string()
 }
 
 #[test]
 fn version_mismatch_is_reported_to_the_node_before_anything_is_parsed() {
-    let said = refused(&hello("0.0.9", "/nowhere/pin"), Ok(()));
-    assert!(said.contains("0.0.9") && said.contains("install both together"), "{said}");
-    let said = refused(&hello(env!("CARGO_PKG_VERSION"), "/nowhere/pin"), Ok(()));
-    assert!(said.contains("/nowhere/pin"), "{said}");
-    assert_eq!(refused(&hello("0.0.9", ""), Err("no such level".into())), "no such level");
+    let error = rejection_message(&hello("0.0.9", "/nowhere/pin"), Ok(()));
+    assert!(error.contains("0.0.9") && error.contains("install both together"), "{error}");
+    let error = rejection_message(&hello(env!("CARGO_PKG_VERSION"), "/nowhere/pin"), Ok(()));
+    assert!(error.contains("/nowhere/pin"), "{error}");
+    assert_eq!(rejection_message(&hello("0.0.9", ""), Err("no such level".into())), "no such level");
 }
 
 #[test]
 fn invalid_hello_closes_the_connection() {
     for bytes in [&[0xff; 64][..], &[9, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 77], &[12, 0, 0, 0, 1]] {
-        let (mut ours, serving) = served(Ok(()));
+        let (mut ours, serving) = start_server(Ok(()));
         ours.write_all(bytes).unwrap();
         ours.shutdown(std::net::Shutdown::Write).unwrap();
         let ended = serving.join().unwrap().unwrap_err().kind();
         assert!(matches!(ended, ErrorKind::InvalidData | ErrorKind::UnexpectedEof), "{ended}");
     }
-    let (ours, serving) = served(Ok(()));
+    let (ours, serving) = start_server(Ok(()));
     drop(ours);
     serving.join().unwrap().unwrap();
 }

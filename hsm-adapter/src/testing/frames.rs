@@ -1,6 +1,6 @@
 //! Reads and writes the frames between a node and `hsmd`, for tests with malformed frames.
 
-use crate::wire::{self, Answer, Ask, Bytes, Hello, Made, Part, VaultAsk};
+use crate::wire::{self, Response, Request, Bytes, Hello, WireRowSeal, PairingRequest, VaultRequest};
 use serde::{Deserialize, Serialize};
 
 /// All frames at the beginning of `bytes`, and whether nothing follows them.
@@ -16,7 +16,7 @@ pub fn read_all(mut bytes: &[u8]) -> (Vec<(u64, Vec<u8>)>, bool) {
 }
 
 /// A frame with these bytes as its body.
-pub fn written(id: u64, body: &[u8]) -> Vec<u8> {
+pub fn encode_frame(id: u64, body: &[u8]) -> Vec<u8> {
     /// Bytes without a length before them.
     struct Raw<'a>(&'a [u8]);
     impl Serialize for Raw<'_> {
@@ -30,45 +30,45 @@ pub fn written(id: u64, body: &[u8]) -> Vec<u8> {
     wire::frame(id, &Raw(body)).map(|frame| frame.to_vec()).unwrap_or_default()
 }
 
-/// Decodes a body as the message type selected by `which`, and encodes it again.
-pub fn reread(which: u8, body: &[u8]) -> Option<Vec<u8>> {
-    match which {
-        0 => again::<Hello>(body),
-        1 => again::<Ask<'_>>(body),
-        2 => again::<Answer<'_>>(body),
-        3 => again::<Part<'_>>(body),
+/// Decodes a body as the message type selected by `kind`, and encodes it again.
+pub fn round_trip(kind: u8, body: &[u8]) -> Option<Vec<u8>> {
+    match kind {
+        0 => reencode::<Hello>(body),
+        1 => reencode::<Request<'_>>(body),
+        2 => reencode::<Response<'_>>(body),
+        3 => reencode::<PairingRequest<'_>>(body),
         _ => None,
     }
 }
 
-fn again<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<Vec<u8>> {
+fn reencode<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<Vec<u8>> {
     wire::body::<T>(body).ok().and_then(|read| postcard::to_stdvec(&read).ok())
 }
 
-/// Example bodies, each with its kind for [`reread`].
+/// Example bodies, each with its kind for [`round_trip`].
 pub fn examples() -> Vec<(u8, Vec<u8>)> {
-    let made = Made { iv: [1; 12], ciphertext: Bytes(b"sealed") };
-    let asks = [
-        Ask::Seal { id: [1; 16], aad: Bytes(b"aad"), plaintext: Bytes(b"share") },
-        Ask::Sign { id: [2; 16], scheme: 1, to_sign: Bytes(&[3; 32]) },
-        Ask::ReplicateKek { id: [4; 16], transfer: Bytes(b"wrapped") },
-        Ask::Vault(VaultAsk::Fingerprints { key: [5; 16], inputs: vec![Bytes(b"4111"), Bytes(b"")] }),
-        Ask::Status,
+    let row_seal = WireRowSeal { iv: [1; 12], ciphertext: Bytes(b"sealed") };
+    let requests = [
+        Request::Seal { id: [1; 16], aad: Bytes(b"aad"), plaintext: Bytes(b"share") },
+        Request::Sign { id: [2; 16], scheme: 1, to_sign: Bytes(&[3; 32]) },
+        Request::ReplicateKek { id: [4; 16], transfer: Bytes(b"wrapped") },
+        Request::Vault(VaultRequest::Fingerprints { key: [5; 16], inputs: vec![Bytes(b"4111"), Bytes(b"")] }),
+        Request::Status,
     ];
-    let answers = [
-        Answer::Done,
-        Answer::Bytes(Bytes(b"bytes")),
-        Answer::Identity("ed25519:00".into()),
-        Answer::DataKey { plaintext: Bytes(&[1; 32]), sealed: Bytes(b"sealed") },
-        Answer::Two(Bytes(b"one"), Bytes(b"two")),
-        Answer::Fingerprints(vec![[6; 32]; 2]),
-        Answer::Sealed(vec![made]),
-        Answer::Opened(vec![None, Some(Bytes(b"4111"))]),
-        Answer::Pulse { hung: 1, stuck: false },
+    let responses = [
+        Response::Done,
+        Response::Bytes(Bytes(b"bytes")),
+        Response::Identity("ed25519:00".into()),
+        Response::DataKey { plaintext: Bytes(&[1; 32]), sealed: Bytes(b"sealed") },
+        Response::Two(Bytes(b"one"), Bytes(b"two")),
+        Response::Fingerprints(vec![[6; 32]; 2]),
+        Response::Sealed(vec![row_seal]),
+        Response::Opened(vec![None, Some(Bytes(b"4111"))]),
+        Response::Pulse { hung: 1, stuck: false },
     ];
-    let bytes = |which, body: Result<Vec<u8>, _>| body.ok().map(|body: Vec<u8>| (which, body));
-    let asks = asks.iter().filter_map(|ask| bytes(1, postcard::to_stdvec(ask)));
-    let answers = answers.iter().filter_map(|answer| bytes(2, postcard::to_stdvec(answer)));
-    let part = bytes(3, postcard::to_stdvec(&Part::Bear { one: Bytes(b"one"), other: Bytes(b"other") }));
-    asks.chain(answers).chain(part).collect()
+    let bytes = |kind, body: Result<Vec<u8>, _>| body.ok().map(|body: Vec<u8>| (kind, body));
+    let requests = requests.iter().filter_map(|request| bytes(1, postcard::to_stdvec(request)));
+    let responses = responses.iter().filter_map(|response| bytes(2, postcard::to_stdvec(response)));
+    let pairing_request = bytes(3, postcard::to_stdvec(&PairingRequest::Bear { one: Bytes(b"one"), other: Bytes(b"other") }));
+    requests.chain(responses).chain(pairing_request).collect()
 }

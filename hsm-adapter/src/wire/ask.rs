@@ -7,7 +7,7 @@ use crate::pin::PinSource;
 use crate::profile::Profile;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use tally_domain::ports::hsm::Seal;
+use tally_domain::ports::hsm::SealParams;
 
 /// The first frame, which names the HSM and the task. It holds no secret, because `hsmd` reads the PIN itself.
 #[derive(Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub struct Hello {
     /// The version of the calling program. Both sides are built together.
     pub version: String,
     /// The task of the process.
-    pub opening: Opening,
+    pub opening: ProcessTask,
     /// A filter for the log.
     pub log_level: String,
     /// Whether the log is written as JSON.
@@ -24,18 +24,18 @@ pub struct Hello {
 
 /// The task that a [`Hello`] gives the process.
 #[derive(Serialize, Deserialize)]
-pub enum Opening {
+pub enum ProcessTask {
     /// Connect and serve.
-    Serve(Chosen),
+    Serve(HsmSettings),
     /// Generate the identity key if there is none, return its public key, and exit.
-    Provision(Chosen),
+    Provision(HsmSettings),
     /// Generate the identity key if there is none, describe the HSM, and then serve [`super::Part`] requests.
-    Pair(Chosen),
+    Pair(HsmSettings),
 }
 
 /// An HSM's settings: a [`crate::Config`] without its PIN.
 #[derive(Serialize, Deserialize)]
-pub struct Chosen {
+pub struct HsmSettings {
     /// The PKCS#11 library.
     pub module: PathBuf,
     /// The PKCS#11 token label.
@@ -61,7 +61,7 @@ pub struct Chosen {
 /// A request for one port operation. It borrows everything from the caller, so that no secret is copied.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub enum Ask<'a> {
+pub enum Request<'a> {
     SignIdentity {
         message: Bytes<'a>,
     },
@@ -99,26 +99,26 @@ pub enum Ask<'a> {
     },
     GenerateDataKey {
         bytes: u64,
-        under: Under<'a>,
+        under: WireSeal<'a>,
     },
     Wrap {
-        under: Under<'a>,
+        under: WireSeal<'a>,
         plaintext: Bytes<'a>,
     },
     Unwrap {
-        under: Under<'a>,
+        under: WireSeal<'a>,
         sealed: Bytes<'a>,
     },
     Rewrap {
-        from: Under<'a>,
+        from: WireSeal<'a>,
         sealed: Bytes<'a>,
-        to: Under<'a>,
+        to: WireSeal<'a>,
     },
     DestroyKek {
         id: [u8; 16],
     },
     /// A token domain operation.
-    Vault(super::VaultAsk<'a>),
+    Vault(super::VaultRequest<'a>),
     Status,
     /// A liveness probe, which also reports hung workers. It does not involve the HSM.
     Pulse,
@@ -140,19 +140,19 @@ pub enum Ask<'a> {
 /// [`Seal`], borrowed.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub struct Under<'a> {
+pub struct WireSeal<'a> {
     kek: [u8; 16],
     aad: Bytes<'a>,
 }
 
-impl<'a> From<&'a Seal> for Under<'a> {
-    fn from(seal: &'a Seal) -> Self {
+impl<'a> From<&'a SealParams> for WireSeal<'a> {
+    fn from(seal: &'a SealParams) -> Self {
         Self { kek: seal.kek.0, aad: Bytes(&seal.aad) }
     }
 }
 
-impl From<Under<'_>> for Seal {
-    fn from(under: Under<'_>) -> Self {
+impl From<WireSeal<'_>> for SealParams {
+    fn from(under: WireSeal<'_>) -> Self {
         Self { kek: tally_domain::ports::hsm::KekId(under.kek), aad: under.aad.0.to_vec() }
     }
 }

@@ -1,9 +1,9 @@
 //! The messages for backups.
 
 use super::vault::WireKey;
-use super::{Answer, Carried, Malformed};
+use super::{Response, WireResult, Malformed};
 use serde::{Deserialize, Serialize};
-use tally_domain::ports::hsm::{HomeKey, Installed, KekId, KeyCheckValue, ObjectId, Recoverable};
+use tally_domain::ports::hsm::{HomeKey, InstalledKey, KekId, KeyCheckValue, ObjectId, RecoverableKey};
 use tally_domain::{HsmScheme, PublicKey};
 
 /// [`HomeKey`].
@@ -54,38 +54,38 @@ impl TryFrom<WireHomeKey> for HomeKey {
     }
 }
 
-impl From<&Installed> for WireInstalled {
-    fn from(key: &Installed) -> Self {
+impl From<&InstalledKey> for WireInstalled {
+    fn from(key: &InstalledKey) -> Self {
         Self { check_value: key.check_value.map(|value| value.0), transfer: key.transfer.clone() }
     }
 }
 
-impl From<WireInstalled> for Installed {
+impl From<WireInstalled> for InstalledKey {
     fn from(key: WireInstalled) -> Self {
         Self { check_value: key.check_value.map(KeyCheckValue), transfer: key.transfer }
     }
 }
 
-impl Carried for Installed {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Installed(self.into())
+impl WireResult for InstalledKey {
+    fn pack(&self) -> Response<'_> {
+        Response::Installed(self.into())
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        if let Answer::Installed(key) = answer { Some(key.into()) } else { None }
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        if let Response::Installed(key) = response { Some(key.into()) } else { None }
     }
 }
 
-impl Carried for Recoverable {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Recoverable(WireRecoverable {
+impl WireResult for RecoverableKey {
+    fn pack(&self) -> Response<'_> {
+        Response::Recoverable(WireRecoverable {
             installed: (&self.installed).into(),
             public_key: self.public_key.as_ref().map(PublicKey::to_spki),
             carrier: self.carrier.clone(),
             wrapped: self.wrapped.clone(),
         })
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Recoverable(WireRecoverable { installed, public_key, carrier, wrapped }) = answer else {
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Recoverable(WireRecoverable { installed, public_key, carrier, wrapped }) = response else {
             return None;
         };
         let public_key = public_key.as_deref().map(PublicKey::from_spki).transpose().ok()?;

@@ -29,15 +29,15 @@ impl From<&HsmError> for WireError {
     fn from(error: &HsmError) -> Self {
         match error.clone() {
             HsmError::Integrity => Self::Integrity,
-            HsmError::KeyNotFound { what } => Self::KeyNotFound { what },
-            HsmError::KeyExists { what } => Self::KeyExists { what },
-            HsmError::Configuration { what } => Self::Configuration { what },
+            HsmError::KeyNotFound { detail: what } => Self::KeyNotFound { what },
+            HsmError::KeyExists { detail: what } => Self::KeyExists { what },
+            HsmError::Configuration { detail: what } => Self::Configuration { what },
             HsmError::PinRefused => Self::PinRefused,
             HsmError::Device { operation, code } => Self::Device { operation: operation.into(), code },
             HsmError::Deadline { operation, started } => Self::Deadline { operation: operation.into(), started },
-            HsmError::Down { why } => Self::Down { why },
+            HsmError::Down { detail: why } => Self::Down { why },
             HsmError::Busy => Self::Busy,
-            HsmError::NotOffered { what } => Self::NotOffered { what },
+            HsmError::Unsupported { detail: what } => Self::NotOffered { what },
         }
     }
 }
@@ -46,29 +46,29 @@ impl From<WireError> for HsmError {
     fn from(error: WireError) -> Self {
         match error {
             WireError::Integrity => Self::Integrity,
-            WireError::KeyNotFound { what } => Self::KeyNotFound { what },
-            WireError::KeyExists { what } => Self::KeyExists { what },
-            WireError::Configuration { what } => Self::Configuration { what },
+            WireError::KeyNotFound { what } => Self::KeyNotFound { detail: what },
+            WireError::KeyExists { what } => Self::KeyExists { detail: what },
+            WireError::Configuration { what } => Self::Configuration { detail: what },
             WireError::PinRefused => Self::PinRefused,
-            WireError::Device { operation, code } => Self::Device { operation: name(&operation), code },
-            WireError::Deadline { operation, started } => Self::Deadline { operation: name(&operation), started },
-            WireError::Down { why } => Self::Down { why },
+            WireError::Device { operation, code } => Self::Device { operation: intern_name(&operation), code },
+            WireError::Deadline { operation, started } => Self::Deadline { operation: intern_name(&operation), started },
+            WireError::Down { why } => Self::Down { detail: why },
             WireError::Busy => Self::Busy,
-            WireError::NotOffered { what } => Self::NotOffered { what },
+            WireError::NotOffered { what } => Self::Unsupported { detail: what },
         }
     }
 }
 
 /// Interns a name for the lifetime of the process, because [`HsmError`] holds only `'static` names.
-pub fn name(given: &str) -> &'static str {
+pub fn intern_name(text: &str) -> &'static str {
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(known) = names.get(given) {
-        return known;
+    if let Some(existing) = names.get(text) {
+        return existing;
     }
     if names.len() >= NAMES_MAX {
         return "an operation";
     }
-    let kept: &'static str = Box::leak(given.to_owned().into_boxed_str());
-    names.insert(kept);
-    kept
+    let interned: &'static str = Box::leak(text.to_owned().into_boxed_str());
+    names.insert(interned);
+    interned
 }

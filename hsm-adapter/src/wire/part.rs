@@ -1,8 +1,8 @@
 //! The messages that pair or compare two HSMs. Keys are wrapped, so nothing here is secret.
 
-use super::{Answer, Bytes, Carried};
+use super::{Response, Bytes, WireResult};
 use crate::iv::IV_BYTES;
-use crate::pairing::Met;
+use crate::pairing::PartnerInfo;
 use crate::worker_session::Proof;
 use serde::{Deserialize, Serialize};
 use tally_domain::dsse::VerifyingKey;
@@ -10,7 +10,7 @@ use tally_domain::dsse::VerifyingKey;
 /// A request to one of the two HSMs, for a method of [`crate::pairing::Partner`].
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub enum Part<'a> {
+pub enum PairingRequest<'a> {
     Transport,
     Bear { one: Bytes<'a>, other: Bytes<'a> },
     Take { wrapped: Bytes<'a> },
@@ -30,7 +30,7 @@ pub struct WireProof<'a> {
 
 /// [`Met`].
 #[derive(Serialize, Deserialize)]
-pub struct WireMet {
+pub struct WirePartnerInfo {
     label: String,
     serial: String,
     manufacturer: String,
@@ -50,28 +50,28 @@ impl From<WireProof<'_>> for Proof {
     }
 }
 
-impl Carried for Proof {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Proof(self.into())
+impl WireResult for Proof {
+    fn pack(&self) -> Response<'_> {
+        Response::Proof(self.into())
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        if let Answer::Proof(proof) = answer { Some(proof.into()) } else { None }
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        if let Response::Proof(proof) = response { Some(proof.into()) } else { None }
     }
 }
 
-impl Carried for [Vec<u8>; 2] {
-    fn pack(&self) -> Answer<'_> {
+impl WireResult for [Vec<u8>; 2] {
+    fn pack(&self) -> Response<'_> {
         let [one, other] = self;
-        Answer::Two(Bytes(one), Bytes(other))
+        Response::Two(Bytes(one), Bytes(other))
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        if let Answer::Two(one, other) = answer { Some([one, other].map(|bytes| bytes.0.to_vec())) } else { None }
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        if let Response::Two(one, other) = response { Some([one, other].map(|bytes| bytes.0.to_vec())) } else { None }
     }
 }
 
-impl Carried for Met {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Met(Box::new(WireMet {
+impl WireResult for PartnerInfo {
+    fn pack(&self) -> Response<'_> {
+        Response::Met(Box::new(WirePartnerInfo {
             label: self.label.clone(),
             serial: self.serial.clone(),
             manufacturer: self.manufacturer.clone(),
@@ -79,9 +79,9 @@ impl Carried for Met {
             is_paired: self.is_paired,
         }))
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Met(met) = answer else { return None };
-        let WireMet { label, serial, manufacturer, identity, is_paired } = *met;
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Met(info) = response else { return None };
+        let WirePartnerInfo { label, serial, manufacturer, identity, is_paired } = *info;
         Some(Self { label, serial, manufacturer, identity: VerifyingKey::parse(&identity).ok()?, is_paired })
     }
 }

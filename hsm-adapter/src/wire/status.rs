@@ -1,6 +1,6 @@
 //! [`HsmStatus`] on the wire.
 
-use super::fault::{WireError, name};
+use super::fault::{WireError, intern_name};
 use serde::{Deserialize, Serialize};
 use tally_domain::ports::hsm::{BreakerState, HsmStatus, Isolation, Latency, PinState};
 
@@ -78,7 +78,7 @@ impl From<&HsmStatus> for WireStatus {
                 PinState::Locked => WirePin::Locked,
             },
             fault: s.fault.as_ref().map(WireError::from),
-            proven_ms_ago: s.proven_ms_ago,
+            proven_ms_ago: s.last_signed_ms_ago,
             latencies: s.latencies.into_iter().map(WireLatency::from).collect(),
         }
     }
@@ -115,7 +115,7 @@ impl From<WireStatus> for HsmStatus {
                 WirePin::Locked => PinState::Locked,
             },
             fault: s.fault.map(Into::into),
-            proven_ms_ago: s.proven_ms_ago,
+            last_signed_ms_ago: s.proven_ms_ago,
             latencies: s.latencies.into_iter().map(Latency::from).collect(),
             standby: None,
         }
@@ -130,6 +130,6 @@ impl From<Latency> for WireLatency {
 
 impl From<WireLatency> for Latency {
     fn from(l: WireLatency) -> Self {
-        Self { operation: name(&l.operation), count: l.count, p50_us: l.p50_us, p99_us: l.p99_us }
+        Self { operation: intern_name(&l.operation), count: l.count, p50_us: l.p50_us, p99_us: l.p99_us }
     }
 }

@@ -2,17 +2,17 @@ use super::*;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{BreakerState, HsmError, HsmStatus, Isolation, Latency, PinState};
 
-fn answer_of<T: Carried>(result: &T) -> Vec<u8> {
+fn encode_response<T: WireResult>(result: &T) -> Vec<u8> {
     postcard::to_stdvec(&result.pack()).unwrap()
 }
 
 #[test]
 fn frames_round_trip_and_stream_ends_at_a_frame_boundary() {
-    let frames = [frame(7, &Ask::Status).unwrap(), frame(u64::MAX, &Answer::Bytes(Bytes(&[5; 300]))).unwrap()];
+    let frames = [frame(7, &Request::Status).unwrap(), frame(u64::MAX, &Response::Bytes(Bytes(&[5; 300]))).unwrap()];
     let all = frames.iter().flat_map(|f| f.iter().copied()).collect::<Vec<_>>();
     let mut from = all.as_slice();
     let (id, first) = read(&mut from).unwrap().unwrap();
-    assert!(id == 7 && matches!(body(&first), Ok(Ask::Status)));
+    assert!(id == 7 && matches!(body(&first), Ok(Request::Status)));
     let (id, second) = read(&mut from).unwrap().unwrap();
     assert!(id == u64::MAX && outcome::<Vec<u8>>(&second).unwrap() == Ok(vec![5; 300]));
     assert!(read(&mut from).unwrap().is_none());
@@ -31,13 +31,13 @@ fn a_frame_that_is_too_long_or_too_short_is_not_read_and_not_written() {
         assert_eq!(read(&mut bytes.as_slice()).unwrap_err().kind(), ErrorKind::InvalidData, "{length}");
     }
     let most = vec![0; FRAME_MAX_BYTES];
-    assert!(frame(1, &Answer::Bytes(Bytes(&most))).is_none());
-    assert!(frame(1, &Answer::Bytes(Bytes(&most[..FRAME_MAX_BYTES - 100]))).is_some());
+    assert!(frame(1, &Response::Bytes(Bytes(&most))).is_none());
+    assert!(frame(1, &Response::Bytes(Bytes(&most[..FRAME_MAX_BYTES - 100]))).is_some());
 }
 
 #[test]
 fn truncated_body_wrong_type_and_trailing_bytes_are_rejected() {
-    let whole = answer_of(&SecretBytes::new(b"secret".to_vec()));
+    let whole = encode_response(&SecretBytes::new(b"secret".to_vec()));
     assert_eq!(outcome::<SecretBytes>(&whole).unwrap().unwrap().expose(), b"secret");
     for cut in 0..whole.len() {
         assert_eq!(outcome::<Vec<u8>>(&whole[..cut]), Err(Malformed));
@@ -45,7 +45,7 @@ fn truncated_body_wrong_type_and_trailing_bytes_are_rejected() {
     assert_eq!(outcome::<Vec<u8>>(&[whole.as_slice(), &[0]].concat()), Err(Malformed));
     // A response of the wrong type for the request.
     assert_eq!(outcome::<()>(&whole), Err(Malformed));
-    assert_eq!(outcome::<Vec<u8>>(&answer_of(&())), Err(Malformed));
+    assert_eq!(outcome::<Vec<u8>>(&encode_response(&())), Err(Malformed));
     assert!(outcome::<()>(&[0xff; 16]).is_err());
 }
 
@@ -53,19 +53,19 @@ fn truncated_body_wrong_type_and_trailing_bytes_are_rejected() {
 fn errors_and_status_round_trip() {
     let errors = [
         HsmError::Integrity,
-        HsmError::KeyNotFound { what: "a".into() },
-        HsmError::KeyExists { what: "b".into() },
-        HsmError::Configuration { what: "c".into() },
+        HsmError::KeyNotFound { detail: "a".into() },
+        HsmError::KeyExists { detail: "b".into() },
+        HsmError::Configuration { detail: "c".into() },
         HsmError::PinRefused,
         HsmError::Device { operation: "C_Sign", code: "CKR_DEVICE_ERROR".into() },
         HsmError::Deadline { operation: "signing", started: true },
         HsmError::Deadline { operation: "signing", started: false },
-        HsmError::Down { why: "d".into() },
+        HsmError::Down { detail: "d".into() },
         HsmError::Busy,
-        HsmError::NotOffered { what: "e".into() },
+        HsmError::Unsupported { detail: "e".into() },
     ];
     for error in errors {
-        let bytes = postcard::to_stdvec(&Answer::Failed(WireError::from(&error))).unwrap();
+        let bytes = postcard::to_stdvec(&Response::Failed(WireError::from(&error))).unwrap();
         assert_eq!(outcome::<()>(&bytes).unwrap(), Err(error));
     }
     for (breaker, pin) in [
@@ -93,11 +93,11 @@ fn errors_and_status_round_trip() {
             breaker,
             pin,
             fault: Some(HsmError::Busy),
-            proven_ms_ago: Some(3),
+            last_signed_ms_ago: Some(3),
             latencies: vec![Latency { operation: "signing", count: 8, p50_us: 10, p99_us: 90 }],
             standby: None,
         };
-        assert_eq!(outcome::<HsmStatus>(&answer_of(&status)).unwrap().unwrap(), status);
+        assert_eq!(outcome::<HsmStatus>(&encode_response(&status)).unwrap().unwrap(), status);
     }
 }
 
@@ -109,7 +109,7 @@ fn malformed_input_is_rejected_without_a_panic() {
             for rest in [&[][..], &[0xff; 9], &[0; 40]] {
                 let bytes = [&[first, second], rest].concat();
                 drop(outcome::<HsmStatus>(&bytes));
-                drop(body::<Ask<'_>>(&bytes));
+                drop(body::<Request<'_>>(&bytes));
                 drop(body::<Hello>(&bytes));
             }
         }

@@ -1,15 +1,15 @@
 //! The messages for token domains.
 
-use super::{Answer, Bytes, Carried};
+use super::{Response, Bytes, WireResult};
 use serde::{Deserialize, Serialize};
 use tally_domain::SecretBytes;
-use tally_domain::ports::hsm::{IndexKeyId, KekId, RowSeal, StrictKey, VaultKey};
+use tally_domain::ports::hsm::{IndexKeyId, KekId, RowCiphertext, StrictKey, VaultKey};
 use tally_domain::token::Fingerprint;
 
 /// A request for a token domain.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub enum VaultAsk<'a> {
+pub enum VaultRequest<'a> {
     Create(WireKey),
     Replicate { key: WireKey, transfer: Bytes<'a> },
     Destroy(WireKey),
@@ -17,7 +17,7 @@ pub enum VaultAsk<'a> {
     CreateStrictKey { kek: [u8; 16] },
     RewrapStrictKey { key: WireStrict<'a>, to: [u8; 16] },
     SealRows { key: WireStrict<'a>, rows: Vec<(Bytes<'a>, Bytes<'a>)> },
-    OpenRows { key: WireStrict<'a>, rows: Vec<(Bytes<'a>, Made<'a>)> },
+    OpenRows { key: WireStrict<'a>, rows: Vec<(Bytes<'a>, WireRowSeal<'a>)> },
     ForgetStrictKeys,
 }
 
@@ -36,10 +36,10 @@ pub struct WireStrict<'a> {
     wrapped: Bytes<'a>,
 }
 
-/// [`RowSeal`], borrowed.
+/// [`RowCiphertext`], borrowed.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'a"))]
-pub struct Made<'a> {
+pub struct WireRowSeal<'a> {
     pub iv: [u8; 12],
     pub ciphertext: Bytes<'a>,
 }
@@ -74,55 +74,55 @@ impl From<WireStrict<'_>> for StrictKey {
     }
 }
 
-impl<'a> From<&'a RowSeal> for Made<'a> {
-    fn from(seal: &'a RowSeal) -> Self {
+impl<'a> From<&'a RowCiphertext> for WireRowSeal<'a> {
+    fn from(seal: &'a RowCiphertext) -> Self {
         Self { iv: seal.iv, ciphertext: Bytes(&seal.ciphertext) }
     }
 }
 
-impl From<Made<'_>> for RowSeal {
-    fn from(made: Made<'_>) -> Self {
-        Self { iv: made.iv, ciphertext: made.ciphertext.0.to_vec() }
+impl From<WireRowSeal<'_>> for RowCiphertext {
+    fn from(seal: WireRowSeal<'_>) -> Self {
+        Self { iv: seal.iv, ciphertext: seal.ciphertext.0.to_vec() }
     }
 }
 
 /// A key wrapped under the transfer key, where there is one.
-impl Carried for Option<Vec<u8>> {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Transfer(self.as_deref().map(Bytes))
+impl WireResult for Option<Vec<u8>> {
+    fn pack(&self) -> Response<'_> {
+        Response::Transfer(self.as_deref().map(Bytes))
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Transfer(transfer) = answer else { return None };
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Transfer(transfer) = response else { return None };
         Some(transfer.map(|transfer| transfer.0.to_vec()))
     }
 }
 
-impl Carried for Vec<Fingerprint> {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Fingerprints(self.iter().map(|fingerprint| fingerprint.0).collect())
+impl WireResult for Vec<Fingerprint> {
+    fn pack(&self) -> Response<'_> {
+        Response::Fingerprints(self.iter().map(|fingerprint| fingerprint.0).collect())
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Fingerprints(all) = answer else { return None };
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Fingerprints(all) = response else { return None };
         Some(all.into_iter().map(Fingerprint).collect())
     }
 }
 
-impl Carried for Vec<RowSeal> {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Sealed(self.iter().map(Made::from).collect())
+impl WireResult for Vec<RowCiphertext> {
+    fn pack(&self) -> Response<'_> {
+        Response::Sealed(self.iter().map(WireRowSeal::from).collect())
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Sealed(rows) = answer else { return None };
-        Some(rows.into_iter().map(RowSeal::from).collect())
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Sealed(rows) = response else { return None };
+        Some(rows.into_iter().map(RowCiphertext::from).collect())
     }
 }
 
-impl Carried for Vec<Option<SecretBytes>> {
-    fn pack(&self) -> Answer<'_> {
-        Answer::Opened(self.iter().map(|row| row.as_ref().map(|row| Bytes(row.expose()))).collect())
+impl WireResult for Vec<Option<SecretBytes>> {
+    fn pack(&self) -> Response<'_> {
+        Response::Opened(self.iter().map(|row| row.as_ref().map(|row| Bytes(row.expose()))).collect())
     }
-    fn unpack(answer: Answer<'_>) -> Option<Self> {
-        let Answer::Opened(rows) = answer else { return None };
+    fn unpack(response: Response<'_>) -> Option<Self> {
+        let Response::Opened(rows) = response else { return None };
         Some(rows.into_iter().map(|row| row.map(|row| SecretBytes::new(row.0.to_vec()))).collect())
     }
 }

@@ -4,16 +4,16 @@
 
 use super::WorkerSession;
 use super::transfer::{RSA_EXPONENT, oaep};
-use crate::config::{Role, configuration};
+use crate::config::{Role, config_error};
 use crate::doctor::unlisted::without_parameters;
 use crate::fault::{Class, Fault};
-use crate::keys::{Key, SECRET_KEY_BYTES, keep};
+use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
 use crate::{resident, seal};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
-use tally_domain::ports::hsm::{HomeKey, HsmError, Installed, KeyCheckValue, ObjectId, Recoverable};
+use tally_domain::ports::hsm::{HomeKey, HsmError, InstalledKey, KeyCheckValue, ObjectId, RecoverableKey};
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// Size of the RSA key used to import a carrier key, because HSMs in FIPS mode do not import plaintext keys. The
@@ -22,96 +22,96 @@ const IMPORT_RSA_BITS: u64 = 2048;
 
 /// `CKA_ID` of a temporary key pair that exists only until it is wrapped. If it had the stored key's ID, a search would
 /// find two keys.
-const PASSING_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
+const TEMPORARY_ID: ObjectId = ObjectId(*b"tally-to-be-kept");
 
 /// Temporary session objects, destroyed when the operation ends.
-type Passing = Vec<ObjectHandle>;
+type Temporaries = Vec<ObjectHandle>;
 
 impl WorkerSession {
-    /// Creates a key and its backup. `kept` preserves the backup across retries, because an attempt may store the key
+    /// Creates a key and its backup. `saved_backup` preserves the backup across retries, because an attempt may store the key
     /// and lose the reply.
-    pub fn make_recoverable(
+    pub fn create_recoverable(
         &self,
         home_key: HomeKey,
         modulus: &[u8],
-        kept: &RefCell<Option<Recoverable>>,
-    ) -> Result<Recoverable, Fault> {
+        saved_backup: &RefCell<Option<RecoverableKey>>,
+    ) -> Result<RecoverableKey, Fault> {
         let key = Key::from(home_key);
-        let mut made = self.with_passing(key, |passing| {
+        let mut created = self.with_temporaries(key, |temporaries| {
             if self.find(key)?.is_some() {
-                return kept.borrow().clone().ok_or_else(|| HsmError::KeyExists { what: key.name() }.into());
+                return saved_backup.borrow().clone().ok_or_else(|| HsmError::KeyExists { detail: key.name() }.into());
             }
-            let carrier = self.generate_passing(passing, true)?;
-            let (wrapped, public_key) = self.generate_wrapped(passing, key, carrier)?;
+            let carrier = self.generate_temporary(temporaries, true)?;
+            let (wrapped, public_key) = self.generate_wrapped(temporaries, key, carrier)?;
             let installed =
-                Installed { check_value: None, transfer: self.for_standby(passing, key, carrier, &wrapped)? };
-            let made = Recoverable { installed, public_key, carrier: self.wrapped_for(modulus, carrier)?, wrapped };
-            if made.carrier.len() != modulus.len() {
-                return Err(Fault::broken("C_WrapKey", "an unexpected output length"));
+                InstalledKey { check_value: None, transfer: self.wrap_for_standby(temporaries, key, carrier, &wrapped)? };
+            let created = RecoverableKey { installed, public_key, carrier: self.wrap_for_rsa_key(modulus, carrier)?, wrapped };
+            if created.carrier.len() != modulus.len() {
+                return Err(Fault::bad_result("C_WrapKey", "an unexpected output length"));
             }
-            kept.replace(Some(made.clone()));
-            self.install(key, carrier, &made.wrapped).map(|()| made)
+            saved_backup.replace(Some(created.clone()));
+            self.install(key, carrier, &created.wrapped).map(|()| created)
         })?;
-        made.installed.check_value = self.proven(key)?;
-        if let (Key::Signing(id, _), Some(public)) = (key, &made.public_key) {
-            self.must_sign_for(id, public)?;
+        created.installed.check_value = self.test_stored_key(key)?;
+        if let (Key::Signing(id, _), Some(public)) = (key, &created.public_key) {
+            self.check_key_pair(id, public)?;
         }
-        Ok(made)
+        Ok(created)
     }
 
     /// Restores a key from its backup, unless the HSM already has it.
-    pub fn restore(&self, home_key: HomeKey, carrier: &SecretBytes, wrapped: &[u8]) -> Result<Installed, Fault> {
+    pub fn restore(&self, home_key: HomeKey, carrier: &SecretBytes, wrapped: &[u8]) -> Result<InstalledKey, Fault> {
         let key = Key::from(home_key);
-        let transfer = self.with_passing(key, |passing| {
-            let carrier = self.import_carrier(passing, carrier)?;
+        let transfer = self.with_temporaries(key, |temporaries| {
+            let carrier = self.import_carrier(temporaries, carrier)?;
             if self.find(key)?.is_none() {
                 self.install(key, carrier, wrapped)?;
             }
-            self.for_standby(passing, key, carrier, wrapped)
+            self.wrap_for_standby(temporaries, key, carrier, wrapped)
         })?;
-        Ok(Installed { check_value: self.proven(key)?, transfer })
+        Ok(InstalledKey { check_value: self.test_stored_key(key)?, transfer })
     }
 
     /// Runs `work` under the exclusive object lock, and destroys its temporary objects whatever the outcome.
-    fn with_passing<T>(&self, key: Key, work: impl FnOnce(&mut Passing) -> Result<T, Fault>) -> Result<T, Fault> {
+    fn with_temporaries<T>(&self, key: Key, work: impl FnOnce(&mut Temporaries) -> Result<T, Fault>) -> Result<T, Fault> {
         if self.role() == Role::Standby || !self.rules().recoverable {
-            return Err(configuration(
+            return Err(config_error(
                 "HSM key backups are available only on the primary HSM of a node with `[recovery]` configured".into(),
             )
             .into());
         }
         if let Key::Signing(_, scheme) = key {
-            self.must_offer(scheme)?;
+            self.require_scheme(scheme)?;
         }
-        let _changing = self.changing()?;
-        self.must_be_ours(key)?;
-        let (session, mut passing) = (self.session()?, Passing::new());
-        let outcome = work(&mut passing);
+        let _changing = self.lock_exclusive()?;
+        self.require_identity_key(key)?;
+        let (session, mut temporaries) = (self.session()?, Temporaries::new());
+        let outcome = work(&mut temporaries);
         // An extractable key must not be left behind. Reporting the session as lost closes it, which also destroys its
         // objects.
-        let left = |_| Fault::session("C_DestroyObject", "a key that is left in the session");
-        passing.into_iter().try_for_each(|object| session.destroy_object(object)).map_err(left)?;
+        let cleanup_fault = |_| Fault::session("C_DestroyObject", "a key that is left in the session");
+        temporaries.into_iter().try_for_each(|object| session.destroy_object(object)).map_err(cleanup_fault)?;
         outcome
     }
 
-    fn generate_passing(&self, passing: &mut Passing, carries: bool) -> Result<ObjectHandle, Fault> {
-        let mut template = passing_secret(carries);
+    fn generate_temporary(&self, temporaries: &mut Temporaries, is_carrier: bool) -> Result<ObjectHandle, Fault> {
+        let mut template = temporary_key_template(is_carrier);
         template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
-        Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template).inspect(|key| passing.push(*key))?)
+        Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template).inspect(|key| temporaries.push(*key))?)
     }
 
     /// Generates a session key. Returns it wrapped under the carrier, with its public key if it has one.
     fn generate_wrapped(
         &self,
-        passing: &mut Passing,
+        temporaries: &mut Temporaries,
         key: Key,
         carrier: ObjectHandle,
     ) -> Result<(Vec<u8>, Option<PublicKey>), Fault> {
         let (session, wrapping) = (self.session()?, self.wrapping(key)?);
         let Key::Signing(_, scheme) = key else {
-            return Ok((session.wrap_key(&wrapping, carrier, self.generate_passing(passing, false)?)?, None));
+            return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
-        let (mechanism, mut public, mut private) = resident::templates(PASSING_ID, scheme, self.templates());
+        let (mechanism, mut public, mut private) = resident::templates(TEMPORARY_ID, scheme, self.templates());
         for attribute in public.iter_mut().chain(&mut private) {
             match attribute {
                 Attribute::Token(stored) => *stored = false,
@@ -120,13 +120,13 @@ impl WorkerSession {
             }
         }
         let refused = |error| match Fault::from(error) {
-            Fault { class: Class::Refused, .. } => cannot_leave(scheme),
+            Fault { class: Class::Refused, .. } => not_exportable(scheme),
             fault => fault,
         };
         let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(refused)?;
-        passing.extend([private, public]);
+        temporaries.extend([private, public]);
         let wrapped = session.wrap_key(&wrapping, carrier, private).map_err(refused)?;
-        Ok((wrapped, Some(resident::public_half(session, PASSING_ID, scheme)?)))
+        Ok((wrapped, Some(resident::read_public_key(session, TEMPORARY_ID, scheme)?)))
     }
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM
@@ -134,22 +134,22 @@ impl WorkerSession {
     fn wrapping(&self, key: Key) -> Result<Mechanism<'static>, Fault> {
         let padded = self.profile().kwp_mechanism.map(|number| Mechanism::VendorDefined(without_parameters(number)));
         if let Key::Signing(_, scheme) = key {
-            return padded.ok_or_else(|| cannot_leave(scheme));
+            return padded.ok_or_else(|| not_exportable(scheme));
         }
         let lacks_kw = self.profile().unwrap_value_len == UnwrapValueLen::Unavailable;
         Ok(padded.filter(|_| lacks_kw).unwrap_or(Mechanism::AesKeyWrap))
     }
 
     fn install(&self, key: Key, carrier: ObjectHandle, wrapped: &[u8]) -> Result<(), Fault> {
-        self.in_time()?;
+        self.check_deadline()?;
         let stored = self.unwrap_as(key, &self.wrapping(key)?, carrier, wrapped)?;
-        keep(self.session()?, key, stored, self.rules())
+        verify_or_destroy(self.session()?, key, stored, self.rules())
     }
 
     /// Returns the key wrapped under the transfer key, if a standby HSM needs a copy.
-    fn for_standby(
+    fn wrap_for_standby(
         &self,
-        passing: &mut Passing,
+        temporaries: &mut Temporaries,
         key: Key,
         carrier: ObjectHandle,
         wrapped: &[u8],
@@ -157,13 +157,13 @@ impl WorkerSession {
         if self.role() == Role::Only || matches!(key, Key::Signing(..)) {
             return Ok(None);
         }
-        let template: Vec<_> = passing_secret(false).into_iter().chain(self.length()).collect();
+        let template: Vec<_> = temporary_key_template(false).into_iter().chain(self.value_len_attribute()).collect();
         let unwrapped = self.session()?.unwrap_key(&Mechanism::AesKeyWrap, carrier, wrapped, &template)?;
-        passing.push(unwrapped);
-        self.wrapped_under_transfer(unwrapped).map(Some)
+        temporaries.push(unwrapped);
+        self.wrap_under_transfer_key(unwrapped).map(Some)
     }
 
-    fn import_carrier(&self, passing: &mut Passing, carrier: &SecretBytes) -> Result<ObjectHandle, Fault> {
+    fn import_carrier(&self, temporaries: &mut Temporaries, carrier: &SecretBytes) -> Result<ObjectHandle, Fault> {
         if carrier.len() as u64 != SECRET_KEY_BYTES {
             return Err(HsmError::Integrity.into());
         }
@@ -177,16 +177,16 @@ impl WorkerSession {
         ];
         let (session, oaep) = (self.session()?, Mechanism::RsaPkcsOaep(oaep()));
         let (public, private) =
-            session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &self.unwrapping_half())?;
-        passing.extend([private, public]);
+            session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &self.unwrapping_key_template())?;
+        temporaries.extend([private, public]);
         let encrypted = session.encrypt(&oaep, public, carrier.expose())?;
-        let template: Vec<_> = passing_secret(true).into_iter().chain(self.length()).collect();
-        Ok(session.unwrap_key(&oaep, private, &encrypted, &template).inspect(|key| passing.push(*key))?)
+        let template: Vec<_> = temporary_key_template(true).into_iter().chain(self.value_len_attribute()).collect();
+        Ok(session.unwrap_key(&oaep, private, &encrypted, &template).inspect(|key| temporaries.push(*key))?)
     }
 
     /// Tests a stored key. Returns its check value if it is a KEK.
-    fn proven(&self, key: Key) -> Result<Option<KeyCheckValue>, Fault> {
-        self.prove(key)?;
+    fn test_stored_key(&self, key: Key) -> Result<Option<KeyCheckValue>, Fault> {
+        self.test_key(key)?;
         matches!(key, Key::Kek(_)).then(|| seal::check_value(self, key)).transpose()
     }
 }
@@ -201,8 +201,8 @@ impl From<HomeKey> for Key {
     }
 }
 
-/// Template for an extractable AES session key. If `carries` is set, it can wrap and unwrap other keys.
-fn passing_secret(carries: bool) -> Vec<Attribute> {
+/// Template for an extractable AES session key. If `is_carrier` is set, it can wrap and unwrap other keys.
+fn temporary_key_template(is_carrier: bool) -> Vec<Attribute> {
     vec![
         Attribute::Class(ObjectClass::SECRET_KEY),
         Attribute::KeyType(KeyType::AES),
@@ -210,8 +210,8 @@ fn passing_secret(carries: bool) -> Vec<Attribute> {
         Attribute::Private(true),
         Attribute::Sensitive(true),
         Attribute::Extractable(true),
-        Attribute::Wrap(carries),
-        Attribute::Unwrap(carries),
+        Attribute::Wrap(is_carrier),
+        Attribute::Unwrap(is_carrier),
         Attribute::Encrypt(false),
         Attribute::Decrypt(false),
         Attribute::Sign(false),
@@ -220,6 +220,6 @@ fn passing_secret(carries: bool) -> Vec<Attribute> {
     ]
 }
 
-fn cannot_leave(scheme: HsmScheme) -> Fault {
-    HsmError::NotOffered { what: format!("a backup of {scheme} keys") }.into()
+fn not_exportable(scheme: HsmScheme) -> Fault {
+    HsmError::Unsupported { detail: format!("a backup of {scheme} keys") }.into()
 }

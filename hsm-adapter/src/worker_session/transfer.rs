@@ -2,10 +2,10 @@
 //! process in plaintext. Each is generated in an HSM and exported wrapped (AES-KW, RFC 3394).
 
 use super::WorkerSession;
-use crate::config::{Role, configuration};
+use crate::config::{Role, config_error};
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
-use crate::keys::{Key, SECRET_KEY_BYTES, keep};
+use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::{GcmIv, UnwrapValueLen};
 use crate::seal;
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource};
@@ -26,7 +26,7 @@ pub(super) const RSA_EXPONENT: [u8; 3] = [1, 0, 1];
 const PROOF: &[u8] = b"tally/v1/transfer-proof";
 
 /// A temporary RSA key, under which one HSM receives the transfer key.
-pub struct Transport {
+pub struct TransportKey {
     private: ObjectHandle,
     /// The modulus of the public key.
     pub modulus: Vec<u8>,
@@ -45,12 +45,12 @@ pub struct Proof {
 
 impl WorkerSession {
     /// Rejects a primary or standby that has no transfer key. The caller must hold the exclusive object lock.
-    pub fn must_be_paired(&self) -> Result<(), Fault> {
+    pub fn require_paired(&self) -> Result<(), Fault> {
         if self.role() == Role::Only || self.find(Key::Transfer)?.is_some() {
             return Ok(());
         }
         let label = &self.token().label;
-        Err(configuration(format!(
+        Err(config_error(format!(
             "the HSM `{label}` has no transfer key: pair the node's two HSMs first, with `tallyd --init`"
         ))
         .into())
@@ -58,13 +58,13 @@ impl WorkerSession {
 
     /// Whether the HSM has the transfer key.
     pub fn is_paired(&self) -> Result<bool, Fault> {
-        let _changing = self.changing()?;
+        let _changing = self.lock_exclusive()?;
         Ok(self.find(Key::Transfer)?.is_some())
     }
 
     /// Generates an RSA key pair that does not outlive this session.
-    pub fn transport(&self) -> Result<Transport, Fault> {
-        let _changing = self.changing()?;
+    pub fn generate_transport_key(&self) -> Result<TransportKey, Fault> {
+        let _changing = self.lock_exclusive()?;
         let session = self.session()?;
         let public = [
             Attribute::Token(false),
@@ -74,19 +74,19 @@ impl WorkerSession {
             Attribute::ModulusBits(RSA_BITS.into()),
             Attribute::PublicExponent(RSA_EXPONENT.to_vec()),
         ];
-        let private = self.unwrapping_half();
+        let private = self.unwrapping_key_template();
         let (public, private) = session.generate_key_pair(&Mechanism::RsaPkcsKeyPairGen, &public, &private)?;
-        let told = session.get_attributes(public, &[AttributeType::Modulus])?;
+        let attributes = session.get_attributes(public, &[AttributeType::Modulus])?;
         session.destroy_object(public)?;
-        match told.as_slice() {
-            [Attribute::Modulus(modulus)] => Ok(Transport { private, modulus: modulus.clone() }),
-            _ => Err(Fault::broken("C_GetAttributeValue", "an RSA key without a modulus")),
+        match attributes.as_slice() {
+            [Attribute::Modulus(modulus)] => Ok(TransportKey { private, modulus: modulus.clone() }),
+            _ => Err(Fault::bad_result("C_GetAttributeValue", "an RSA key without a modulus")),
         }
     }
 
     /// Template for an RSA private key that can only unwrap and does not outlive this session.
-    pub(super) fn unwrapping_half(&self) -> Vec<Attribute> {
-        self.templates().fit([
+    pub(super) fn unwrapping_key_template(&self) -> Vec<Attribute> {
+        self.templates().adapt([
             Attribute::Token(false),
             Attribute::Private(true),
             Attribute::Sensitive(true),
@@ -100,21 +100,21 @@ impl WorkerSession {
 
     /// Generates the transfer key, wraps it once for each RSA key, and destroys the original.
     pub fn generate_transfer_key(&self, moduli: [&[u8]; 2]) -> Result<[Vec<u8>; 2], Fault> {
-        let _changing = self.changing()?;
-        let born = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
-        let [one, other] = moduli.map(|modulus| self.wrapped_for(modulus, born));
-        self.session()?.destroy_object(born)?;
+        let _changing = self.lock_exclusive()?;
+        let generated = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
+        let [one, other] = moduli.map(|modulus| self.wrap_for_rsa_key(modulus, generated));
+        self.session()?.destroy_object(generated)?;
         Ok([one?, other?])
     }
 
     /// Unwraps the transfer key with `transport`, and stores it in the HSM.
-    pub fn take_transfer_key(&self, transport: &Transport, wrapped: &[u8]) -> Result<(), Fault> {
-        let _changing = self.changing()?;
+    pub fn import_transfer_key(&self, transport: &TransportKey, wrapped: &[u8]) -> Result<(), Fault> {
+        let _changing = self.lock_exclusive()?;
         // An earlier try may have stored it and lost only the reply.
         if self.find(Key::Transfer)?.is_none() {
             let unwrapped =
                 self.unwrap_as(Key::Transfer, &Mechanism::RsaPkcsOaep(oaep()), transport.private, wrapped)?;
-            keep(self.session()?, Key::Transfer, unwrapped, self.rules())?;
+            verify_or_destroy(self.session()?, Key::Transfer, unwrapped, self.rules())?;
         }
         Ok(self.session()?.destroy_object(transport.private)?)
     }
@@ -122,64 +122,64 @@ impl WorkerSession {
     /// Creates a proof that only an HSM with the same transfer key can decrypt. The transfer key may only wrap keys, so
     /// a fresh key encrypts the text.
     pub fn transfer_proof(&self) -> Result<Proof, Fault> {
-        let _changing = self.changing()?;
+        let _changing = self.lock_exclusive()?;
         let (session, key) = (self.session()?, self.generate_wrappable_key(&[Attribute::Encrypt(true)])?);
         let mut iv = [0; IV_BYTES];
         let sealed = seal::encrypt(session, key, self.gcm_iv(), &mut iv, PROOF, PROOF);
-        let wrapped = self.wrapped_under_transfer(key);
+        let wrapped = self.wrap_under_transfer_key(key);
         session.destroy_object(key)?;
         Ok(Proof { wrapped: wrapped?, iv, sealed: sealed? })
     }
 
     /// Fails if this HSM cannot decrypt the other HSM's proof.
-    pub fn must_open(&self, proof: &Proof) -> Result<(), Fault> {
+    pub fn verify_proof(&self, proof: &Proof) -> Result<(), Fault> {
         // A proof has an all-zero IV if and only if its HSM uses caller-supplied IVs.
         if (proof.iv == [0; IV_BYTES]) != (self.gcm_iv() == GcmIv::Caller) {
             let what = "only one of the node's two HSMs generates its own AES-GCM IVs, so their KEKs cannot be \
                         compared: use two HSMs in the same mode";
-            return Err(configuration(what.into()).into());
+            return Err(config_error(what.into()).into());
         }
-        let _changing = self.changing()?;
-        let opened = self.unwrapped_in_session(&proof.wrapped).and_then(|key| {
+        let _changing = self.lock_exclusive()?;
+        let opened = self.unwrap_into_session(&proof.wrapped).and_then(|key| {
             let opened = seal::decrypt(self.session()?, key, proof.iv, PROOF, &proof.sealed);
             self.session()?.destroy_object(key)?;
             opened
         });
         match opened {
             Ok(opened) if opened.expose() == PROOF => Ok(()),
-            Err(fault) if !matches!(fault.class, Class::Input | Class::Doubt) => Err(fault),
+            Err(fault) if !matches!(fault.class, Class::Input | Class::DataOrDevice) => Err(fault),
             Ok(_) | Err(_) => {
                 let what = "the node's two HSMs do not have the same transfer key: they are not a pair";
-                Err(configuration(what.into()).into())
+                Err(config_error(what.into()).into())
             }
         }
     }
 
     /// Checks that the transfer key can currently wrap and unwrap.
-    pub fn must_transfer(&self) -> Result<(), Fault> {
+    pub fn test_transfer_key(&self) -> Result<(), Fault> {
         let key = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
-        let wrapped = self.wrapped_under_transfer(key);
+        let wrapped = self.wrap_under_transfer_key(key);
         self.session()?.destroy_object(key)?;
-        let back = self.unwrapped_in_session(&wrapped?)?;
-        Ok(self.session()?.destroy_object(back)?)
+        let unwrapped = self.unwrap_into_session(&wrapped?)?;
+        Ok(self.session()?.destroy_object(unwrapped)?)
     }
 
     /// Generates a key, wraps it under the transfer key, and destroys the original.
     pub fn generate_wrapped_key(&self) -> Result<Vec<u8>, Fault> {
-        let born = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
-        let wrapped = self.wrapped_under_transfer(born);
-        self.session()?.destroy_object(born)?;
+        let generated = self.generate_wrappable_key(&[Attribute::Encrypt(false)])?;
+        let wrapped = self.wrap_under_transfer_key(generated);
+        self.session()?.destroy_object(generated)?;
         wrapped
     }
 
     /// Unwraps a key and stores it permanently in this HSM.
-    pub fn unwrap_own(&self, key: Key, wrapped: &[u8]) -> Result<(), Fault> {
+    pub fn unwrap_and_store(&self, key: Key, wrapped: &[u8]) -> Result<(), Fault> {
         if wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
         }
         let unwrapped = self.unwrap_as(key, &Mechanism::AesKeyWrap, self.transfer_key()?, wrapped);
         match unwrapped {
-            Ok(unwrapped) => keep(self.session()?, key, unwrapped, self.rules()),
+            Ok(unwrapped) => verify_or_destroy(self.session()?, key, unwrapped, self.rules()),
             // The call may have succeeded, with only its reply lost.
             Err(fault) => match self.find(key) {
                 Ok(Some(_)) => Ok(()),
@@ -189,7 +189,7 @@ impl WorkerSession {
     }
 
     fn transfer_key(&self) -> Result<ObjectHandle, Fault> {
-        self.find(Key::Transfer)?.ok_or_else(|| self.absent(Key::Transfer))
+        self.find(Key::Transfer)?.ok_or_else(|| self.missing_key_fault(Key::Transfer))
     }
 
     /// Generates an extractable session key. `usage` sets its only other permitted use, if any.
@@ -211,13 +211,13 @@ impl WorkerSession {
         Ok(self.session()?.generate_key(&Mechanism::AesKeyGen, &template)?)
     }
 
-    pub(super) fn wrapped_under_transfer(&self, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
+    pub(super) fn wrap_under_transfer_key(&self, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let wrapped = self.session()?.wrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, key)?;
-        if wrapped.len() == WRAPPED_BYTES { Ok(wrapped) } else { Err(Fault::broken("C_WrapKey", "an unexpected output length")) }
+        if wrapped.len() == WRAPPED_BYTES { Ok(wrapped) } else { Err(Fault::bad_result("C_WrapKey", "an unexpected output length")) }
     }
 
     /// Wraps `key` under the RSA key with this modulus.
-    pub(super) fn wrapped_for(&self, modulus: &[u8], key: ObjectHandle) -> Result<Vec<u8>, Fault> {
+    pub(super) fn wrap_for_rsa_key(&self, modulus: &[u8], key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let session = self.session()?;
         let public = [
             Attribute::Class(ObjectClass::PUBLIC_KEY),
@@ -234,7 +234,7 @@ impl WorkerSession {
     }
 
     /// Unwraps a key into this session, for decrypting.
-    fn unwrapped_in_session(&self, wrapped: &[u8]) -> Result<ObjectHandle, Fault> {
+    fn unwrap_into_session(&self, wrapped: &[u8]) -> Result<ObjectHandle, Fault> {
         let mut template = vec![
             Attribute::Class(ObjectClass::SECRET_KEY),
             Attribute::KeyType(KeyType::AES),
@@ -244,7 +244,7 @@ impl WorkerSession {
             Attribute::Extractable(false),
             Attribute::Decrypt(true),
         ];
-        template.extend(self.length());
+        template.extend(self.value_len_attribute());
         Ok(self.session()?.unwrap_key(&Mechanism::AesKeyWrap, self.transfer_key()?, wrapped, &template)?)
     }
 
@@ -252,18 +252,18 @@ impl WorkerSession {
     pub(super) fn unwrap_as(
         &self,
         key: Key,
-        by: &Mechanism,
-        with: ObjectHandle,
+        mechanism: &Mechanism,
+        unwrapping_key: ObjectHandle,
         wrapped: &[u8],
     ) -> Result<ObjectHandle, Fault> {
-        let length = self.length().filter(|_| !matches!(key, Key::Signing(..)));
-        let template = self.templates().fit(length.into_iter().chain(key.attributes()));
-        Ok(self.session()?.unwrap_key(by, with, wrapped, &template)?)
+        let length = self.value_len_attribute().filter(|_| !matches!(key, Key::Signing(..)));
+        let template = self.templates().adapt(length.into_iter().chain(key.attributes()));
+        Ok(self.session()?.unwrap_key(mechanism, unwrapping_key, wrapped, &template)?)
     }
 
-    pub(super) fn length(&self) -> Option<Attribute> {
-        let how = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
-        how.attribute(SECRET_KEY_BYTES)
+    pub(super) fn value_len_attribute(&self) -> Option<Attribute> {
+        let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
+        mode.attribute(SECRET_KEY_BYTES)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Keys of token domains. Each session unwraps its own non-extractable copies of the data keys of strict domains. It
 //! caches them until all data keys are discarded or the session ends.
 
-use super::{Try, WorkerSession};
-use crate::config::{Role, configuration};
+use super::{Attempt, WorkerSession};
+use crate::config::{Role, config_error};
 use crate::fault::{Class, Fault};
 use crate::iv::IV_BYTES;
 use crate::keys::{Key, SECRET_KEY_BYTES};
@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{
-    HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowSeal, SealedRow, StrictKey, VaultKey,
+    HsmError, IndexKeyId, KekId, PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey, VaultKey,
 };
 use tally_domain::token::Fingerprint;
 
@@ -36,38 +36,38 @@ const PROBE: &[u8] = b"tally/v1/vault-probe";
 /// requests.
 #[derive(Default)]
 pub struct StrictKeys {
-    forgotten: u64,
+    discard_count: u64,
     handles: HashMap<(KekId, Vec<u8>), ObjectHandle>,
 }
 
 impl WorkerSession {
     /// Creates a key of a token domain. `transfer` preserves the wrapped key across retries, as for KEKs.
-    pub fn make_vault_key(
+    pub fn create_vault_key(
         &self,
         key: VaultKey,
-        attempt: Try,
+        attempt: Attempt,
         transfer: &OnceLock<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Fault> {
         let wraps =
             self.shared.capabilities.get().is_none_or(|c| c.probed.unwrap_value_len != UnwrapValueLen::Unavailable);
         if !wraps && matches!(key, VaultKey::Wrapping(_)) {
             return Err(
-                HsmError::NotOffered { what: "CKM_AES_KEY_WRAP, which strict token domains need".into() }.into()
+                HsmError::Unsupported { detail: "CKM_AES_KEY_WRAP, which strict token domains need".into() }.into()
             );
         }
         match self.role() {
-            Role::Only => self.make(Key::Vault(key), attempt)?,
-            Role::Primary => self.make_to_be_shared(Key::Vault(key), transfer)?,
+            Role::Only => self.create_key(Key::Vault(key), attempt)?,
+            Role::Primary => self.create_replicable(Key::Vault(key), transfer)?,
             Role::Standby => {
-                return Err(configuration("a standby HSM generates no keys for token domains".into()).into());
+                return Err(config_error("a standby HSM generates no keys for token domains".into()).into());
             }
         }
         Ok(transfer.get().cloned())
     }
 
     /// Imports a key that the primary HSM created.
-    pub fn take_vault_key(&self, key: VaultKey, transfer: &[u8]) -> Result<(), Fault> {
-        self.take(Key::Vault(key), transfer)
+    pub fn import_vault_key(&self, key: VaultKey, transfer: &[u8]) -> Result<(), Fault> {
+        self.import_key(Key::Vault(key), transfer)
     }
 
     /// Destroys a key of a token domain. For a KEK-W (the key that wraps data keys), first destroys all unwrapped data
@@ -76,76 +76,76 @@ impl WorkerSession {
         if matches!(key, VaultKey::Wrapping(_)) {
             self.forget_strict_keys()?;
         }
-        self.destroy(Key::Vault(key), Try::Again)
+        self.destroy(Key::Vault(key), Attempt::Retry)
     }
 
     /// Computes the HMAC of each input.
     pub fn fingerprints(&self, key: IndexKeyId, inputs: &[SecretBytes]) -> Result<Vec<Fingerprint>, Fault> {
-        must_fit(inputs.len())?;
+        check_row_count(inputs.len())?;
         self.with_key(Key::Vault(VaultKey::Index(key)), |session, handle| {
-            inputs.iter().map(|input| authenticated(session, handle, input.expose())).collect()
+            inputs.iter().map(|input| hmac(session, handle, input.expose())).collect()
         })
     }
 
     /// Makes a data key, wrapped under a KEK-W.
-    pub fn make_strict_key(&self, kek: KekId) -> Result<Vec<u8>, Fault> {
-        let _changing = self.changing()?;
-        let key = self.session()?.generate_key(&Mechanism::AesKeyGen, &passing(true))?;
-        self.wrapped_under(kek, key)
+    pub fn create_strict_key(&self, kek: KekId) -> Result<Vec<u8>, Fault> {
+        let _changing = self.lock_exclusive()?;
+        let key = self.session()?.generate_key(&Mechanism::AesKeyGen, &extractable_template(true))?;
+        self.wrap_and_destroy(kek, key)
     }
 
     /// Wraps a data key under another KEK-W.
     pub fn rewrap_strict_key(&self, key: &StrictKey, to: KekId) -> Result<Vec<u8>, Fault> {
-        let _changing = self.changing()?;
-        let passing = self.unwrapped(key, &passing(false))?;
-        self.wrapped_under(to, passing)
+        let _changing = self.lock_exclusive()?;
+        let temporary = self.unwrap_data_key(key, &extractable_template(false))?;
+        self.wrap_and_destroy(to, temporary)
     }
 
     /// Encrypts each row, and decrypts it again before anything depends on it.
-    pub fn seal_rows(&self, key: &StrictKey, rows: &[PlainRow]) -> Result<Vec<RowSeal>, Fault> {
-        must_fit(rows.len())?;
+    pub fn seal_rows(&self, key: &StrictKey, rows: &[PlainRow]) -> Result<Vec<RowCiphertext>, Fault> {
+        check_row_count(rows.len())?;
         self.with_strict(key, |session, handle| {
-            rows.iter().map(|row| self.sealed_row(session, handle, &row.aad, row.plaintext.expose())).collect()
+            rows.iter().map(|row| self.seal_row(session, handle, &row.aad, row.plaintext.expose())).collect()
         })
     }
 
     /// Decrypts each row.
     pub fn open_rows(&self, key: &StrictKey, rows: &[SealedRow]) -> Result<Vec<Option<SecretBytes>>, Fault> {
-        must_fit(rows.len())?;
-        self.with_strict(key, |session, handle| rows.iter().map(|row| self.opened_row(session, handle, row)).collect())
+        check_row_count(rows.len())?;
+        self.with_strict(key, |session, handle| rows.iter().map(|row| self.open_row(session, handle, row)).collect())
     }
 
     /// Destroys every data key that any session has unwrapped.
     pub fn forget_strict_keys(&self) -> Result<(), Fault> {
-        let _changing = self.changing()?;
+        let _changing = self.lock_exclusive()?;
         // Every use of a data key checks this counter first. So no session uses a stale handle, which may refer to
         // another key by then.
-        self.shared.forgotten.fetch_add(1, Ordering::SeqCst);
+        self.shared.discard_count.fetch_add(1, Ordering::SeqCst);
         let session = self.session()?;
         let ours = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(false), label()];
-        for left in session.find_objects(&ours)? {
-            session.destroy_object(left)?;
+        for handle in session.find_objects(&ours)? {
+            session.destroy_object(handle)?;
         }
         Ok(())
     }
 
     /// Tests a new key on a different session from the one that created it.
-    pub(super) fn prove_vault(&self, session: &Session, key: VaultKey, handle: ObjectHandle) -> Result<(), Fault> {
+    pub(super) fn test_vault_key(&self, session: &Session, key: VaultKey, handle: ObjectHandle) -> Result<(), Fault> {
         match key {
             VaultKey::Index(_) => {
-                let (one, again) = (authenticated(session, handle, PROBE)?, authenticated(session, handle, PROBE)?);
-                if one == again { Ok(()) } else { Err(Fault::broken("C_Sign", "different HMACs for the same input")) }
+                let (one, again) = (hmac(session, handle, PROBE)?, hmac(session, handle, PROBE)?);
+                if one == again { Ok(()) } else { Err(Fault::bad_result("C_Sign", "different HMACs for the same input")) }
             }
-            VaultKey::Wrapping(_) => self.prove_wrapping(session, handle),
+            VaultKey::Wrapping(_) => self.test_wrapping_key(session, handle),
         }
     }
 
-    fn prove_wrapping(&self, session: &Session, handle: ObjectHandle) -> Result<(), Fault> {
-        let born = session.generate_key(&Mechanism::AesKeyGen, &passing(true))?;
-        let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, handle, born);
-        session.destroy_object(born)?;
-        let back = session.unwrap_key(&Mechanism::AesKeyWrap, handle, &wrapped?, &self.template(&staying()))?;
-        Ok(session.destroy_object(back)?)
+    fn test_wrapping_key(&self, session: &Session, handle: ObjectHandle) -> Result<(), Fault> {
+        let generated = session.generate_key(&Mechanism::AesKeyGen, &extractable_template(true))?;
+        let wrapped = session.wrap_key(&Mechanism::AesKeyWrap, handle, generated);
+        session.destroy_object(generated)?;
+        let round_trip = session.unwrap_key(&Mechanism::AesKeyWrap, handle, &wrapped?, &self.template(&non_extractable_template()))?;
+        Ok(session.destroy_object(round_trip)?)
     }
 
     /// Runs `work` with a data key, as [`WorkerSession::with_key`] does with a persistent key.
@@ -155,18 +155,18 @@ impl WorkerSession {
         work: impl Fn(&Session, ObjectHandle) -> Result<T, Fault>,
     ) -> Result<T, Fault> {
         {
-            let _using = self.using()?;
+            let _using = self.lock_shared()?;
             if let Some(handle) = self.strict_handle(key) {
                 return work(self.session()?, handle);
             }
         }
         {
-            let _changing = self.changing()?;
-            self.make_room()?;
-            let handle = self.unwrapped(key, &staying())?;
+            let _changing = self.lock_exclusive()?;
+            self.evict_if_full()?;
+            let handle = self.unwrap_data_key(key, &non_extractable_template())?;
             self.strict.borrow_mut().handles.insert((key.kek, key.wrapped.clone()), handle);
         }
-        let _using = self.using()?;
+        let _using = self.lock_shared()?;
         let gone = || Fault::session("C_UnwrapKey", "CKR_OBJECT_HANDLE_INVALID");
         work(self.session()?, self.strict_handle(key).ok_or_else(gone)?)
     }
@@ -175,15 +175,15 @@ impl WorkerSession {
     /// caller must hold the object lock in either mode.
     fn strict_handle(&self, key: &StrictKey) -> Option<ObjectHandle> {
         let mut strict = self.strict.borrow_mut();
-        let forgotten = self.shared.forgotten.load(Ordering::SeqCst);
-        if strict.forgotten != forgotten {
-            *strict = StrictKeys { forgotten, handles: HashMap::new() };
+        let discard_count = self.shared.discard_count.load(Ordering::SeqCst);
+        if strict.discard_count != discard_count {
+            *strict = StrictKeys { discard_count, handles: HashMap::new() };
         }
         strict.handles.get(&(key.kek, key.wrapped.clone())).copied()
     }
 
     /// Destroys the session's data keys if there are too many. The caller must hold the exclusive object lock.
-    fn make_room(&self) -> Result<(), Fault> {
+    fn evict_if_full(&self) -> Result<(), Fault> {
         let mut strict = self.strict.borrow_mut();
         if strict.handles.len() >= STRICT_KEYS_MAX {
             for (_, handle) in strict.handles.drain() {
@@ -194,7 +194,7 @@ impl WorkerSession {
     }
 
     /// Unwraps a data key into this session. The caller must hold the exclusive object lock.
-    fn unwrapped(&self, key: &StrictKey, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
+    fn unwrap_data_key(&self, key: &StrictKey, template: &[Attribute]) -> Result<ObjectHandle, Fault> {
         if key.wrapped.len() != WRAPPED_BYTES {
             return Err(HsmError::Integrity.into());
         }
@@ -203,10 +203,10 @@ impl WorkerSession {
         match unwrap() {
             // Either the data or the HSM is faulty. If the KEK-W works for another key and fails here again, it is the
             // data (S-4.2).
-            Err(Fault { class: Class::Doubt, .. }) => {
-                self.prove_wrapping(self.session()?, kek)?;
+            Err(Fault { class: Class::DataOrDevice, .. }) => {
+                self.test_wrapping_key(self.session()?, kek)?;
                 unwrap().map_err(|fault: Fault| match fault.class {
-                    Class::Doubt => HsmError::Integrity.into(),
+                    Class::DataOrDevice => HsmError::Integrity.into(),
                     _ => fault,
                 })
             }
@@ -215,50 +215,50 @@ impl WorkerSession {
     }
 
     /// Wraps a session key and destroys the original. The caller must hold the exclusive object lock.
-    fn wrapped_under(&self, kek: KekId, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
+    fn wrap_and_destroy(&self, kek: KekId, key: ObjectHandle) -> Result<Vec<u8>, Fault> {
         let session = self.session()?;
         let kek = self.wrapping_key(kek);
         let wrapped = kek.and_then(|kek| Ok(session.wrap_key(&Mechanism::AesKeyWrap, kek, key)?));
         session.destroy_object(key)?;
         match wrapped? {
             wrapped if wrapped.len() == WRAPPED_BYTES => Ok(wrapped),
-            _ => Err(Fault::broken("C_WrapKey", "an unexpected output length")),
+            _ => Err(Fault::bad_result("C_WrapKey", "an unexpected output length")),
         }
     }
 
     fn wrapping_key(&self, kek: KekId) -> Result<ObjectHandle, Fault> {
         let key = Key::Vault(VaultKey::Wrapping(kek));
-        self.find(key)?.ok_or_else(|| self.absent(key))
+        self.find(key)?.ok_or_else(|| self.missing_key_fault(key))
     }
 
     fn template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
-        let how = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
+        let mode = self.shared.capabilities.get().map_or(UnwrapValueLen::Forbidden, |c| c.probed.unwrap_value_len);
         let class = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::KeyType(KeyType::AES)];
-        let length = how.attribute(SECRET_KEY_BYTES);
+        let length = mode.attribute(SECRET_KEY_BYTES);
         let rest = attributes.iter().filter(|a| !matches!(a, Attribute::ValueLen(_))).cloned();
         class.into_iter().chain(length).chain(rest).collect()
     }
 
-    fn sealed_row(
+    fn seal_row(
         &self,
         session: &Session,
         handle: ObjectHandle,
         aad: &[u8],
         plaintext: &[u8],
-    ) -> Result<RowSeal, Fault> {
+    ) -> Result<RowCiphertext, Fault> {
         let mut iv = if self.gcm_iv() == GcmIv::Caller { self.fresh_iv(session)? } else { [0; IV_BYTES] };
         let ciphertext = seal::encrypt(session, handle, self.gcm_iv(), &mut iv, aad, plaintext)?;
         match seal::decrypt(session, handle, iv, aad, &ciphertext) {
-            Ok(back) if back.expose() == plaintext => Ok(RowSeal { iv, ciphertext }),
-            Ok(_) => Err(Fault::broken("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
-            Err(e) if matches!(e.class, Class::Input | Class::Doubt) => {
-                Err(Fault::broken("C_Encrypt", "a ciphertext that does not decrypt"))
+            Ok(round_trip) if round_trip.expose() == plaintext => Ok(RowCiphertext { iv, ciphertext }),
+            Ok(_) => Err(Fault::bad_result("C_Encrypt", "a ciphertext that decrypts to the wrong plaintext")),
+            Err(e) if matches!(e.class, Class::Input | Class::DataOrDevice) => {
+                Err(Fault::bad_result("C_Encrypt", "a ciphertext that does not decrypt"))
             }
             Err(e) => Err(e),
         }
     }
 
-    fn opened_row(
+    fn open_row(
         &self,
         session: &Session,
         handle: ObjectHandle,
@@ -270,11 +270,11 @@ impl WorkerSession {
             Err(e) if e.class == Class::Input => Ok(None),
             // Either the data or the HSM is faulty, as with any blob. If the key works for other data, it is this data
             // (S-4.2).
-            Err(e) if e.class == Class::Doubt => {
-                self.sealed_row(session, handle, PROBE, PROBE)?;
+            Err(e) if e.class == Class::DataOrDevice => {
+                self.seal_row(session, handle, PROBE, PROBE)?;
                 match open() {
                     Ok(plaintext) => Ok(Some(plaintext)),
-                    Err(e) if matches!(e.class, Class::Input | Class::Doubt) => Ok(None),
+                    Err(e) if matches!(e.class, Class::Input | Class::DataOrDevice) => Ok(None),
                     Err(e) => Err(e),
                 }
             }
@@ -283,14 +283,14 @@ impl WorkerSession {
     }
 }
 
-fn authenticated(session: &Session, key: ObjectHandle, input: &[u8]) -> Result<Fingerprint, Fault> {
+fn hmac(session: &Session, key: ObjectHandle, input: &[u8]) -> Result<Fingerprint, Fault> {
     let mac = session.sign(&Mechanism::Sha256Hmac, key, input)?;
-    let mac = mac.try_into().map_err(|_| Fault::broken("C_Sign", "an unexpected output length"))?;
+    let mac = mac.try_into().map_err(|_| Fault::bad_result("C_Sign", "an unexpected output length"))?;
     Ok(Fingerprint(mac))
 }
 
 /// Template of a key that is in the session only until it is wrapped under a KEK-W. `new` if it is generated there.
-fn passing(new: bool) -> Vec<Attribute> {
+fn extractable_template(new: bool) -> Vec<Attribute> {
     let mut template =
         session_key(&[Attribute::Extractable(true), Attribute::Encrypt(false), Attribute::Decrypt(false)]);
     if new {
@@ -300,7 +300,7 @@ fn passing(new: bool) -> Vec<Attribute> {
 }
 
 /// Template of a data key that stays in the session and cannot leave it.
-fn staying() -> Vec<Attribute> {
+fn non_extractable_template() -> Vec<Attribute> {
     session_key(&[Attribute::Extractable(false), Attribute::Encrypt(true), Attribute::Decrypt(true)])
 }
 
@@ -323,10 +323,10 @@ fn label() -> Attribute {
     Attribute::Label(STRICT_LABEL.into())
 }
 
-fn must_fit(rows: usize) -> Result<(), Fault> {
+fn check_row_count(rows: usize) -> Result<(), Fault> {
     if rows <= ROWS_MAX {
         return Ok(());
     }
     let what = format!("{rows} rows exceed the limit of {ROWS_MAX} per HSM call");
-    Err(HsmError::Configuration { what }.into())
+    Err(HsmError::Configuration { detail: what }.into())
 }

@@ -1,47 +1,47 @@
 //! Tests of the HSM doctor: its findings, that it leaves the HSM unchanged, and modules that crash, hang or return
 //! wrong results.
 
-use crate::world::{World, wait};
+use crate::world::{Fixture, wait};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};
-use tally_hsm_adapter::doctor::{Finding, Order, Report, Verdict};
+use tally_hsm_adapter::doctor::{Finding, DoctorParams, Report, Verdict};
 use tally_hsm_adapter::testing::SoftHsmToken;
 use tally_hsm_adapter::{Profile, RemoteConfig, RemoteHsm};
 
-fn order(world: &World) -> Order {
-    Order {
-        module: world.config.module.clone(),
-        label: world.token.label.clone(),
+fn params(fixture: &Fixture) -> DoctorParams {
+    DoctorParams {
+        module: fixture.config.module.clone(),
+        label: fixture.token.label.clone(),
         serial: None,
-        pin_file: world.token.pin_file.clone(),
+        pin_file: fixture.token.pin_file.clone(),
         write_token_objects: true,
         dry_run: false,
         patience_s: 60,
     }
 }
 
-fn examined(world: &World, order: &Order) -> Report {
+fn run_doctor(fixture: &Fixture, params: &DoctorParams) -> Report {
     let mut child = Command::new(env!("CARGO_BIN_EXE_hsmd"))
         .arg("doctor")
-        .envs(&world.config.env)
+        .envs(&fixture.config.env)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    serde_json::to_writer(child.stdin.take().unwrap(), order).unwrap();
+    serde_json::to_writer(child.stdin.take().unwrap(), params).unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success(), "{}", output.status);
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn of<'a>(report: &'a Report, check: &str) -> Vec<&'a Finding> {
+fn findings_of<'a>(report: &'a Report, check: &str) -> Vec<&'a Finding> {
     report.findings.iter().filter(|f| f.check == check).collect()
 }
 
 /// Returns SoftHSM's object files. `token.object` is excluded, because it changes with every login.
-fn stored(world: &World) -> Vec<(PathBuf, Vec<u8>)> {
+fn object_files(fixture: &Fixture) -> Vec<(PathBuf, Vec<u8>)> {
     fn walk(dir: &Path, found: &mut Vec<(PathBuf, Vec<u8>)>) {
         for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
@@ -55,27 +55,27 @@ fn stored(world: &World) -> Vec<(PathBuf, Vec<u8>)> {
         }
     }
     let mut found = Vec::new();
-    walk(&world.dir.path().join("tokens"), &mut found);
+    walk(&fixture.dir.path().join("tokens"), &mut found);
     found.sort();
     found
 }
 
 #[test]
 fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let key = SealingKeyId([1; 16]);
     let sealed = {
-        let hsm = world.provisioned();
+        let hsm = fixture.provisioned();
         wait(hsm.create_sealing_key(key)).unwrap();
         wait(hsm.seal(key, vec![], SecretBytes::new(b"share".to_vec()))).unwrap()
     };
-    let before = stored(&world);
-    let report = examined(&world, &order(&world));
+    let before = object_files(&fixture);
+    let report = run_doctor(&fixture, &params(&fixture));
     assert_eq!(report.usable, Some(true), "{:#?}", report.findings);
-    assert!(stored(&world) == before && before.len() == 3, "the HSM's objects have changed");
+    assert!(object_files(&fixture) == before && before.len() == 3, "the HSM's objects have changed");
 
     // The known quirks of SoftHSM 2.6 (its issues 305, 690, 726) are detected.
-    for (check, verdict, words) in [
+    for (check, verdict, expected) in [
         ("info", Verdict::Ok, "firmware 2.6"),
         ("AES defaults", Verdict::Differs, "Sensitive(false)"),
         ("AES-GCM vector", Verdict::Ok, "McGrew"),
@@ -100,14 +100,14 @@ fn healthy_hsm_passes_with_its_keys_untouched_and_a_usable_capability_file() {
         ("stored keys", Verdict::Ok, ""),
         ("start anew", Verdict::Ok, ""),
     ] {
-        let finding = of(&report, check)[0];
-        assert!(finding.verdict == verdict && finding.what.contains(words), "{finding:?}");
+        let finding = findings_of(&report, check)[0];
+        assert!(finding.verdict == verdict && finding.what.contains(expected), "{finding:?}");
     }
     let capability = report.capability.unwrap();
     let profile = Profile::parse(&capability).unwrap();
     assert_eq!((profile.kwp_mechanism, profile.run), (Some(0x210a), false), "{capability}");
-    let hsm = RemoteHsm::connect(RemoteConfig { profile: Some(profile), ..world.config.clone() }).unwrap();
-    assert_eq!(wait(hsm.open(key, vec![], sealed)).unwrap().expose(), b"share");
+    let hsm = RemoteHsm::connect(RemoteConfig { profile: Some(profile), ..fixture.config.clone() }).unwrap();
+    assert_eq!(wait(hsm.unseal(key, vec![], sealed)).unwrap().expose(), b"share");
     assert!(wait(hsm.status()).capabilities.contains("SoftHSM project SoftHSM v2 (not tested)"));
 }
 
@@ -118,30 +118,30 @@ fn vendor_quirks_are_detected_and_the_capability_file_lets_a_node_use_the_hsm() 
     let refused = "CKA_PRIVATE = false and CKA_SIGN_RECOVER and CKA_ALLOWED_MECHANISMS";
     let cloud = [("AES-GCM IV", "in place"), ("AES-GCM size", "but not 100000"), ("templates", refused)];
     for (device, own) in [("luna-7-fips", luna), ("cloudhsm-5", cloud)] {
-        let mut world = World::new();
-        world.order(&format!("device {device}"));
-        let report = examined(&world, &order(&world));
+        let mut fixture = Fixture::new();
+        fixture.set_faults(&format!("device {device}"));
+        let report = run_doctor(&fixture, &params(&fixture));
         assert_eq!(report.usable, Some(true), "{device}: {:#?}", report.findings);
-        for (check, words) in both.into_iter().chain(own) {
-            let finding = of(&report, check)[0];
-            assert!(finding.verdict == Verdict::Differs && finding.what.contains(words), "{device}: {finding:?}");
+        for (check, expected) in both.into_iter().chain(own) {
+            let finding = findings_of(&report, check)[0];
+            assert!(finding.verdict == Verdict::Differs && finding.what.contains(expected), "{device}: {finding:?}");
         }
-        assert_eq!(of(&report, "Ed25519")[0].verdict, Verdict::Refused);
-        world.config.profile = Some(Profile::parse(&report.capability.unwrap()).unwrap());
-        assert!(world.provisioned().identity().to_string().starts_with("p256:"));
+        assert_eq!(findings_of(&report, "Ed25519")[0].verdict, Verdict::Refused);
+        fixture.config.profile = Some(Profile::parse(&report.capability.unwrap()).unwrap());
+        assert!(fixture.provisioned().identity().to_string().starts_with("p256:"));
     }
 }
 
 #[test]
 fn a_module_that_crashes_is_a_finding_and_the_other_checks_are_made() {
-    let world = World::new();
-    world.order("C_Encrypt crash");
-    let report = examined(&world, &order(&world));
-    let vector = of(&report, "AES-GCM vector")[0];
+    let fixture = Fixture::new();
+    fixture.set_faults("C_Encrypt crash");
+    let report = run_doctor(&fixture, &params(&fixture));
+    let vector = findings_of(&report, "AES-GCM vector")[0];
     assert_eq!((vector.verdict, vector.needed), (Verdict::Crashed, true));
     assert!(vector.what.starts_with("C_Encrypt ended the process") && vector.what.contains("SIGABRT"), "{vector:?}");
-    assert_eq!(of(&report, "ECDSA P-256")[0].verdict, Verdict::Ok);
-    assert_eq!(of(&report, "stored keys")[0].verdict, Verdict::Ok);
+    assert_eq!(findings_of(&report, "ECDSA P-256")[0].verdict, Verdict::Ok);
+    assert_eq!(findings_of(&report, "stored keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
     // A capability that was not observed takes the known value for this kind of HSM, and is marked as such.
     assert!(report.capability.unwrap().contains("gcm_iv = \"caller\"   # not observed"));
@@ -149,9 +149,9 @@ fn a_module_that_crashes_is_a_finding_and_the_other_checks_are_made() {
 
 #[test]
 fn a_module_that_crashes_while_it_starts_leaves_nothing_to_check() {
-    let world = World::new();
-    world.order("C_Initialize crash");
-    let report = examined(&world, &order(&world));
+    let fixture = Fixture::new();
+    fixture.set_faults("C_Initialize crash");
+    let report = run_doctor(&fixture, &params(&fixture));
     let [only] = report.findings.as_slice() else { panic!("{:?}", report.findings) };
     assert_eq!((only.check.as_str(), only.verdict), ("connecting", Verdict::Crashed));
     assert!(only.what.contains("C_Initialize"), "{only:?}");
@@ -161,19 +161,19 @@ fn a_module_that_crashes_while_it_starts_leaves_nothing_to_check() {
 
 #[test]
 fn a_module_that_hangs_is_a_finding_and_the_other_checks_are_made() {
-    let world = World::new();
-    world.order("C_GenerateRandom hang");
-    let report = examined(&world, &Order { patience_s: 5, ..order(&world) });
-    let random = of(&report, "random numbers")[0];
+    let fixture = Fixture::new();
+    fixture.set_faults("C_GenerateRandom hang");
+    let report = run_doctor(&fixture, &DoctorParams { patience_s: 5, ..params(&fixture) });
+    let random = findings_of(&report, "random numbers")[0];
     assert_eq!((random.verdict, random.what.as_str()), (Verdict::Hangs, "C_GenerateRandom did not return in time"));
-    assert_eq!(of(&report, "AES keys")[0].verdict, Verdict::Ok);
+    assert_eq!(findings_of(&report, "AES keys")[0].verdict, Verdict::Ok);
     assert_eq!(report.usable, Some(false));
 }
 
 #[test]
 fn wrong_results_and_errors_are_distinguished_from_refusals() {
-    let world = World::new();
-    for (fault, check, verdict, words) in [
+    let fixture = Fixture::new();
+    for (fault, check, verdict, expected) in [
         ("C_Sign flip", "identity", Verdict::Wrong, "does not verify"),
         ("C_Sign rv=0x30", "identity", Verdict::Failed, "CKR_DEVICE_ERROR"),
         ("C_SignInit rv=0x70", "identity", Verdict::Refused, "CKR_MECHANISM_INVALID"),
@@ -181,67 +181,67 @@ fn wrong_results_and_errors_are_distinguished_from_refusals() {
         ("C_WrapKey flip", "AES-KW vector", Verdict::Refused, "self-test of AES-KW"),
         ("C_DestroyObject rv=0x30", "stored keys", Verdict::Failed, "CKR_DEVICE_ERROR"),
     ] {
-        world.order(fault);
-        let report = examined(&world, &order(&world));
-        let finding = of(&report, check)[0];
-        assert!(finding.verdict == verdict && finding.what.contains(words), "{fault}: {finding:?}");
+        fixture.set_faults(fault);
+        let report = run_doctor(&fixture, &params(&fixture));
+        let finding = findings_of(&report, check)[0];
+        assert!(finding.verdict == verdict && finding.what.contains(expected), "{fault}: {finding:?}");
         assert!(finding.todo.is_some(), "{fault}: the finding has no advice");
         assert_eq!(report.usable, Some(!finding.needed), "{fault}: {finding:?}");
         // The next run removes only its own objects. Any that this run left behind need manual removal.
-        world.order("");
+        fixture.set_faults("");
     }
 }
 
 #[test]
 fn s_4_5_a_wrong_pin_is_tried_once() {
-    let world = World::new();
-    world.order("C_Login delay_ms=0");
-    world.write_pin("not the pin");
-    let report = examined(&world, &order(&world));
+    let fixture = Fixture::new();
+    fixture.set_faults("C_Login delay_ms=0");
+    fixture.write_pin("not the pin");
+    let report = run_doctor(&fixture, &params(&fixture));
     let [only] = report.findings.as_slice() else { panic!("{:?}", report.findings) };
     assert_eq!((only.verdict, only.what.as_str()), (Verdict::Failed, "the HSM refused the PIN"));
-    assert_eq!(world.count("C_Login"), 1);
+    assert_eq!(fixture.count("C_Login"), 1);
 }
 
 #[test]
 fn invalid_module_or_unknown_hsm_is_reported() {
-    let world = World::new();
-    let text = world.dir.path().join("text.so");
+    let fixture = Fixture::new();
+    let text = fixture.dir.path().join("text.so");
     std::fs::write(&text, "this is no library").unwrap();
-    let absent = world.dir.path().join("absent.so");
+    let absent = fixture.dir.path().join("absent.so");
     // A shared library that is not a PKCS#11 module: the libc that this test is linked with.
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
     let library = maps.lines().filter_map(|l| l.split_whitespace().last()).find(|p| p.contains("/libc.so")).unwrap();
-    let dir = world.token.pin_file.parent().unwrap();
+    let dir = fixture.token.pin_file.parent().unwrap();
     let twins = ["twin", "twin"].map(|label| SoftHsmToken::create(dir, label).unwrap().serial);
-    let base = || order(&world);
-    for (order, words) in [
-        (Order { module: absent, ..base() }, vec!["absent.so"]),
-        (Order { module: text, ..base() }, vec!["text.so", "cannot be loaded as a PKCS#11 module"]),
-        (Order { module: library.into(), ..base() }, vec!["cannot be loaded as a PKCS#11 module", "C_GetFunctionList"]),
-        (Order { label: "nobody".into(), ..base() }, vec!["no HSM with label `nobody`", "`node-1`", "`twin`"]),
-        (Order { label: "twin".into(), ..base() }, vec!["also specify the serial number", &twins[0], &twins[1]]),
-        (Order { pin_file: world.dir.path().join("no-pin"), ..base() }, vec!["no-pin", "cannot be read"]),
+    let base = || params(&fixture);
+    for (params, expected) in [
+        (DoctorParams { module: absent, ..base() }, vec!["absent.so"]),
+        (DoctorParams { module: text, ..base() }, vec!["text.so", "cannot be loaded as a PKCS#11 module"]),
+        (DoctorParams { module: library.into(), ..base() }, vec!["cannot be loaded as a PKCS#11 module", "C_GetFunctionList"]),
+        (DoctorParams { label: "nobody".into(), ..base() }, vec!["no HSM with label `nobody`", "`node-1`", "`twin`"]),
+        (DoctorParams { label: "twin".into(), ..base() }, vec!["also specify the serial number", &twins[0], &twins[1]]),
+        (DoctorParams { pin_file: fixture.dir.path().join("no-pin"), ..base() }, vec!["no-pin", "cannot be read"]),
     ] {
-        let report = examined(&world, &order);
+        let report = run_doctor(&fixture, &params);
         let [only] = report.findings.as_slice() else { panic!("{:?}", report.findings) };
-        assert!(only.verdict == Verdict::Failed && words.iter().all(|w| only.what.contains(w)), "{words:?}: {only:?}");
+        assert!(only.verdict == Verdict::Failed && expected.iter().all(|w| only.what.contains(w)), "{expected:?}: {only:?}");
         assert_eq!(report.usable, Some(false));
     }
-    let one = Order { label: "twin".into(), serial: Some(twins[1].clone()), ..base() };
-    assert_eq!(examined(&world, &one).usable, Some(true));
+    let one = DoctorParams { label: "twin".into(), serial: Some(twins[1].clone()), ..base() };
+    assert_eq!(run_doctor(&fixture, &one).usable, Some(true));
 }
 
 #[test]
 fn a_dry_run_touches_nothing() {
-    let world = World::new();
-    let absent = Order { module: "/nowhere/module.so".into(), dry_run: true, ..order(&world) };
-    let report = examined(&world, &absent);
+    let fixture = Fixture::new();
+    let absent = DoctorParams { module: "/nowhere/module.so".into(), dry_run: true, ..params(&fixture) };
+    let report = run_doctor(&fixture, &absent);
     assert!(report.findings.iter().all(|f| f.verdict == Verdict::Planned) && report.findings.len() > 20);
-    assert!(of(&report, "stored keys")[0].what.contains("stored"), "{report:?}");
+    assert!(findings_of(&report, "stored keys")[0].what.contains("stored"), "{report:?}");
     assert_eq!((report.usable, report.capability), (None, None));
 
-    let report = examined(&world, &Order { write_token_objects: false, ..order(&world) });
-    assert_eq!(of(&report, "stored keys")[0].verdict, Verdict::Planned);
-    assert_eq!((report.usable, stored(&world).len()), (Some(true), 0));
+    let report = run_doctor(&fixture, &DoctorParams { write_token_objects: false, ..params(&fixture) });
+    assert_eq!(findings_of(&report, "stored keys")[0].verdict, Verdict::Planned);
+    assert_eq!((report.usable, object_files(&fixture).len()), (Some(true), 0));
 }

@@ -1,13 +1,13 @@
 //! Tests the HSM port with the module in a separate process. It must behave as it does in-process. If the process
 //! fails, callers get a typed error in time, and a new process replaces it.
 
-use crate::world::{World, until, wait};
+use crate::world::{Fixture, wait_until, wait};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, Seal, SealingKeyId};
+use tally_domain::ports::hsm::{BreakerState, Hsm, HsmError, Isolation, KekId, ObjectId, PinState, SealParams, SealingKeyId};
 use tally_domain::{Digest, HsmScheme, SecretBytes};
-use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, beside_this_program, provision_remote};
+use tally_hsm_adapter::{PinSource, RemoteConfig, RemoteHsm, hsmd_path, provision_remote};
 
 const KEY: SealingKeyId = SealingKeyId([1; 16]);
 const SCHEMES: [HsmScheme; 4] =
@@ -18,7 +18,7 @@ fn secret(bytes: &[u8]) -> SecretBytes {
 }
 
 /// Returns whether this error is acceptable when the process dies during a call.
-fn excused(e: &HsmError) -> bool {
+fn is_acceptable(e: &HsmError) -> bool {
     matches!(e, HsmError::Device { .. } | HsmError::Down { .. } | HsmError::Deadline { .. })
 }
 
@@ -26,7 +26,7 @@ fn signs(hsm: &RemoteHsm) -> bool {
     match wait(hsm.sign_identity(b"vote".to_vec())) {
         Ok(signature) => hsm.identity().verify(b"vote", &signature).is_ok(),
         Err(e) => {
-            assert!(excused(&e), "{e:?}");
+            assert!(is_acceptable(&e), "{e:?}");
             false
         }
     }
@@ -34,19 +34,19 @@ fn signs(hsm: &RemoteHsm) -> bool {
 
 #[test]
 fn every_operation_passes_through_the_pipe_and_back() {
-    let world = World::new();
-    let identity = provision_remote(&world.config).unwrap();
-    assert_eq!(provision_remote(&world.config).unwrap(), identity);
-    let hsm = world.connect();
+    let fixture = Fixture::new();
+    let identity = provision_remote(&fixture.config).unwrap();
+    assert_eq!(provision_remote(&fixture.config).unwrap(), identity);
+    let hsm = fixture.connect();
     assert!(hsm.identity() == identity && signs(&hsm));
 
     wait(hsm.create_sealing_key(KEY)).unwrap();
-    assert!(matches!(wait(hsm.create_sealing_key(KEY)), Err(HsmError::KeyExists { what }) if what.contains("0101")));
+    assert!(matches!(wait(hsm.create_sealing_key(KEY)), Err(HsmError::KeyExists { detail: what }) if what.contains("0101")));
     for length in [0, 32, 210_000] {
         let plain: Vec<u8> = (0..length).map(|i: u32| i as u8).collect();
         let sealed = wait(hsm.seal(KEY, b"aad".to_vec(), secret(&plain))).unwrap();
-        assert_eq!(wait(hsm.open(KEY, b"aad".to_vec(), sealed.clone())).unwrap().expose(), plain);
-        assert_eq!(wait(hsm.open(KEY, b"axd".to_vec(), sealed)).err(), Some(HsmError::Integrity));
+        assert_eq!(wait(hsm.unseal(KEY, b"aad".to_vec(), sealed.clone())).unwrap().expose(), plain);
+        assert_eq!(wait(hsm.unseal(KEY, b"axd".to_vec(), sealed)).err(), Some(HsmError::Integrity));
     }
     wait(hsm.destroy_sealing_key(KEY)).unwrap();
     assert!(matches!(wait(hsm.seal(KEY, vec![], secret(b"x"))), Err(HsmError::KeyNotFound { .. })));
@@ -58,22 +58,22 @@ fn every_operation_passes_through_the_pipe_and_back() {
         public.verify(&to_sign, &signature).unwrap();
     }
 
-    let seal = |n: u8, aad: &[u8]| Seal { kek: KekId([n; 16]), aad: aad.to_vec() };
+    let seal = |n: u8, aad: &[u8]| SealParams { kek: KekId([n; 16]), aad: aad.to_vec() };
     for n in [1, 2] {
         assert_eq!(wait(hsm.create_kek(KekId([n; 16]))).unwrap().transfer, None);
     }
     let wrapped = wait(hsm.wrap(seal(1, b"a"), secret(b"data"))).unwrap();
     let rewrapped = wait(hsm.rewrap(seal(1, b"a"), wrapped.clone(), seal(2, b"b"))).unwrap();
     assert_eq!(wait(hsm.unwrap(seal(2, b"b"), rewrapped)).unwrap().expose(), b"data");
-    let made = wait(hsm.generate_data_key(32, seal(1, b"a"))).unwrap();
-    assert_eq!(wait(hsm.unwrap(seal(1, b"a"), made.sealed)).unwrap().expose(), made.plaintext.expose());
+    let created = wait(hsm.generate_data_key(32, seal(1, b"a"))).unwrap();
+    assert_eq!(wait(hsm.unwrap(seal(1, b"a"), created.sealed)).unwrap().expose(), created.plaintext.expose());
     assert!(matches!(wait(hsm.replicate_kek(KekId([1; 16]), wrapped.clone())), Err(HsmError::Configuration { .. })));
     wait(hsm.destroy_kek(KekId([1; 16]))).unwrap();
     assert!(matches!(wait(hsm.unwrap(seal(1, b"a"), wrapped)), Err(HsmError::KeyNotFound { .. })));
 
     let status = wait(hsm.status());
     assert_eq!((status.isolation, status.restarts, &status.fault), (Isolation::Process, 0, &None), "{status:?}");
-    assert_eq!((status.label, status.serial), (world.token.label.clone(), world.token.serial.clone()));
+    assert_eq!((status.label, status.serial), (fixture.token.label.clone(), fixture.token.serial.clone()));
     assert_eq!((status.breaker, status.pin, status.hung), (BreakerState::Closed, PinState::Good, 0));
     assert_eq!((status.firmware.as_str(), status.hardware.as_str(), status.cryptoki.as_str()), ("2.6", "2.6", "2.40"));
     assert!(status.process.is_some() && status.latencies.iter().any(|l| l.operation == "signing" && l.count > 0));
@@ -81,24 +81,24 @@ fn every_operation_passes_through_the_pipe_and_back() {
 
 #[test]
 fn call_too_large_for_a_frame_is_rejected_and_other_calls_continue() {
-    let world = World::new();
-    let hsm = world.provisioned();
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
     let too_long = wait(hsm.sign_identity(vec![0; 3 * 1024 * 1024]));
-    assert!(matches!(&too_long, Err(HsmError::Configuration { what }) if what.contains("bytes")), "{too_long:?}");
+    assert!(matches!(&too_long, Err(HsmError::Configuration { detail: what }) if what.contains("bytes")), "{too_long:?}");
     assert!(signs(&hsm));
     assert_eq!(wait(hsm.status()).restarts, 0);
 }
 
 #[test]
 fn module_crash_is_a_recoverable_error() {
-    let world = World::new();
-    let hsm = world.provisioned();
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
     wait(hsm.create_sealing_key(KEY)).unwrap();
     let sealed = wait(hsm.seal(KEY, vec![], secret(b"share"))).unwrap();
     for (n, call) in (1..).zip(["C_Decrypt", "C_Sign", "C_GenerateKey", "C_FindObjectsInit"]) {
-        world.order(&format!("{call} crash"));
+        fixture.set_faults(&format!("{call} crash"));
         let crashed = match call {
-            "C_Decrypt" => wait(hsm.open(KEY, vec![], sealed.clone())).err(),
+            "C_Decrypt" => wait(hsm.unseal(KEY, vec![], sealed.clone())).err(),
             "C_Sign" => wait(hsm.sign_identity(vec![])).err(),
             _ => wait(hsm.create_sealing_key(SealingKeyId([n; 16]))).err(),
         };
@@ -107,18 +107,18 @@ fn module_crash_is_a_recoverable_error() {
         assert!(matches!(wait(hsm.sign_identity(vec![])), Err(HsmError::Down { .. })));
         let status = wait(hsm.status());
         assert!(status.fault.is_some() && status.breaker != BreakerState::Closed && status.process.is_none());
-        assert_eq!(status.label, world.token.label);
-        world.order("");
-        until(call, || signs(&hsm));
+        assert_eq!(status.label, fixture.token.label);
+        fixture.set_faults("");
+        wait_until(call, || signs(&hsm));
         assert!(wait(hsm.status()).restarts >= u32::from(n));
-        assert_eq!(wait(hsm.open(KEY, vec![], sealed.clone())).unwrap().expose(), b"share");
+        assert_eq!(wait(hsm.unseal(KEY, vec![], sealed.clone())).unwrap().expose(), b"share");
     }
 }
 
 #[test]
 fn process_killed_under_load_is_replaced_without_wrong_results() {
-    let world = World::new();
-    let hsm = world.provisioned();
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
     wait(hsm.create_sealing_key(KEY)).unwrap();
     let (stop, done) = (AtomicBool::new(false), AtomicUsize::new(0));
     std::thread::scope(|scope| {
@@ -128,40 +128,40 @@ fn process_killed_under_load_is_replaced_without_wrong_results() {
                 while !stop.load(Ordering::Relaxed) {
                     let plain = [caller; 100];
                     let sealed = wait(hsm.seal(KEY, vec![caller], secret(&plain)));
-                    let opened = sealed.and_then(|s| wait(hsm.open(KEY, vec![caller], s)));
+                    let opened = sealed.and_then(|s| wait(hsm.unseal(KEY, vec![caller], s)));
                     match opened {
                         Ok(back) => {
                             assert_eq!(back.expose(), plain);
                             done.fetch_add(1, Ordering::Relaxed);
                         }
-                        Err(e) => assert!(excused(&e), "{e:?}"),
+                        Err(e) => assert!(is_acceptable(&e), "{e:?}"),
                     }
                 }
             });
         }
         for round in 1..=3 {
             let before = done.load(Ordering::Relaxed);
-            until("work", || done.load(Ordering::Relaxed) > before + 20);
-            world.signal(&hsm, Signal::KILL);
-            until("another process", || wait(hsm.status()).restarts >= round);
+            wait_until("work", || done.load(Ordering::Relaxed) > before + 20);
+            fixture.signal(&hsm, Signal::KILL);
+            wait_until("another process", || wait(hsm.status()).restarts >= round);
         }
         let before = done.load(Ordering::Relaxed);
-        until("work again", || done.load(Ordering::Relaxed) > before + 20);
+        wait_until("work again", || done.load(Ordering::Relaxed) > before + 20);
         stop.store(true, Ordering::Relaxed);
     });
 }
 
 #[test]
 fn stopped_process_blocks_no_caller_and_is_replaced() {
-    let world = World::new();
-    let hsm = world.provisioned();
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
     let stopped = wait(hsm.status()).process.unwrap();
-    world.signal(&hsm, Signal::STOP);
-    let (signing, taking) = (hsm.sign_identity(b"vote".to_vec()), hsm.replicate_kek(KekId([1; 16]), vec![1]));
+    fixture.signal(&hsm, Signal::STOP);
+    let (signing, importing) = (hsm.sign_identity(b"vote".to_vec()), hsm.replicate_kek(KekId([1; 16]), vec![1]));
     assert_eq!(wait(signing), Err(HsmError::Deadline { operation: "signing", started: true }));
-    let late = wait(taking).err();
+    let late = wait(importing).err();
     assert_eq!(late, Some(HsmError::Deadline { operation: "taking a KEK over", started: true }));
-    until("another process", || signs(&hsm));
+    wait_until("another process", || signs(&hsm));
     let status = wait(hsm.status());
     assert!(status.restarts == 1 && status.process.is_some_and(|p| p != stopped), "{status:?}");
     assert!(!std::path::Path::new(&format!("/proc/{stopped}")).exists(), "the old one is still there");
@@ -169,66 +169,66 @@ fn stopped_process_blocks_no_caller_and_is_replaced() {
 
 #[test]
 fn calls_not_delivered_to_a_stopped_process_are_reported_as_not_started() {
-    let world = World::new();
-    let hsm = world.provisioned();
-    world.signal(&hsm, Signal::STOP);
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    fixture.signal(&hsm, Signal::STOP);
     // Send more than the socket buffer holds.
     let calls: Vec<_> = (0..12).map(|_| hsm.sign_identity(vec![7; 256 * 1024])).collect();
     let outcomes: Vec<_> = calls.into_iter().map(|c| wait(c).unwrap_err()).collect();
     let late =
-        |begun| outcomes.iter().filter(move |e| matches!(e, HsmError::Deadline { started, .. } if *started == begun));
+        |started_at| outcomes.iter().filter(move |e| matches!(e, HsmError::Deadline { started, .. } if *started == started_at));
     assert!(late(true).count() > 0 && late(false).count() > 0, "{outcomes:?}");
     assert_eq!(late(true).count() + late(false).count(), 12, "{outcomes:?}");
-    until("another process", || signs(&hsm));
+    wait_until("another process", || signs(&hsm));
 }
 
 #[test]
 fn hung_module_releases_its_callers_and_is_replaced() {
-    let world = World::new();
-    let hsm = world.provisioned();
-    world.order("C_Sign hang");
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
+    fixture.set_faults("C_Sign hang");
     let late = wait(hsm.sign_identity(b"vote".to_vec()));
     assert_eq!(late, Err(HsmError::Deadline { operation: "signing", started: true }));
     // The circuit breaker's probes also hang, until no worker is left.
-    until("the end of the process", || wait(hsm.status()).restarts > 0);
-    world.order("");
-    until("service", || signs(&hsm));
+    wait_until("the end of the process", || wait(hsm.status()).restarts > 0);
+    fixture.set_faults("");
+    wait_until("service", || signs(&hsm));
     let status = wait(hsm.status());
     assert_eq!((status.hung, status.fault), (0, None));
 }
 
 #[test]
 fn s_4_5_wrong_pin_is_tried_once_even_across_process_restarts() {
-    let world = World::new();
-    let hsm = world.provisioned();
+    let fixture = Fixture::new();
+    let hsm = fixture.provisioned();
     // A zero delay makes the fault module log each login.
-    world.order("C_Login delay_ms=0");
-    world.write_pin("not the pin");
-    assert_eq!(RemoteHsm::connect(world.config.clone()).err(), Some(HsmError::PinRefused));
-    assert_eq!(world.count("C_Login"), 1);
+    fixture.set_faults("C_Login delay_ms=0");
+    fixture.write_pin("not the pin");
+    assert_eq!(RemoteHsm::connect(fixture.config.clone()).err(), Some(HsmError::PinRefused));
+    assert_eq!(fixture.count("C_Login"), 1);
     assert!(signs(&hsm), "another process's try has ended this one's login");
 
-    world.signal(&hsm, Signal::KILL);
-    until("the PIN to be refused", || wait(hsm.sign_identity(vec![])) == Err(HsmError::PinRefused));
-    assert_eq!(world.count("C_Login"), 2);
+    fixture.signal(&hsm, Signal::KILL);
+    wait_until("the PIN to be refused", || wait(hsm.sign_identity(vec![])) == Err(HsmError::PinRefused));
+    assert_eq!(fixture.count("C_Login"), 2);
     let status = wait(hsm.status());
     assert_eq!((status.pin, status.fault, status.process), (PinState::Refused, Some(HsmError::PinRefused), None));
     std::thread::sleep(Duration::from_millis(500));
-    assert_eq!(world.count("C_Login"), 2, "it was tried again");
+    assert_eq!(fixture.count("C_Login"), 2, "it was tried again");
 }
 
 #[test]
 fn hsm_process_reports_configuration_errors() {
-    let world = World::new();
+    let fixture = Fixture::new();
     let refused = |config: RemoteConfig| match RemoteHsm::connect(config).err() {
-        Some(HsmError::Configuration { what }) => what,
+        Some(HsmError::Configuration { detail: what }) => what,
         other => panic!("{other:?}"),
     };
-    let config = || world.config.clone();
+    let config = || fixture.config.clone();
     let without = RemoteHsm::connect(config()).err();
-    assert!(matches!(&without, Some(HsmError::KeyNotFound { what }) if what.contains("tally-identity")), "{without:?}");
-    let absent = world.dir.path().join("none");
-    for (config, words) in [
+    assert!(matches!(&without, Some(HsmError::KeyNotFound { detail: what }) if what.contains("tally-identity")), "{without:?}");
+    let absent = fixture.dir.path().join("none");
+    for (config, expected) in [
         (RemoteConfig { module: absent.clone(), ..config() }, "the PKCS#11 module"),
         (RemoteConfig { pin: PinSource::File(absent.clone()), ..config() }, "cannot be read"),
         (RemoteConfig { token_label: "other".into(), ..config() }, "no HSM"),
@@ -237,37 +237,37 @@ fn hsm_process_reports_configuration_errors() {
         (RemoteConfig { program: absent, ..config() }, "cannot start"),
     ] {
         let what = refused(config);
-        assert!(what.contains(words), "{what}");
+        assert!(what.contains(expected), "{what}");
     }
 }
 
 #[test]
 fn program_other_than_hsmd_is_an_error() {
-    let world = World::new();
-    for (script, words) in [
+    let fixture = Fixture::new();
+    for (script, expected) in [
         ("exit 3", "exit status: 3"),
         // An invalid frame length, and a frame with an unknown response.
         ("printf '\\377\\377\\377\\377' >&0; exec sleep 5", "has ended"),
         ("printf '\\012\\000\\000\\000\\001\\000\\000\\000\\000\\000\\000\\000zz' >&0; exec sleep 5", "has ended"),
     ] {
-        let program = world.script(script);
-        let said = RemoteHsm::connect(RemoteConfig { program, ..world.config.clone() }).err().unwrap().to_string();
-        assert!(said.contains(words), "{said}");
+        let program = fixture.script(script);
+        let message = RemoteHsm::connect(RemoteConfig { program, ..fixture.config.clone() }).err().unwrap().to_string();
+        assert!(message.contains(expected), "{message}");
     }
 }
 
 #[test]
 fn missing_program_error_names_the_expected_location() {
-    let said = beside_this_program().unwrap_err().to_string();
+    let message = hsmd_path().unwrap_err().to_string();
     let here = std::env::current_exe().unwrap();
-    assert!(said.contains(here.with_file_name("hsmd").to_str().unwrap()) && said.contains("isolation"), "{said}");
+    assert!(message.contains(here.with_file_name("hsmd").to_str().unwrap()) && message.contains("isolation"), "{message}");
 }
 
 #[test]
 fn a_module_that_crashes_while_it_initialises_is_named() {
-    let world = World::new();
-    world.order("C_Initialize crash");
-    let said = RemoteHsm::connect(world.config.clone()).err().unwrap().to_string();
-    let module = world.config.module.to_str().unwrap();
-    assert!(said.contains(module) && said.contains("did not initialise") && said.contains("SIGABRT"), "{said}");
+    let fixture = Fixture::new();
+    fixture.set_faults("C_Initialize crash");
+    let message = RemoteHsm::connect(fixture.config.clone()).err().unwrap().to_string();
+    let module = fixture.config.module.to_str().unwrap();
+    assert!(message.contains(module) && message.contains("did not initialise") && message.contains("SIGABRT"), "{message}");
 }

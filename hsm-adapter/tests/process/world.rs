@@ -14,18 +14,18 @@ use tally_hsm_adapter::{Mode, PinSource, RemoteConfig, RemoteHsm, Role, provisio
 use tempfile::TempDir;
 
 /// The timeout for any wait here, sized for a loaded machine.
-const LONG: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The operation deadline, which is many times an operation's usual duration.
 const DEADLINE: Duration = Duration::from_millis(1_500);
 
-pub struct World {
+pub struct Fixture {
     pub dir: TempDir,
     pub token: SoftHsmToken,
     pub config: RemoteConfig,
 }
 
-impl World {
+impl Fixture {
     pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let token = SoftHsmToken::create(dir.path(), "node-1").unwrap();
@@ -53,9 +53,9 @@ impl World {
             log_level: "info".into(),
             log_json: false,
         };
-        let world = Self { dir, token, config };
-        world.order("");
-        world
+        let fixture = Self { dir, token, config };
+        fixture.set_faults("");
+        fixture
     }
 
     pub fn connect(&self) -> RemoteHsm {
@@ -68,7 +68,7 @@ impl World {
     }
 
     /// Replaces the fault injection rules.
-    pub fn order(&self, rules: &str) {
+    pub fn set_faults(&self, rules: &str) {
         let next = self.dir.path().join("faults.next");
         std::fs::write(&next, rules).unwrap();
         std::fs::rename(next, self.dir.path().join("faults")).unwrap();
@@ -119,9 +119,9 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 }
 
 /// Waits until something holds.
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + LONG;
-    while !holds() {
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let end = Instant::now() + WAIT_TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < end, "{what}");
         std::thread::sleep(Duration::from_millis(10));
     }

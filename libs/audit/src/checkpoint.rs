@@ -43,9 +43,9 @@ impl Checkpoint {
     ///
     /// # Errors
     /// [`BadNote`].
-    pub fn open(note: &str, origin: &str, name: &str, key: &VerifyingKey) -> Result<Self, BadNote> {
-        let this = Self::from_text(note::open(note, name, key)?).ok_or(BadNote::Checkpoint)?;
-        if this.origin == origin { Ok(this) } else { Err(BadNote::OtherLog) }
+    pub fn verify(note: &str, origin: &str, name: &str, key: &VerifyingKey) -> Result<Self, BadNote> {
+        let checkpoint = Self::from_text(note::verify(note, name, key)?).ok_or(BadNote::Checkpoint)?;
+        if checkpoint.origin == origin { Ok(checkpoint) } else { Err(BadNote::OtherLog) }
     }
 
     fn text(&self) -> String {
@@ -54,12 +54,12 @@ impl Checkpoint {
 
     fn from_text(text: &str) -> Option<Self> {
         let mut lines = text.split('\n');
-        let this = Self {
+        let checkpoint = Self {
             origin: lines.next()?.to_owned(),
             size: lines.next()?.parse().ok()?,
             root: Digest::from_slice(&STANDARD.decode(lines.next()?).ok()?)?,
         };
         // Comparing with the re-encoded text rejects `+7`, `007`, extra lines and a missing final newline.
-        (!this.origin.is_empty() && this.text() == text).then_some(this)
+        (!checkpoint.origin.is_empty() && checkpoint.text() == text).then_some(checkpoint)
     }
 }

@@ -1,7 +1,7 @@
 //! The events of a node's log. A node writes each one before its effect leaves the node (S-3.3, S-5.1).
 //!
-//! An audit log entry (a Merkle leaf) is canonical protobuf that starts with a version field. [`Event::from_leaf`]
-//! accepts exactly the output of [`Event::to_leaf`], so entries and events map one to one. No field can hold a share, a
+//! An audit log entry (a Merkle leaf) is canonical protobuf that starts with a version field. [`Event::from_entry`]
+//! accepts exactly the output of [`Event::to_entry`], so entries and events map one to one. No field can hold a share, a
 //! nonce, a partial signature or wrapped data. Only their digests are stored (S-5.5).
 
 mod approval;
@@ -12,36 +12,36 @@ mod request;
 mod token;
 mod wire;
 
-pub use approval::Waiting;
+pub use approval::ApprovalPending;
 pub use bundle::BundleEvent;
-pub use kek::{Asked, HomeRestored, KekChanged, KekMade, Wrapped};
-pub use limit::LineStood;
+pub use kek::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
+pub use limit::BucketSnapshot;
 pub use token::{DomainChanged, TokensUsed, digest_of};
 
 use prost::Message as _;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::detached::ContentId;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::intent::decode_canonical;
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEndCertificate;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{
     Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis,
 };
 
 /// Version of the audit log entry format. It is the first field of every entry.
-pub const LEAF_VERSION: u32 = 1;
+pub const ENTRY_VERSION: u32 = 1;
 
 /// Maximum size of an audit log entry. The largest real entries carry a client's envelope (64 KiB) or a key certificate
 /// of 16 nodes (about the same). The rest is headroom for future event kinds.
-pub const LEAF_MAX_BYTES: usize = 1024 * 1024;
+pub const ENTRY_MAX_BYTES: usize = 1024 * 1024;
 
 /// Bytes of detached content per entry. This is no more than an intent's size, so log readers need no larger pages.
-pub const CONTENT_PIECE_BYTES: usize = 64 * 1024;
+pub const CONTENT_CHUNK_BYTES: usize = 64 * 1024;
 
 /// One audit log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,12 +53,12 @@ pub struct Event {
     /// The node's own clock.
     pub time: UnixMillis,
     /// The event's kind and data.
-    pub what: What,
+    pub body: EventBody,
 }
 
 /// The kinds of events, each with its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum EventBody {
     /// The node started. This is the first entry of every incarnation.
     Boot {
         /// The identity key's certificate for the boot key of this start.
@@ -82,8 +82,8 @@ pub enum What {
     Content {
         /// The content's ID.
         id: ContentId,
-        /// The chunk: [`CONTENT_PIECE_BYTES`] bytes, or fewer for the last one.
-        piece: Vec<u8>,
+        /// The chunk: [`CONTENT_CHUNK_BYTES`] bytes, or fewer for the last one.
+        chunk: Vec<u8>,
     },
     /// This node made a policy decision on an intent.
     Decided {
@@ -100,12 +100,12 @@ pub enum What {
         /// Human-readable summary of the request as this node decoded it.
         summary: String,
         /// The limit buckets that the request is charged to. Empty if no limit applies.
-        limits: Vec<LineStood>,
+        limits: Vec<BucketSnapshot>,
     },
     /// This node voted.
     Voted {
         /// The vote, as it goes to the leader.
-        vote: Statement,
+        vote: SignedMessage,
     },
     /// This node released its partial signature.
     Released {
@@ -116,7 +116,7 @@ pub enum What {
         /// The attempt number.
         attempt: Attempt,
         /// The quorum certificate that required the release: the votes of the whole signer set S.
-        certificate: Certificate,
+        certificate: QuorumCertificate,
         /// Digest of the partial signature; never the partial itself.
         partial_digest: Digest,
     },
@@ -124,12 +124,12 @@ pub enum What {
     /// runs after this entry is written.
     Certified {
         /// The votes, which identify the operation.
-        certificate: Certificate,
+        certificate: QuorumCertificate,
     },
     /// A node promised never to release a partial signature for an attempt.
     Abandoned {
         /// The promise.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// The signatures of a request were made and have verified.
     Completed {
@@ -166,11 +166,11 @@ pub enum What {
         certificate: HsmKeyCertificate,
     },
     /// A KEK has a new version.
-    KekMade(KekMade),
+    KekCreated(KekCreated),
     /// A KEK version changed state.
     KekChanged(KekChanged),
     /// A key that has a home node was restored from a backup.
-    HomeRestored(HomeRestored),
+    HsmKeyRestored(HsmKeyRestored),
     /// A KEK wrapped or unwrapped data.
     Wrapped(Wrapped),
     /// A token domain changed.
@@ -180,12 +180,12 @@ pub enum What {
     /// This node or a peer has frozen a key or the cluster. From this entry on, this node uses no affected key.
     Frozen {
         /// The signed message of the node that imposed the freeze.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// This node has voted to lift freezes.
-    Unfreezing {
+    UnfreezeVoted {
         /// Its vote.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// A majority of nodes has lifted freezes.
     Unfrozen {
@@ -195,7 +195,7 @@ pub enum What {
     /// This node votes for new shares of a key.
     EpochVoted {
         /// Its vote.
-        vote: Statement,
+        vote: SignedMessage,
     },
     /// This node switches to new shares of a key.
     EpochActive {
@@ -208,14 +208,14 @@ pub enum What {
         record: Vec<u8>,
     },
     /// This node votes to retire or to destroy a key.
-    KeyEndVoted {
+    RetirementVoted {
         /// Its vote.
-        vote: Statement,
+        vote: SignedMessage,
     },
     /// A majority of nodes has retired a key, or has ordered its destruction.
-    KeyEndCertified {
+    RetirementCertified {
         /// Their votes.
-        certificate: KeyEndCertificate,
+        certificate: RetirementCertificate,
     },
     /// This node has erased all of its secret material for a destroyed key.
     KeyErased {
@@ -234,9 +234,9 @@ pub enum What {
         recovery_key: Digest,
     },
     /// A request is pending approval.
-    Waiting(Waiting),
+    ApprovalPending(ApprovalPending),
     /// An approval or rejection of a request, verified by this node.
-    Said {
+    ApproverDecided {
         /// The approver's signed [`tally_domain::Approval`].
         approval: Envelope,
     },
@@ -246,16 +246,16 @@ pub enum What {
         cancellation: Envelope,
     },
     /// A client reported the outcome of a signature. This node has verified the report.
-    Reported {
+    OutcomeReported {
         /// The client's signed [`tally_domain::outcome::Outcome`].
         outcome: Envelope,
     },
     /// A policy bundle event.
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
-    Accepted {
+    RestoreAccepted {
         /// The [`tally_domain::restored::Acceptance`] signed by that operator's node.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.
     Banned {
@@ -266,12 +266,12 @@ pub enum What {
         /// The banned peer.
         peer: NodeName,
         /// The check that failed, in words.
-        what: String,
+        check: String,
     },
     /// This new machine has completed state sync, and votes from this entry on.
-    HandedOver {
+    StateSynced {
         /// The sync sources that sent their complete state.
-        tellers: Vec<NodeName>,
+        sync_sources: Vec<NodeName>,
     },
     /// The operator of this node has lifted its ban of a peer for this key.
     BanLifted {
@@ -285,7 +285,7 @@ pub enum What {
         /// The request, where there is one.
         request_id: Option<RequestId>,
         /// A [`tally_domain::Reason`] code.
-        what: String,
+        reason: String,
         /// The node at fault, if the protocol identifies one.
         culprit: Option<NodeName>,
         /// Nodes that timed out or gave up. They need not be at fault.
@@ -338,15 +338,15 @@ pub enum Verdict {
 /// The reason that bytes are not a valid audit log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum BadLeaf {
-    /// Larger than [`LEAF_MAX_BYTES`].
-    #[error("the audit log entry is larger than {} bytes", LEAF_MAX_BYTES)]
+pub enum BadLogEntry {
+    /// Larger than [`ENTRY_MAX_BYTES`].
+    #[error("the audit log entry is larger than {} bytes", ENTRY_MAX_BYTES)]
     Oversized,
     /// Not protobuf, or not the canonical encoding. Unknown fields count as non-canonical.
     #[error("the audit log entry is not canonical protobuf, or has unknown fields")]
     NotCanonical,
     /// Written in a format that this version does not read.
-    #[error("the audit log entry has format version {0}; this program reads version {LEAF_VERSION}")]
+    #[error("the audit log entry has format version {0}; this program reads version {ENTRY_VERSION}")]
     Version(u32),
     /// A field is missing or its value is not allowed.
     #[error("the field `{0}` of the audit log entry is not valid")]
@@ -355,67 +355,67 @@ pub enum BadLeaf {
 
 impl Event {
     /// The bytes that are hashed into the log.
-    pub fn to_leaf(&self) -> Vec<u8> {
-        wire::Leaf::from(self).encode_to_vec()
+    pub fn to_entry(&self) -> Vec<u8> {
+        wire::Entry::from(self).encode_to_vec()
     }
 
     /// Parses an audit log entry strictly.
     ///
     /// # Errors
-    /// [`BadLeaf`] for anything that [`Event::to_leaf`] would not have written.
-    pub fn from_leaf(leaf: &[u8]) -> Result<Self, BadLeaf> {
-        if leaf.len() > LEAF_MAX_BYTES {
-            return Err(BadLeaf::Oversized);
+    /// [`BadLogEntry`] for anything that [`Event::to_entry`] would not have written.
+    pub fn from_entry(entry: &[u8]) -> Result<Self, BadLogEntry> {
+        if entry.len() > ENTRY_MAX_BYTES {
+            return Err(BadLogEntry::Oversized);
         }
-        let wire: wire::Leaf = decode_canonical(leaf).map_err(|_| BadLeaf::NotCanonical)?;
-        if wire.version != LEAF_VERSION {
-            return Err(BadLeaf::Version(wire.version));
+        let wire: wire::Entry = decode_canonical(entry).map_err(|_| BadLogEntry::NotCanonical)?;
+        if wire.version != ENTRY_VERSION {
+            return Err(BadLogEntry::Version(wire.version));
         }
         Self::try_from(wire)
     }
 
     /// The event's kind as one word, for lists.
     pub fn kind(&self) -> &'static str {
-        match &self.what {
-            What::Bundle(event) => event.kind(),
-            What::Boot { .. } => "boot",
-            What::IntentReceived { .. } => "intent-received",
-            What::Content { .. } => "content",
-            What::Decided { .. } => "decided",
-            What::Voted { .. } => "voted",
-            What::Released { .. } => "released",
-            What::Certified { .. } => "certified",
-            What::Abandoned { .. } => "abandoned",
-            What::Completed { .. } => "completed",
-            What::KeyPending { .. } => "key-pending",
-            What::KeyActive { .. } => "key-active",
-            What::HsmKeyPending { .. } => "hsm-key-pending",
-            What::HsmKeyActive { .. } => "hsm-key-active",
-            What::KekMade(_) => "kek-made",
-            What::KekChanged(_) => "kek-changed",
-            What::HomeRestored(_) => "home-restored",
-            What::Wrapped(_) => "wrapped",
-            What::DomainChanged(_) => "domain-changed",
-            What::TokensUsed(_) => "tokens-used",
-            What::Frozen { .. } => "frozen",
-            What::Unfreezing { .. } => "unfreezing",
-            What::Unfrozen { .. } => "unfrozen",
-            What::EpochVoted { .. } => "epoch-voted",
-            What::EpochActive { .. } => "epoch-active",
-            What::EpochErased { .. } => "epoch-erased",
-            What::KeyEndVoted { .. } => "key-end-voted",
-            What::KeyEndCertified { .. } => "key-end-certified",
-            What::KeyErased { .. } => "key-erased",
-            What::BackedUp { .. } => "backed-up",
-            What::Waiting(_) => "waiting",
-            What::Said { .. } => "said",
-            What::Cancelled { .. } => "cancelled",
-            What::Reported { .. } => "reported",
-            What::Accepted { .. } => "restore-accepted",
-            What::Banned { .. } => "banned",
-            What::HandedOver { .. } => "handed-over",
-            What::BanLifted { .. } => "ban-lifted",
-            What::SessionFailed { .. } => "session-failed",
+        match &self.body {
+            EventBody::Bundle(event) => event.kind(),
+            EventBody::Boot { .. } => "boot",
+            EventBody::IntentReceived { .. } => "intent-received",
+            EventBody::Content { .. } => "content",
+            EventBody::Decided { .. } => "decided",
+            EventBody::Voted { .. } => "voted",
+            EventBody::Released { .. } => "released",
+            EventBody::Certified { .. } => "certified",
+            EventBody::Abandoned { .. } => "abandoned",
+            EventBody::Completed { .. } => "completed",
+            EventBody::KeyPending { .. } => "key-pending",
+            EventBody::KeyActive { .. } => "key-active",
+            EventBody::HsmKeyPending { .. } => "hsm-key-pending",
+            EventBody::HsmKeyActive { .. } => "hsm-key-active",
+            EventBody::KekCreated(_) => "kek-made",
+            EventBody::KekChanged(_) => "kek-changed",
+            EventBody::HsmKeyRestored(_) => "home-restored",
+            EventBody::Wrapped(_) => "wrapped",
+            EventBody::DomainChanged(_) => "domain-changed",
+            EventBody::TokensUsed(_) => "tokens-used",
+            EventBody::Frozen { .. } => "frozen",
+            EventBody::UnfreezeVoted { .. } => "unfreezing",
+            EventBody::Unfrozen { .. } => "unfrozen",
+            EventBody::EpochVoted { .. } => "epoch-voted",
+            EventBody::EpochActive { .. } => "epoch-active",
+            EventBody::EpochErased { .. } => "epoch-erased",
+            EventBody::RetirementVoted { .. } => "key-end-voted",
+            EventBody::RetirementCertified { .. } => "key-end-certified",
+            EventBody::KeyErased { .. } => "key-erased",
+            EventBody::BackedUp { .. } => "backed-up",
+            EventBody::ApprovalPending(_) => "waiting",
+            EventBody::ApproverDecided { .. } => "said",
+            EventBody::Cancelled { .. } => "cancelled",
+            EventBody::OutcomeReported { .. } => "reported",
+            EventBody::RestoreAccepted { .. } => "restore-accepted",
+            EventBody::Banned { .. } => "banned",
+            EventBody::StateSynced { .. } => "handed-over",
+            EventBody::BanLifted { .. } => "ban-lifted",
+            EventBody::SessionFailed { .. } => "session-failed",
         }
     }
 }

@@ -13,5 +13,5 @@ pub mod note;
 pub mod verify;
 
 pub use checkpoint::Checkpoint;
-pub use event::{Event, Origin, Verdict, What};
+pub use event::{Event, Origin, Verdict, EventBody};
 pub use merkle::Frontier;

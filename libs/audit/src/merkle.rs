@@ -128,10 +128,10 @@ pub fn root(leaf_hashes: &[Digest]) -> Digest {
 
 /// A proof was asked for a leaf or a size that the log does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("leaf index or tree size {asked} is out of range for a log of {size} leaves")]
+#[error("leaf index or tree size {requested} is out of range for a log of {size} leaves")]
 pub struct OutOfRange {
     /// The requested leaf index or size.
-    pub asked: u64,
+    pub requested: u64,
     /// Number of leaves in the log.
     pub size: u64,
 }
@@ -147,7 +147,7 @@ pub struct BadProof;
 /// [`OutOfRange`] when there is no such leaf.
 pub fn inclusion_proof(leaf_hashes: &[Digest], index: u64) -> Result<Vec<Digest>, OutOfRange> {
     let size = leaf_hashes.len() as u64;
-    let out_of_range = OutOfRange { asked: index, size };
+    let out_of_range = OutOfRange { requested: index, size };
     let mut at = usize::try_from(index).ok().filter(|i| *i < leaf_hashes.len()).ok_or(out_of_range)?;
     let mut tree = leaf_hashes;
     let mut path = Vec::new();
@@ -172,7 +172,7 @@ pub fn inclusion_proof(leaf_hashes: &[Digest], index: u64) -> Result<Vec<Digest>
 /// [`OutOfRange`] when the log is not that large.
 pub fn consistency_proof(leaf_hashes: &[Digest], old_size: u64) -> Result<Vec<Digest>, OutOfRange> {
     let size = leaf_hashes.len() as u64;
-    let out_of_range = OutOfRange { asked: old_size, size };
+    let out_of_range = OutOfRange { requested: old_size, size };
     if old_size > size {
         return Err(out_of_range);
     }

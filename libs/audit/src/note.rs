@@ -68,7 +68,7 @@ pub fn assemble(text: &str, name: &str, key: &VerifyingKey, signature: &[u8]) ->
 ///
 /// # Errors
 /// [`BadNote`].
-pub fn open<'a>(note: &'a str, name: &str, key: &VerifyingKey) -> Result<&'a str, BadNote> {
+pub fn verify<'a>(note: &'a str, name: &str, key: &VerifyingKey) -> Result<&'a str, BadNote> {
     if note.len() > NOTE_MAX_BYTES {
         return Err(BadNote::Oversized);
     }

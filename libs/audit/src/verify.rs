@@ -26,18 +26,18 @@ mod warning;
 mod words;
 
 pub use absence::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
-pub use basis::{Approvers, Basis};
+pub use basis::{BundleRules, TrustedInputs};
 pub use bundles::{BundleFacts, Bundles, envelopes};
 pub use finding::{
-    ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, KeyEndProblem, Problem,
-    RestoreProblem, TokenProblem, Witness,
+    ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, RetirementProblem, Problem,
+    RestoreProblem, TokenProblem, EntryRef,
 };
-pub use warning::{Oddity, Warning};
+pub use warning::{WarningKind, Warning};
 
 use ledger::{Ledger, Scope};
 use machines::Machine;
 use std::collections::BTreeSet;
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::{Approval, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 use walk::Walk;
 
@@ -70,7 +70,7 @@ pub struct Report {
     /// Keys that all their participants certified.
     pub keys: u64,
     /// Retirements and destructions of keys, in order.
-    pub key_ends: Vec<KeyEndLine>,
+    pub retirements: Vec<RetirementLine>,
     /// Number of KEK wrap and unwrap operations.
     pub wraps: u64,
     /// Number of cards and card tokens that token domains have processed.
@@ -83,7 +83,7 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PermitLine {
     /// Index of the audit log entry.
-    pub leaf: u64,
+    pub entry_index: u64,
     /// Tenant of the request.
     pub tenant: Tenant,
     /// The request.
@@ -93,7 +93,7 @@ pub struct PermitLine {
     /// The request, as the node decoded it.
     pub summary: String,
     /// Descriptions of the risk provider attestations that counted for the request.
-    pub statements: Vec<String>,
+    pub attestations: Vec<String>,
 }
 
 /// One approval or rejection.
@@ -109,15 +109,15 @@ pub struct ApprovalLine {
 
 /// One stage of a key's retirement or destruction at one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyEndLine {
+pub struct RetirementLine {
     /// Index of the audit log entry.
-    pub leaf: u64,
+    pub entry_index: u64,
     /// Time of the entry.
     pub time: UnixMillis,
     /// The key.
     pub key: KeyName,
     /// The state that the node has reached.
-    pub state: EndState,
+    pub state: RetirementState,
     /// The request that asked for it.
     pub request_id: RequestId,
 }
@@ -126,7 +126,7 @@ pub struct KeyEndLine {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusalLine {
     /// Index of the audit log entry.
-    pub leaf: u64,
+    pub entry_index: u64,
     /// Tenant of the request.
     pub tenant: Tenant,
     /// The request.
@@ -157,14 +157,14 @@ pub struct ExportedLog {
 /// # Errors
 /// Everything that is wrong with it, at most [`FINDINGS_MAX`] and one line each.
 pub fn verify_log<'a>(
-    basis: impl Into<Basis<'a>>,
+    trusted: impl Into<TrustedInputs<'a>>,
     node: &NodeName,
     entries: &[Vec<u8>],
     checkpoint: &str,
 ) -> Result<Report, Vec<Finding>> {
-    let basis = basis.into();
-    let walk = Walk::over(basis, node, entries, checkpoint);
-    conclude(basis, vec![walk], Scope::OneLog).map(|mut reports| reports.remove(0))
+    let trusted = trusted.into();
+    let walk = Walk::run(trusted, node, entries, checkpoint);
+    conclude(trusted, vec![walk], Scope::OneLog).map(|mut reports| reports.remove(0))
 }
 
 /// Checks the logs of all nodes of the last roster, each by itself and all against each other. Logs of former machines may
@@ -173,14 +173,14 @@ pub fn verify_log<'a>(
 /// # Errors
 /// All findings: at most [`FINDINGS_MAX`] per log, and as many across logs. A roster node without a log is a finding
 /// too.
-pub fn verify_together<'a>(basis: impl Into<Basis<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
-    let basis = basis.into();
-    let walks = walk_all(basis, logs);
-    let last = machines::last_roster(basis, &walks);
+pub fn verify_together<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
+    let trusted = trusted.into();
+    let walks = walk_all(trusted, logs);
+    let last = machines::last_roster(trusted, &walks);
     let missing = last.nodes.iter().filter(|n| walks.iter().all(|walk| walk.machine != Machine::of(last, &n.name)));
-    let missing = missing.map(|n| Finding { node: n.name.clone(), leaf: None, problem: Problem::LogMissing });
+    let missing = missing.map(|n| Finding { node: n.name.clone(), entry_index: None, problem: Problem::LogMissing });
     let mut missing: Vec<_> = missing.collect();
-    match compare(basis, walks) {
+    match compare(trusted, walks) {
         Ok(reports) if missing.is_empty() => Ok(reports),
         Ok(_) => Err(missing),
         Err(found) => {
@@ -196,47 +196,47 @@ pub fn verify_together<'a>(basis: impl Into<Basis<'a>>, logs: &[ExportedLog]) ->
 ///
 /// # Errors
 /// Everything that is wrong with the logs that are given.
-pub fn verify_partial<'a>(basis: impl Into<Basis<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
-    let basis = basis.into();
-    compare(basis, walk_all(basis, logs))
+pub fn verify_partial<'a>(trusted: impl Into<TrustedInputs<'a>>, logs: &[ExportedLog]) -> Result<Vec<Report>, Vec<Finding>> {
+    let trusted = trusted.into();
+    compare(trusted, walk_all(trusted, logs))
 }
 
-fn walk_all<'a>(basis: Basis<'a>, logs: &'a [ExportedLog]) -> Vec<Walk<'a>> {
-    logs.iter().map(|log| Walk::over(basis, &log.node, &log.entries, &log.checkpoint)).collect()
+fn walk_all<'a>(trusted: TrustedInputs<'a>, logs: &'a [ExportedLog]) -> Vec<Walk<'a>> {
+    logs.iter().map(|log| Walk::run(trusted, &log.node, &log.entries, &log.checkpoint)).collect()
 }
 
-fn compare<'a>(basis: Basis<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<Report>, Vec<Finding>> {
+fn compare<'a>(trusted: TrustedInputs<'a>, walks: Vec<Walk<'a>>) -> Result<Vec<Report>, Vec<Finding>> {
     let mut seen = BTreeSet::new();
-    let twice: Vec<_> = walks
+    let duplicates: Vec<_> = walks
         .iter()
         .filter(|walk| !seen.insert(&walk.machine))
-        .map(|walk| Finding { node: walk.report.node.clone(), leaf: None, problem: Problem::TwoLogs })
+        .map(|walk| Finding { node: walk.report.node.clone(), entry_index: None, problem: Problem::TwoLogs })
         .collect();
-    if !twice.is_empty() {
-        return Err(twice);
+    if !duplicates.is_empty() {
+        return Err(duplicates);
     }
-    let scope = machines::scope(machines::last_roster(basis, &walks), &walks);
-    conclude(basis, walks, scope)
+    let scope = machines::scope(machines::last_roster(trusted, &walks), &walks);
+    conclude(trusted, walks, scope)
 }
 
 /// Merges the facts of all logs into one ledger, checks for omitted events, and returns the reports or the findings.
-fn conclude<'a>(basis: Basis<'a>, mut walks: Vec<Walk<'a>>, scope: Scope) -> Result<Vec<Report>, Vec<Finding>> {
-    let last = machines::last_roster(basis, &walks);
+fn conclude<'a>(trusted: TrustedInputs<'a>, mut walks: Vec<Walk<'a>>, scope: Scope) -> Result<Vec<Report>, Vec<Finding>> {
+    let last = machines::last_roster(trusted, &walks);
     walks.iter_mut().for_each(|walk| walk.report.former = !walk.machine.is_in(last));
     let mut ledger = Ledger::new(scope);
     for walk in &walks {
         for seen in &walk.facts {
-            ledger.enter(&walk.report.node, seen.leaf, &seen.fact);
+            ledger.add(&walk.report.node, seen.entry_index, &seen.fact);
         }
     }
-    let (across, mut warnings) = ledger.close();
+    let (cross_log, mut warnings) = ledger.finish();
     let (absent, not_yet) = absence::check(&walks, scope);
     warnings.extend(not_yet);
-    let (unsaid, unsaid_yet) = words::check(&walks);
-    warnings.extend(unsaid_yet);
-    warnings.extend(walk::signed_unaware(&walks));
-    let changed = bundles::check(&walks);
-    let (of_machines, former_logs) = machines::check(basis, &walks);
+    let (unlogged, not_yet_logged) = words::check(&walks);
+    warnings.extend(not_yet_logged);
+    warnings.extend(walk::signed_after_retirement(&walks));
+    let bundle_findings = bundles::check(&walks);
+    let (machine_findings, former_logs) = machines::check(trusted, &walks);
     warnings.extend(former_logs);
     let mut findings = Vec::new();
     let mut reports = Vec::new();
@@ -244,16 +244,16 @@ fn conclude<'a>(basis: Basis<'a>, mut walks: Vec<Walk<'a>>, scope: Scope) -> Res
         findings.extend(walk.findings);
         reports.push(walk.report);
     }
-    findings.extend(across);
+    findings.extend(cross_log);
     findings.extend(absent);
-    findings.extend(unsaid);
-    findings.extend(changed);
-    findings.extend(of_machines);
+    findings.extend(unlogged);
+    findings.extend(bundle_findings);
+    findings.extend(machine_findings);
     if !findings.is_empty() {
         return Err(findings);
     }
     for report in &mut reports {
-        report.warnings.extend(warnings.iter().filter(|w| w.node == report.node && w.leaf < report.entries).cloned());
+        report.warnings.extend(warnings.iter().filter(|w| w.node == report.node && w.entry_index < report.entries).cloned());
     }
     Ok(reports)
 }

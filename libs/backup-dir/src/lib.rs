@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use tally_domain::Digest;
 use tally_recovery::drill::{RECEIPT_FILE, RECEIPT_MAX_BYTES, Receipt};
-use tally_recovery::{Backup, FILE_ENDING, FILE_MAX_BYTES, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
+use tally_recovery::{Backup, FILE_SUFFIX, FILE_MAX_BYTES, FILES_MAX, KEY_FILE_MAX_BYTES, RecoveryError, RecoveryKey};
 
 /// Why a file was not read or written.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "each message says what its variant and its fields are")]
-pub enum MediumError {
+pub enum BackupDirError {
     #[error("cannot {doing} {}: {error}", path.display())]
     Io { doing: &'static str, path: PathBuf, error: io::Error },
     #[error("{}: {error}", path.display())]
@@ -28,20 +28,20 @@ pub enum MediumError {
     TooMany { path: PathBuf },
 }
 
-fn failed(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> MediumError {
-    move |error| MediumError::Io { doing, path: path.to_owned(), error }
+fn io_error(doing: &'static str, path: &Path) -> impl Fn(io::Error) -> BackupDirError {
+    move |error| BackupDirError::Io { doing, path: path.to_owned(), error }
 }
 
 /// A file's length and modification time. The file need not be read again while they are unchanged.
-pub type Stamp = Option<(u64, SystemTime)>;
+pub type FileStamp = Option<(u64, SystemTime)>;
 
 /// One node's backup directory.
 #[derive(Debug, Clone)]
-pub struct Medium {
+pub struct BackupDir {
     dir: PathBuf,
 }
 
-impl Medium {
+impl BackupDir {
     /// Refers to the backup directory at `dir`, without reading it.
     pub fn at(dir: &Path) -> Self {
         Self { dir: dir.to_owned() }
@@ -56,23 +56,23 @@ impl Medium {
     ///
     /// # Errors
     /// When the directory cannot be read or has too many backups.
-    pub fn list(&self) -> Result<BTreeMap<String, Stamp>, MediumError> {
+    pub fn list(&self) -> Result<BTreeMap<String, FileStamp>, BackupDirError> {
         let mut files = BTreeMap::new();
-        for entry in std::fs::read_dir(&self.dir).map_err(failed("list", &self.dir))? {
-            let name = entry.map_err(failed("list", &self.dir))?.file_name().to_string_lossy().into_owned();
+        for entry in std::fs::read_dir(&self.dir).map_err(io_error("list", &self.dir))? {
+            let name = entry.map_err(io_error("list", &self.dir))?.file_name().to_string_lossy().into_owned();
             // On foreign file systems macOS leaves a `._NAME` beside each file that it copies.
-            if name.ends_with(FILE_ENDING) && !name.starts_with('.') {
+            if name.ends_with(FILE_SUFFIX) && !name.starts_with('.') {
                 files.insert(name.clone(), self.stamp(&name));
             }
             if files.len() > FILES_MAX {
-                return Err(MediumError::TooMany { path: self.dir.clone() });
+                return Err(BackupDirError::TooMany { path: self.dir.clone() });
             }
         }
         Ok(files)
     }
 
     /// The stamp of a file; `None` if it is not there.
-    pub fn stamp(&self, file: &str) -> Stamp {
+    pub fn stamp(&self, file: &str) -> FileStamp {
         let metadata = std::fs::metadata(self.dir.join(file)).ok()?;
         Some((metadata.len(), metadata.modified().ok()?))
     }
@@ -81,7 +81,7 @@ impl Medium {
     ///
     /// # Errors
     /// When the file is unreadable or corrupt.
-    pub fn read(&self, file: &str) -> Result<Backup, MediumError> {
+    pub fn read(&self, file: &str) -> Result<Backup, BackupDirError> {
         read_backup(&self.dir.join(file))
     }
 
@@ -89,7 +89,7 @@ impl Medium {
     ///
     /// # Errors
     /// When the file is unreadable or corrupt.
-    pub fn recovery_key(&self, id: Digest) -> Result<RecoveryKey, MediumError> {
+    pub fn recovery_key(&self, id: Digest) -> Result<RecoveryKey, BackupDirError> {
         read_key(&self.dir.join(RecoveryKey::file_name(id)))
     }
 
@@ -97,9 +97,9 @@ impl Medium {
     ///
     /// # Errors
     /// When the file exists but is unreadable or corrupt.
-    pub fn receipt(&self) -> Result<Option<Receipt>, MediumError> {
-        match parsed(&self.dir.join(RECEIPT_FILE), RECEIPT_MAX_BYTES, Receipt::parse) {
-            Err(MediumError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => Ok(None),
+    pub fn receipt(&self) -> Result<Option<Receipt>, BackupDirError> {
+        match read_and_parse(&self.dir.join(RECEIPT_FILE), RECEIPT_MAX_BYTES, Receipt::parse) {
+            Err(BackupDirError::Io { error, .. }) if error.kind() == ErrorKind::NotFound => Ok(None),
             outcome => outcome.map(Some),
         }
     }
@@ -107,8 +107,8 @@ impl Medium {
     /// Writes a backup as [`Self::put`] does.
     ///
     /// # Errors
-    /// [`MediumError`].
-    pub fn write(&self, backup: &Backup) -> Result<(), MediumError> {
+    /// [`BackupDirError`].
+    pub fn write(&self, backup: &Backup) -> Result<(), BackupDirError> {
         self.put(&backup.file_name(), backup.to_text().as_bytes())
     }
 
@@ -116,47 +116,47 @@ impl Medium {
     /// replacing any earlier version.
     ///
     /// # Errors
-    /// [`MediumError`].
-    pub fn put(&self, file: &str, bytes: &[u8]) -> Result<(), MediumError> {
-        self.put_as(file, bytes, 0o600)
+    /// [`BackupDirError`].
+    pub fn put(&self, file: &str, bytes: &[u8]) -> Result<(), BackupDirError> {
+        self.put_with_mode(file, bytes, 0o600)
     }
 
     /// Writes the receipt of a drill. The node must be able to read it, whichever user has run the drill.
     ///
     /// # Errors
-    /// [`MediumError`].
-    pub fn put_receipt(&self, json: &[u8]) -> Result<(), MediumError> {
-        self.put_as(RECEIPT_FILE, json, 0o644)
+    /// [`BackupDirError`].
+    pub fn put_receipt(&self, json: &[u8]) -> Result<(), BackupDirError> {
+        self.put_with_mode(RECEIPT_FILE, json, 0o644)
     }
 
-    fn put_as(&self, file: &str, bytes: &[u8], mode: u32) -> Result<(), MediumError> {
+    fn put_with_mode(&self, file: &str, bytes: &[u8], mode: u32) -> Result<(), BackupDirError> {
         let (path, partial) = (self.dir.join(file), self.dir.join(format!(".{file}.partial")));
         // Remove any partial file left by a crash. If the removal fails, the creation below fails too.
         let _ = std::fs::remove_file(&partial);
-        create(&partial, bytes, mode).map_err(failed("write", &path))?;
+        create(&partial, bytes, mode).map_err(io_error("write", &path))?;
         if read(&partial, bytes.len())? != bytes {
-            return Err(MediumError::ReadBack { path });
+            return Err(BackupDirError::ReadBack { path });
         }
-        std::fs::rename(&partial, &path).and_then(|()| sync_folder(&path)).map_err(failed("write", &path))
+        std::fs::rename(&partial, &path).and_then(|()| sync_folder(&path)).map_err(io_error("write", &path))
     }
 
     /// As [`Self::destroy`], but a crash leaves no half-overwritten backup.
     ///
     /// # Errors
-    /// [`MediumError::Io`].
-    pub fn discard(&self, file: &str) -> Result<(), MediumError> {
+    /// [`BackupDirError::Io`].
+    pub fn discard(&self, file: &str) -> Result<(), BackupDirError> {
         let (path, hidden) = (self.dir.join(file), format!(".{file}.partial"));
         match std::fs::rename(&path, self.dir.join(&hidden)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("destroy", &path)(error)),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error("destroy", &path)(error)),
             _ => self.destroy_unless_shared(&hidden),
         }
     }
 
     /// A hard-link snapshot (`cp -al`) shares a file's blocks, so such a file is removed without being overwritten.
-    fn destroy_unless_shared(&self, file: &str) -> Result<(), MediumError> {
+    fn destroy_unless_shared(&self, file: &str) -> Result<(), BackupDirError> {
         let path = self.dir.join(file);
         if path.metadata().is_ok_and(|file| file.nlink() > 1) {
-            return std::fs::remove_file(&path).map_err(failed("destroy", &path));
+            return std::fs::remove_file(&path).map_err(io_error("destroy", &path));
         }
         self.destroy(file)
     }
@@ -164,11 +164,11 @@ impl Medium {
     /// Destroys partial backups left by a crash during a write or discard. No backup may be written concurrently.
     ///
     /// # Errors
-    /// [`MediumError::Io`].
-    pub fn clear_leftovers(&self) -> Result<(), MediumError> {
-        for entry in std::fs::read_dir(&self.dir).map_err(failed("list", &self.dir))? {
-            let name = entry.map_err(failed("list", &self.dir))?.file_name().to_string_lossy().into_owned();
-            if name.starts_with('.') && name.strip_suffix(".partial").is_some_and(|rest| rest.ends_with(FILE_ENDING)) {
+    /// [`BackupDirError::Io`].
+    pub fn clear_leftovers(&self) -> Result<(), BackupDirError> {
+        for entry in std::fs::read_dir(&self.dir).map_err(io_error("list", &self.dir))? {
+            let name = entry.map_err(io_error("list", &self.dir))?.file_name().to_string_lossy().into_owned();
+            if name.starts_with('.') && name.strip_suffix(".partial").is_some_and(|rest| rest.ends_with(FILE_SUFFIX)) {
                 self.destroy_unless_shared(&name)?;
             }
         }
@@ -179,8 +179,8 @@ impl Medium {
     /// old blocks.
     ///
     /// # Errors
-    /// [`MediumError::Io`].
-    pub fn destroy(&self, file: &str) -> Result<(), MediumError> {
+    /// [`BackupDirError::Io`].
+    pub fn destroy(&self, file: &str) -> Result<(), BackupDirError> {
         let path = self.dir.join(file);
         let destroy = || {
             let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
@@ -192,7 +192,7 @@ impl Medium {
         };
         match destroy() {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            outcome => outcome.map_err(failed("destroy", &path)),
+            outcome => outcome.map_err(io_error("destroy", &path)),
         }
     }
 }
@@ -201,36 +201,36 @@ impl Medium {
 ///
 /// # Errors
 /// When the file is unreadable or corrupt.
-pub fn read_backup(path: &Path) -> Result<Backup, MediumError> {
-    parsed(path, FILE_MAX_BYTES, Backup::parse)
+pub fn read_backup(path: &Path) -> Result<Backup, BackupDirError> {
+    read_and_parse(path, FILE_MAX_BYTES, Backup::parse)
 }
 
 /// Reads a recovery key file from any path.
 ///
 /// # Errors
 /// When the file is unreadable or corrupt.
-pub fn read_key(path: &Path) -> Result<RecoveryKey, MediumError> {
-    parsed(path, KEY_FILE_MAX_BYTES, RecoveryKey::parse)
+pub fn read_key(path: &Path) -> Result<RecoveryKey, BackupDirError> {
+    read_and_parse(path, KEY_FILE_MAX_BYTES, RecoveryKey::parse)
 }
 
-fn parsed<T>(path: &Path, most: usize, parse: fn(&[u8]) -> Result<T, RecoveryError>) -> Result<T, MediumError> {
-    parse(&read(path, most)?).map_err(|error| MediumError::Content { path: path.to_owned(), error })
+fn read_and_parse<T>(path: &Path, max_bytes: usize, parse: fn(&[u8]) -> Result<T, RecoveryError>) -> Result<T, BackupDirError> {
+    parse(&read(path, max_bytes)?).map_err(|error| BackupDirError::Content { path: path.to_owned(), error })
 }
 
 /// A file's bytes, from the device and not from the kernel's cache where the file system allows that.
 ///
 /// # Errors
-/// When the file is unreadable or longer than `most` bytes.
-pub fn read(path: &Path, most: usize) -> Result<Vec<u8>, MediumError> {
-    let file = File::open(path).map_err(failed("read", path))?;
+/// When the file is unreadable or longer than `max_bytes` bytes.
+pub fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, BackupDirError> {
+    let file = File::open(path).map_err(io_error("read", path))?;
     // A pipe has no cache to drop.
     let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
     // Allocate the full capacity up front. The file may be secret, and a growing vector leaves copies in memory.
     let length = file.metadata().ok().and_then(|metadata| usize::try_from(metadata.len()).ok());
-    let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(most) + 1);
-    file.take(most as u64 + 1).read_to_end(&mut bytes).map_err(failed("read", path))?;
-    if bytes.len() > most {
-        return Err(MediumError::Content { path: path.to_owned(), error: RecoveryError::TooLarge { most } });
+    let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(max_bytes) + 1);
+    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(io_error("read", path))?;
+    if bytes.len() > max_bytes {
+        return Err(BackupDirError::Content { path: path.to_owned(), error: RecoveryError::TooLarge { most: max_bytes } });
     }
     Ok(bytes)
 }
@@ -239,8 +239,8 @@ pub fn read(path: &Path, most: usize) -> Result<Vec<u8>, MediumError> {
 ///
 /// # Errors
 /// When it is there already, or cannot be written.
-pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), MediumError> {
-    create(path, bytes, 0o600).and_then(|()| sync_folder(path)).map_err(failed("write", path))
+pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), BackupDirError> {
+    create(path, bytes, 0o600).and_then(|()| sync_folder(path)).map_err(io_error("write", path))
 }
 
 fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
@@ -251,6 +251,6 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| drop(std::fs::remove_file(path)))
 }
 
-fn sync_folder(of: &Path) -> io::Result<()> {
-    File::open(std::path::absolute(of)?.parent().unwrap_or(Path::new("/")))?.sync_all()
+fn sync_folder(path: &Path) -> io::Result<()> {
+    File::open(std::path::absolute(path)?.parent().unwrap_or(Path::new("/")))?.sync_all()
 }

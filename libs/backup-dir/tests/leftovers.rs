@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests fail loudly")]
 
 use std::fs;
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 
 #[test]
 fn a_leftover_is_overwritten_unless_a_snapshot_shares_its_blocks() {
@@ -14,7 +14,7 @@ fn a_leftover_is_overwritten_unless_a_snapshot_shares_its_blocks() {
     fs::write(&single, "gone").unwrap();
     let still_open = fs::File::open(&single).unwrap();
 
-    Medium::at(dir.path()).clear_leftovers().unwrap();
+    BackupDir::at(dir.path()).clear_leftovers().unwrap();
 
     assert!(!shared.exists() && !single.exists());
     assert_eq!(fs::read_to_string(snapshot).unwrap(), "kept");

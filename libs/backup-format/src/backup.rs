@@ -3,7 +3,7 @@
 //! without any key.
 
 use crate::error::{RecoveryError, text};
-use crate::{Kind, Label, Opener, RecoveryKey, cipher};
+use crate::{Kind, Label, Decryptor, RecoveryKey, cipher};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub const FILE_MAX_BYTES: usize = 2 * SECRET_MAX_BYTES;
 const VERSION: u64 = 1;
 
 /// The name prefix of fields that are specific to one kind of backup.
-const FIELD: &str = "about-";
+const FIELD_PREFIX: &str = "about-";
 
 /// The contents of a backup before encryption.
 pub struct Draft {
@@ -41,7 +41,7 @@ pub struct Backup {
     /// Identifies the item that is backed up.
     pub label: Label,
     /// When it was made.
-    pub made: UnixMillis,
+    pub created_at: UnixMillis,
     /// The ID of the recovery key that decrypts it.
     pub recovery_key: Digest,
     /// As in [`Draft`].
@@ -60,17 +60,17 @@ impl Backup {
     pub fn seal<R: CryptoRng>(
         draft: Draft,
         key: &RecoveryKey,
-        made: UnixMillis,
+        created_at: UnixMillis,
         rng: &mut R,
     ) -> Result<Self, RecoveryError> {
         let Draft { label, fields, wrapped, secret } = draft;
         if !is_plain(&label.name) || !fields.iter().all(|(name, value)| is_field(name, value)) {
-            return Err(RecoveryError::Damaged { field: FIELD });
+            return Err(RecoveryError::Damaged { field: FIELD_PREFIX });
         }
         let mut file_key = Zeroizing::new([0; 32]);
         rng.fill_bytes(&mut *file_key);
         let (recovery_key, data) = (key.id(), Vec::new());
-        let backup = Self { label, made, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
+        let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key: key.encrypt(&*file_key)?, data };
         let header = backup.header();
         if secret.len() > SECRET_MAX_BYTES || header.len() > SECRET_MAX_BYTES / 2 {
             return Err(RecoveryError::TooLarge { most: SECRET_MAX_BYTES });
@@ -81,13 +81,13 @@ impl Backup {
     /// Decrypts the secret.
     ///
     /// # Errors
-    /// [`RecoveryError::OtherKey`], `DoesNotOpen`, and those of the opener.
-    pub fn open(&self, opener: &dyn Opener) -> Result<SecretBytes, RecoveryError> {
-        if opener.id() != self.recovery_key {
-            return Err(RecoveryError::OtherKey { needed: self.recovery_key, given: opener.id() });
+    /// [`RecoveryError::OtherKey`], `DecryptionFailed`, and those of the opener.
+    pub fn open(&self, decryptor: &dyn Decryptor) -> Result<SecretBytes, RecoveryError> {
+        if decryptor.id() != self.recovery_key {
+            return Err(RecoveryError::OtherKey { needed: self.recovery_key, given: decryptor.id() });
         }
-        let file_key = opener.decrypt(&self.file_key)?;
-        cipher::decrypt(file_key.expose(), self.header().as_bytes(), &self.data).ok_or(RecoveryError::DoesNotOpen)
+        let file_key = decryptor.decrypt(&self.file_key)?;
+        cipher::decrypt(file_key.expose(), self.header().as_bytes(), &self.data).ok_or(RecoveryError::DecryptionFailed)
     }
 
     /// The name of its file.
@@ -124,10 +124,10 @@ impl Backup {
             "tally-backup: {VERSION}\nkind: {}\ncluster: {cluster}\nnode: {node}\nname: {name}\nversion: {version}\n\
              id: {id}\nmade-ms: {}\nrecovery-key: {}\n",
             kind.as_str(),
-            self.made.0,
+            self.created_at.0,
             self.recovery_key
         );
-        text.extend(self.fields.iter().map(|(name, value)| format!("{FIELD}{name}: {value}\n")));
+        text.extend(self.fields.iter().map(|(name, value)| format!("{FIELD_PREFIX}{name}: {value}\n")));
         text.extend(self.wrapped.iter().map(|key| format!("wrapped: {}\n", BASE64_STANDARD.encode(key))));
         text + &format!("file-key: {}\n", BASE64_STANDARD.encode(&self.file_key))
     }
@@ -153,22 +153,22 @@ impl Backup {
             version: lines.parsed("version")?,
             id: lines.take("id", digest)?,
         };
-        let (made, recovery_key) = (UnixMillis(lines.parsed("made-ms")?), lines.take("recovery-key", digest)?);
+        let (created_at, recovery_key) = (UnixMillis(lines.parsed("made-ms")?), lines.take("recovery-key", digest)?);
         let (mut fields, mut wrapped) = (BTreeMap::new(), Vec::new());
         while let Some((name, value)) =
-            lines.0.next_if(|(name, value)| name.starts_with(FIELD) && is_field(name, value))
+            lines.0.next_if(|(name, value)| name.starts_with(FIELD_PREFIX) && is_field(name, value))
         {
-            if fields.insert(name.replacen(FIELD, "", 1), value.to_owned()).is_some() {
-                return Err(RecoveryError::Damaged { field: FIELD });
+            if fields.insert(name.replacen(FIELD_PREFIX, "", 1), value.to_owned()).is_some() {
+                return Err(RecoveryError::Damaged { field: FIELD_PREFIX });
             }
         }
         while lines.0.peek().is_some_and(|(name, _)| *name == "wrapped") {
             wrapped.push(lines.take("wrapped", base64)?);
         }
         let (file_key, data) = (lines.take("file-key", base64)?, lines.take("data", base64)?);
-        let backup = Self { label, made, recovery_key, fields, wrapped, file_key, data };
-        let whole = lines.take("checksum", digest)? == Digest::of(backup.body().as_bytes()) && lines.0.next().is_none();
-        if whole { Ok(backup) } else { Err(RecoveryError::Damaged { field: "checksum" }) }
+        let backup = Self { label, created_at, recovery_key, fields, wrapped, file_key, data };
+        let is_intact = lines.take("checksum", digest)? == Digest::of(backup.body().as_bytes()) && lines.0.next().is_none();
+        if is_intact { Ok(backup) } else { Err(RecoveryError::Damaged { field: "checksum" }) }
     }
 }
 

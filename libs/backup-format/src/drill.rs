@@ -56,7 +56,7 @@ pub struct Receipt {
 impl Receipt {
     /// Whether the drill confirmed the backups of the shares. A lost recovery key must not prevent their old epochs
     /// from being pruned.
-    pub fn vouches_for_shares(&self) -> bool {
+    pub fn confirms_shares(&self) -> bool {
         self.outcome == Outcome::Passed || (self.outcome == Outcome::Failed && self.only_former_key)
     }
 

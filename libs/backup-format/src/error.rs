@@ -23,32 +23,32 @@ pub enum RecoveryError {
     #[error(
         "the recovery shares work only with the recovery key's file, and the backup directory has no intact copy: copy it there as {file}"
     )]
-    KeyNotBeside { file: String },
+    KeyFileMissing { file: String },
     #[error("this recovery key was not split among custodians: decrypt with its HSM instead")]
     NotSplit,
     #[error("{needed} of {parts} is not a valid split: the threshold must be between 2 and the number of recovery \
-         shares, and there can be at most {most} shares", most = crate::PARTS_MAX)]
+         shares, and there can be at most {most} shares", most = crate::RECOVERY_SHARES_MAX)]
     BadSplit { needed: u8, parts: u8 },
     #[error("it is not a valid recovery share: a recovery share begins with `tallypart1`")]
-    NotAPart,
+    NotARecoveryShare,
     #[error(
         "the recovery share has {found} characters after `tallypart1`, not {expected}: compare it with the paper \
          copy"
     )]
-    PartLength { found: usize, expected: usize },
+    RecoveryShareLength { found: usize, expected: usize },
     #[error("the recovery share is mistyped{}: compare it with the paper copy", group.map(|g| format!(" in group {g}")).unwrap_or_default())]
-    PartMistyped { group: Option<usize> },
+    RecoveryShareMistyped { group: Option<usize> },
     #[error(
         "recovery share {number} belongs to recovery key {theirs:08x}, not to {ours:08x}: shares from different \
          nodes or ceremonies cannot be combined"
     )]
-    PartOfOtherKey { number: u8, theirs: u32, ours: u32 },
+    RecoveryShareOfOtherKey { number: u8, theirs: u32, ours: u32 },
     #[error("recovery share {number} is not the one that its custodian was given: ask another custodian")]
-    PartForged { number: u8 },
+    RecoveryShareForged { number: u8 },
     #[error("recovery share {number} was given twice: ask another custodian")]
-    PartTwice { number: u8 },
+    DuplicateRecoveryShare { number: u8 },
     #[error("too few recovery shares: {given} given, {needed} needed")]
-    TooFewParts { given: usize, needed: u8 },
+    TooFewRecoveryShares { given: usize, needed: u8 },
     #[error("it is not a valid backup: a backup begins with `tally-backup: 1`")]
     NotABackup,
     #[error("the backup has format version {version}, but this program reads only version 1: upgrade the program")]
@@ -58,9 +58,9 @@ pub enum RecoveryError {
     #[error("the backup is encrypted to recovery key {needed}, not to {given}")]
     OtherKey { needed: Digest, given: Digest },
     #[error("the backup cannot be decrypted: it was modified after it was written; use another copy")]
-    DoesNotOpen,
+    DecryptionFailed,
     #[error("the HSM failed to decrypt: {why}")]
-    Token { why: String },
+    Hsm { why: String },
     #[error(
         "the grant does not cover this file: run `tally-recover grant` again on the current contents of the backup \
          directory"
@@ -98,23 +98,23 @@ pub enum RecoveryError {
 
 impl RecoveryError {
     /// A stable error code for scripts.
-    pub fn word(&self) -> &'static str {
+    pub fn code(&self) -> &'static str {
         match self {
             Self::NotText(_) => "NOT_TEXT",
             Self::TooLarge { .. } => "OVERSIZED",
-            Self::NotAKey | Self::PrivateInPublic | Self::LockDamaged | Self::KeyNotBeside { .. } | Self::NotSplit => {
+            Self::NotAKey | Self::PrivateInPublic | Self::LockDamaged | Self::KeyFileMissing { .. } | Self::NotSplit => {
                 "RECOVERY_KEY"
             }
             Self::BadSplit { .. } => "BAD_SPLIT",
-            Self::NotAPart | Self::PartLength { .. } | Self::PartMistyped { .. } => "PART_MISTYPED",
-            Self::PartOfOtherKey { .. } => "PARTS_MIXED",
-            Self::PartForged { .. } => "PART_FORGED",
-            Self::PartTwice { .. } => "PART_TWICE",
-            Self::TooFewParts { .. } => "TOO_FEW_PARTS",
-            Self::NotABackup | Self::Damaged { .. } | Self::DoesNotOpen => "BACKUP_DAMAGED",
+            Self::NotARecoveryShare | Self::RecoveryShareLength { .. } | Self::RecoveryShareMistyped { .. } => "PART_MISTYPED",
+            Self::RecoveryShareOfOtherKey { .. } => "PARTS_MIXED",
+            Self::RecoveryShareForged { .. } => "PART_FORGED",
+            Self::DuplicateRecoveryShare { .. } => "PART_TWICE",
+            Self::TooFewRecoveryShares { .. } => "TOO_FEW_PARTS",
+            Self::NotABackup | Self::Damaged { .. } | Self::DecryptionFailed => "BACKUP_DAMAGED",
             Self::Version { .. } => "BACKUP_VERSION",
             Self::OtherKey { .. } | Self::FormerKey { .. } => "OTHER_RECOVERY_KEY",
-            Self::Token { .. } => "HSM",
+            Self::Hsm { .. } => "HSM",
             Self::NotGranted => "NOT_GRANTED",
             Self::WrongShare { .. } => "WRONG_SHARE",
             Self::OlderEpoch { .. } => "OLDER_EPOCH",

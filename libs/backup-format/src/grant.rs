@@ -1,7 +1,7 @@
 //! A grant lets one machine decrypt specific files while the recovery key stays offline. The grant is itself a backup,
 //! encrypted to a key that the machine generated. Its secret holds the plaintexts of those files' RSA ciphertexts.
 
-use crate::{Backup, Draft, Kind, Label, Opener, RecoveryError};
+use crate::{Backup, Draft, Kind, Label, Decryptor, RecoveryError};
 use std::collections::BTreeMap;
 use tally_domain::{ClusterId, Digest, NodeName, SecretBytes};
 
@@ -22,9 +22,9 @@ impl Grant {
     ///
     /// # Errors
     /// Those of the opener.
-    pub fn add(&mut self, backup: &Backup, opener: &dyn Opener) -> Result<(), RecoveryError> {
+    pub fn add(&mut self, backup: &Backup, decryptor: &dyn Decryptor) -> Result<(), RecoveryError> {
         for ciphertext in backup.wrapped.iter().chain([&backup.file_key]) {
-            self.keys.insert(Digest::of(ciphertext), opener.decrypt(ciphertext)?);
+            self.keys.insert(Digest::of(ciphertext), decryptor.decrypt(ciphertext)?);
         }
         Ok(())
     }
@@ -46,7 +46,7 @@ impl Grant {
     ///
     /// # Errors
     /// As [`Backup::open`]; [`RecoveryError::Damaged`].
-    pub fn open(file: &Backup, machine: &dyn Opener) -> Result<Self, RecoveryError> {
+    pub fn open(file: &Backup, machine: &dyn Decryptor) -> Result<Self, RecoveryError> {
         if file.label.kind != Kind::Grant {
             return Err(RecoveryError::Damaged { field: "kind" });
         }
@@ -66,7 +66,7 @@ impl Grant {
     }
 }
 
-impl Opener for Grant {
+impl Decryptor for Grant {
     fn id(&self) -> Digest {
         self.recovery_key
     }

@@ -3,11 +3,11 @@
 //! Each machine signs one manifest, which holds the digest of each key's file. A token domain's file holds the digests
 //! of its pages. A missing, changed, outdated or forged file is therefore detected.
 
-use crate::{Backup, Draft, Kind, Label, Opener, RecoveryError};
+use crate::{Backup, Draft, Kind, Label, Decryptor, RecoveryError};
 use prost::Message;
 use rand_core::CryptoRng;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, SigningKey, VerifyingKey};
 use tally_domain::ports::hsm::{HomeKey, VaultKey};
 use tally_domain::ports::store::home_backup::{KeyImage, PageImage};
@@ -26,7 +26,7 @@ const PAGES: &str = "pages";
 
 /// The length of each digest prefix in that field. It is long enough to rule out accidental matches, and short enough
 /// that the largest page list fits in a header.
-const PAGE_MARK_BYTES: usize = 8;
+const PAGE_PREFIX_BYTES: usize = 8;
 
 /// The field of a key's file that names a former recovery key, if a copy is still under one.
 const FORMER_KEY: &str = "former-key";
@@ -46,7 +46,7 @@ pub struct Manifest {
     /// The sequence number among the machine's manifests.
     pub generation: u64,
     /// When it was signed.
-    pub made: UnixMillis,
+    pub created_at: UnixMillis,
     /// The digest of each key's file.
     pub keys: BTreeMap<KeyName, Digest>,
 }
@@ -69,7 +69,7 @@ impl Machine {
 
     /// All machines that have had a name, newest first.
     pub fn all(roster: &Roster, node: &NodeName) -> Vec<Self> {
-        let named = roster.history().filter_map(|then| then.node(node));
+        let named = roster.history().filter_map(|past_roster| past_roster.node(node));
         let mut all: Vec<_> =
             named.map(|n| Self::new(roster.cluster.clone(), n.name.clone(), n.identity.clone())).collect();
         all.dedup();
@@ -82,14 +82,14 @@ impl Machine {
     }
 
     /// Whether a file's label claims that it is from this machine.
-    pub fn claims(&self, label: &Label) -> bool {
-        is_of_home(label.kind) && label.id.0.first_chunk::<MACHINE_BYTES>() == self.id.0.first_chunk()
+    pub fn matches_label(&self, label: &Label) -> bool {
+        is_hsm_backup(label.kind) && label.id.0.first_chunk::<MACHINE_BYTES>() == self.id.0.first_chunk()
     }
 
     /// The label of its manifest, which each new one replaces.
     pub fn manifest_label(&self) -> Label {
         let (cluster, node) = (self.cluster.clone(), self.node.clone());
-        Label { kind: Kind::Home, cluster, name: node.to_string(), node, version: 1, id: self.id }
+        Label { kind: Kind::Manifest, cluster, name: node.to_string(), node, version: 1, id: self.id }
     }
 
     /// Returns a new, unique label. The previous file must not be overwritten, because the last manifest still refers
@@ -120,10 +120,10 @@ impl Machine {
         let wrapped = copies.map(|copy| copy.carrier.clone()).collect();
         let mut fields = BTreeMap::new();
         if label.kind == Kind::Domain {
-            let marks = image.pages.iter().filter_map(|page| page.digest.get(..PAGE_MARK_BYTES));
-            fields.insert(PAGES.into(), marks.map(hex::encode).collect());
+            let prefixes = image.pages.iter().filter_map(|page| page.digest.get(..PAGE_PREFIX_BYTES));
+            fields.insert(PAGES.into(), prefixes.map(hex::encode).collect());
         }
-        if let Err(RecoveryError::FormerKey { needed }) = check_all_under(image, recovery_key) {
+        if let Err(RecoveryError::FormerKey { needed }) = check_recovery_key(image, recovery_key) {
             fields.insert(FORMER_KEY.into(), needed.to_string());
         }
         Draft { label, fields, wrapped, secret: SecretBytes::new(image.encode_to_vec()) }
@@ -132,8 +132,8 @@ impl Machine {
     /// The file of a manifest, signed with a boot key of this machine.
     pub fn manifest_draft(&self, manifest: &Manifest, boot_key: &SigningKey, boot_cert: &Envelope) -> Draft {
         let keys = manifest.keys.iter().map(|(name, file)| (name.to_string(), file.0.to_vec())).collect();
-        let body = ManifestBody { generation: manifest.generation, made_ms: manifest.made.0, keys };
-        let signed = Statement::sign(MANIFEST_TYPE, body.encode_to_vec(), boot_key, boot_cert);
+        let body = ManifestBody { generation: manifest.generation, made_ms: manifest.created_at.0, keys };
+        let signed = SignedMessage::sign(MANIFEST_TYPE, body.encode_to_vec(), boot_key, boot_cert);
         let fields = [("identity", self.identity.to_string()), ("manifest", hex::encode(signed.encode_to_vec()))];
         let fields = fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
         Draft { label: self.manifest_label(), fields, wrapped: Vec::new(), secret: SecretBytes::new(Vec::new()) }
@@ -146,7 +146,7 @@ impl Manifest {
     ///
     /// # Errors
     /// [`RecoveryError::ForgedManifest`].
-    pub fn open(backup: &Backup) -> Result<(Machine, Self), RecoveryError> {
+    pub fn verify(backup: &Backup) -> Result<(Machine, Self), RecoveryError> {
         Self::read(backup).ok_or(RecoveryError::ForgedManifest)
     }
 
@@ -154,20 +154,20 @@ impl Manifest {
         let Label { cluster, node, .. } = backup.label.clone();
         let identity = VerifyingKey::parse(backup.fields.get("identity")?).ok()?;
         let signer = RosterNode::voter(node.clone(), NodeRole::Signer, identity.clone());
-        let alone = Roster::of_voters(cluster.clone(), vec![signer], Tolerance { faulty: 0, restored: 0 });
-        let signed = Statement::decode(backup.hex_field("manifest").ok()?.as_slice()).ok()?;
-        let body = ManifestBody::decode(signed.open(MANIFEST_TYPE, &alone).ok()?.1).ok()?;
+        let single_node_roster = Roster::of_voters(cluster.clone(), vec![signer], Tolerance { faulty: 0, restored: 0 });
+        let signed = SignedMessage::decode(backup.hex_field("manifest").ok()?.as_slice()).ok()?;
+        let body = ManifestBody::decode(signed.open(MANIFEST_TYPE, &single_node_roster).ok()?.1).ok()?;
         let keys = body.keys.iter().map(|(name, file)| Some((KeyName::parse(name).ok()?, Digest::from_slice(file)?)));
         let manifest =
-            Self { generation: body.generation, made: UnixMillis(body.made_ms), keys: keys.collect::<Option<_>>()? };
+            Self { generation: body.generation, created_at: UnixMillis(body.made_ms), keys: keys.collect::<Option<_>>()? };
         let machine = Machine::new(cluster, node, identity);
         (machine.manifest_label() == backup.label).then_some((machine, manifest))
     }
 }
 
 /// Whether files of this kind belong to a manifest.
-pub fn is_of_home(kind: Kind) -> bool {
-    matches!(kind, Kind::Home | Kind::Kek | Kind::Domain | Kind::Cards | Kind::Resident)
+pub fn is_hsm_backup(kind: Kind) -> bool {
+    matches!(kind, Kind::Manifest | Kind::Kek | Kind::Domain | Kind::Cards | Kind::HsmSigningKey)
 }
 
 /// The kind of a key's file.
@@ -175,38 +175,38 @@ pub fn kind_of(record: &HsmKeyRecord) -> Kind {
     match record.material {
         Material::Kek { .. } => Kind::Kek,
         Material::Tokens { .. } => Kind::Domain,
-        Material::Signing(_) => Kind::Resident,
+        Material::Signing(_) => Kind::HsmSigningKey,
     }
 }
 
 /// Names the keys in the HSM that an image needs but has no copy of.
-pub fn without_copy(image: &KeyImage) -> Vec<String> {
-    let lacking = image.live_keys().into_iter().flatten().filter(|(key, _)| image.copy_of(*key).is_none());
+pub fn keys_without_backup(image: &KeyImage) -> Vec<String> {
+    let missing = image.live_keys().into_iter().flatten().filter(|(key, _)| image.copy_of(*key).is_none());
     let name = |(key, version)| match key {
         HomeKey::Signing(..) => "the private key".to_owned(),
         HomeKey::Kek(_) | HomeKey::Vault(VaultKey::Wrapping(_)) => format!("KEK version {version}"),
         HomeKey::Vault(VaultKey::Index(_)) => format!("index key version {version}"),
     };
-    lacking.map(name).collect()
+    missing.map(name).collect()
 }
 
 /// Rejects an image with copies that only another recovery key can decrypt.
 ///
 /// # Errors
 /// [`RecoveryError::FormerKey`].
-pub fn check_all_under(image: &KeyImage, recovery_key: Digest) -> Result<(), RecoveryError> {
+pub fn check_recovery_key(image: &KeyImage, recovery_key: Digest) -> Result<(), RecoveryError> {
     let mut keys = image.copies.iter().filter_map(|copy| Digest::from_slice(&copy.recovery_key));
     keys.find(|key| *key != recovery_key).map_or(Ok(()), |needed| Err(RecoveryError::FormerKey { needed }))
 }
 
 /// Whether a key's file needs only its own recovery key and pages that are among `files`. Decrypts nothing.
 pub fn is_complete(key: &Backup, files: &BTreeSet<Digest>) -> bool {
-    let is_there = |mark: &[u8]| {
-        let mut least = Digest([0; 32]);
-        least.0.iter_mut().zip(mark).for_each(|(to, byte)| *to = *byte);
-        files.range(least..).next().is_some_and(|file| file.0.starts_with(mark))
+    let is_present = |prefix: &[u8]| {
+        let mut lower_bound = Digest([0; 32]);
+        lower_bound.0.iter_mut().zip(prefix).for_each(|(to, byte)| *to = *byte);
+        files.range(lower_bound..).next().is_some_and(|file| file.0.starts_with(prefix))
     };
-    let has_pages = || key.hex_field(PAGES).is_ok_and(|marks| marks.chunks(PAGE_MARK_BYTES).all(is_there));
+    let has_pages = || key.hex_field(PAGES).is_ok_and(|prefixes| prefixes.chunks(PAGE_PREFIX_BYTES).all(is_present));
     !key.fields.contains_key(FORMER_KEY) && (key.label.kind != Kind::Domain || has_pages())
 }
 
@@ -225,7 +225,7 @@ pub struct Reader<'a> {
     /// Returns the file with a given digest, if the backup directory has it.
     pub find: &'a dyn Fn(Digest) -> Option<Backup>,
     /// Decrypts files.
-    pub opener: &'a dyn Opener,
+    pub decryptor: &'a dyn Decryptor,
 }
 
 impl Reader<'_> {
@@ -252,6 +252,6 @@ impl Reader<'_> {
     fn open<T: Message + Default>(&self, key: &KeyName, page: Option<u32>, digest: &[u8]) -> Result<T, RecoveryError> {
         let found = Digest::from_slice(digest).and_then(self.find).filter(|backup| backup.digest().0 == digest);
         let backup = found.ok_or_else(|| RecoveryError::FileMissing { key: key.clone(), page })?;
-        T::decode(backup.open(self.opener)?.expose()).map_err(|_| RecoveryError::Damaged { field: "data" })
+        T::decode(backup.open(self.decryptor)?.expose()).map_err(|_| RecoveryError::Damaged { field: "data" })
     }
 }

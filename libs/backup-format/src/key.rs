@@ -2,7 +2,7 @@
 //! other parameters, and OAEP does not rest on its hash's resistance to collisions.
 
 use crate::error::{RecoveryError, text};
-use crate::split::Lock;
+use crate::split::LockedKey;
 use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rsa::{
     KeySize, OAEP_SHA1_MGF1SHA1, OaepPrivateDecryptingKey, OaepPublicEncryptingKey, PrivateDecryptingKey,
@@ -30,14 +30,14 @@ pub enum KeyBits {
 }
 
 /// Decrypts data that was encrypted to one recovery key.
-pub trait Opener {
+pub trait Decryptor {
     /// The id of that key.
     fn id(&self) -> Digest;
 
     /// Decrypts one RSA ciphertext.
     ///
     /// # Errors
-    /// [`RecoveryError::DoesNotOpen`], or an error that prevented the attempt.
+    /// [`RecoveryError::DecryptionFailed`], or an error that prevented the attempt.
     fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, RecoveryError>;
 }
 
@@ -48,7 +48,7 @@ pub struct RecoveryKey {
     spki: Vec<u8>,
     modulus: Vec<u8>,
     exponent: Vec<u8>,
-    pub(crate) lock: Option<Lock>,
+    pub(crate) lock: Option<LockedKey>,
 }
 
 impl RecoveryKey {
@@ -63,7 +63,7 @@ impl RecoveryKey {
         }
         let mut key = Self::from_spki(&block(&text, PUBLIC).ok_or(RecoveryError::NotAKey)?)?;
         if text.contains(LOCKED) {
-            let lock = block(&text, LOCKED).and_then(|bytes| Lock::from_bytes(&bytes, key.id()));
+            let lock = block(&text, LOCKED).and_then(|bytes| LockedKey::from_bytes(&bytes, key.id()));
             key.lock = Some(lock.ok_or(RecoveryError::LockDamaged)?);
         }
         Ok(key)
@@ -73,7 +73,7 @@ impl RecoveryKey {
     ///
     /// # Errors
     /// [`RecoveryError::NotAKey`].
-    pub fn from_numbers(modulus: &[u8], exponent: &[u8]) -> Result<Self, RecoveryError> {
+    pub fn from_components(modulus: &[u8], exponent: &[u8]) -> Result<Self, RecoveryError> {
         let key = rsa::RsaPublicKey::new(rsa::BigUint::from_bytes_be(modulus), rsa::BigUint::from_bytes_be(exponent));
         let der = key.ok().and_then(|key| key.to_public_key_der().ok()).ok_or(RecoveryError::NotAKey)?;
         Self::from_spki(der.as_bytes())
@@ -93,7 +93,7 @@ impl RecoveryKey {
 
     /// The file name of the key's copy in a backup directory.
     pub fn file_name(id: Digest) -> String {
-        format!("recovery-key.{:08x}.pem", short(id))
+        format!("recovery-key.{:08x}.pem", short_id(id))
     }
 
     /// SHA-256 of [`Self::spki`].
@@ -122,7 +122,7 @@ impl RecoveryKey {
     }
 
     /// The number of recovery shares that unlock the private half; `None` if it is not split.
-    pub fn parts_needed(&self) -> Option<u8> {
+    pub fn shares_needed(&self) -> Option<u8> {
         self.lock.as_ref().map(|lock| lock.needed)
     }
 
@@ -181,21 +181,21 @@ impl PrivateKey {
     }
 }
 
-impl Opener for PrivateKey {
+impl Decryptor for PrivateKey {
     fn id(&self) -> Digest {
         self.public.id()
     }
 
     fn decrypt(&self, ciphertext: &[u8]) -> Result<SecretBytes, RecoveryError> {
         let key = OaepPrivateDecryptingKey::new(self.key.clone())?;
-        let mut room = Zeroizing::new(vec![0; key.min_output_size()]);
-        let plaintext = key.decrypt(&OAEP_SHA1_MGF1SHA1, ciphertext, &mut room, None);
-        Ok(SecretBytes::new(plaintext.map_err(|_| RecoveryError::DoesNotOpen)?.to_vec()))
+        let mut buffer = Zeroizing::new(vec![0; key.min_output_size()]);
+        let plaintext = key.decrypt(&OAEP_SHA1_MGF1SHA1, ciphertext, &mut buffer, None);
+        Ok(SecretBytes::new(plaintext.map_err(|_| RecoveryError::DecryptionFailed)?.to_vec()))
     }
 }
 
 /// The start of an id: enough to tell keys apart on paper and in names of files.
-pub(crate) fn short(Digest([a, b, c, d, ..]): Digest) -> u32 {
+pub(crate) fn short_id(Digest([a, b, c, d, ..]): Digest) -> u32 {
     u32::from_be_bytes([a, b, c, d])
 }
 

@@ -4,7 +4,7 @@ use tally_domain::digest::TaggedHash;
 use tally_domain::{ClusterId, Digest, NodeName};
 
 /// The suffix of every backup's file name.
-pub const FILE_ENDING: &str = ".backup";
+pub const FILE_SUFFIX: &str = ".backup";
 
 /// The maximum number of files in a backup directory: ten for each of 100,000 keys, which is more than any cluster has.
 pub const FILES_MAX: usize = 1_000_000;
@@ -18,7 +18,7 @@ pub enum Kind {
     Certificate,
     /// The quorum certificate of a key's retirement or destruction, so that a restore does not revive the key. It has
     /// no secret.
-    End,
+    Retirement,
     /// The keys that one new machine needs to decrypt the files of a backup directory.
     Grant,
     /// A KEK.
@@ -28,22 +28,22 @@ pub enum Kind {
     /// Rows of a token domain.
     Cards,
     /// A signing key in the node's HSM.
-    Resident,
+    HsmSigningKey,
     /// A manifest: a machine's signed list of its files of the previous four kinds. It has no secret.
-    Home,
+    Manifest,
 }
 
 impl Kind {
     const ALL: [Self; 9] = [
         Self::Share,
         Self::Certificate,
-        Self::End,
+        Self::Retirement,
         Self::Grant,
         Self::Kek,
         Self::Domain,
         Self::Cards,
-        Self::Resident,
-        Self::Home,
+        Self::HsmSigningKey,
+        Self::Manifest,
     ];
 
     /// The name used in files and responses.
@@ -51,18 +51,18 @@ impl Kind {
         match self {
             Self::Share => "share",
             Self::Certificate => "certificate",
-            Self::End => "end",
+            Self::Retirement => "end",
             Self::Grant => "grant",
             Self::Kek => "kek",
             Self::Domain => "domain",
             Self::Cards => "cards",
-            Self::Resident => "resident",
-            Self::Home => "home",
+            Self::HsmSigningKey => "resident",
+            Self::Manifest => "home",
         }
     }
 
-    pub(crate) fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.as_str() == word)
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 }
 
@@ -90,6 +90,6 @@ impl Label {
         let fields = [cluster.as_str().as_bytes(), node.as_str().as_bytes(), name.as_bytes(), &id.0, &recovery_key.0];
         let hash = fields.into_iter().fold(TaggedHash::new("tally/v1/backup-file"), TaggedHash::field).finish();
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_");
-        format!("{}.{name:.64}.{version}.{node}.{:.16}{FILE_ENDING}", kind.as_str(), hash.to_string())
+        format!("{}.{name:.64}.{version}.{node}.{:.16}{FILE_SUFFIX}", kind.as_str(), hash.to_string())
     }
 }

@@ -8,7 +8,7 @@ use tally_domain::{Digest, SecretBytes};
 use zeroize::Zeroizing;
 
 /// The maximum size of a recovery share file: one line, plus a page of comments.
-pub const PART_FILE_MAX_BYTES: usize = 16 * 1024;
+pub const RECOVERY_SHARE_FILE_MAX_BYTES: usize = 16 * 1024;
 
 const HRP: &str = "tallypart";
 const ALPHABET: &[u8; 32] = b"qpzry9x8gf2tvdw0s3jn54khce6mua7l";
@@ -20,20 +20,20 @@ const LENGTH: usize = 66;
 const GROUP: usize = 6;
 
 /// One custodian's recovery share.
-pub struct Part {
+pub struct RecoveryShare {
     pub(crate) key: u32,
     pub(crate) number: u8,
     pub(crate) value: Zeroizing<[u8; 32]>,
 }
 
-impl Part {
+impl RecoveryShare {
     /// Parses a recovery share, ignoring case, spaces, hyphens and line breaks. `#` starts a comment. The alphabet has
     /// no `o`, `i`, `1` or `b`, so they are read as the `0`, `l` and `6` that they resemble.
     ///
     /// # Errors
-    /// [`RecoveryError::PartMistyped`], with the group if a single typo explains it; `PartLength`, `NotAPart`.
+    /// [`RecoveryError::RecoveryShareMistyped`], with the group if a single typo explains it; `RecoveryShareLength`, `NotARecoveryShare`.
     pub fn parse(file: &[u8]) -> Result<Self, RecoveryError> {
-        let text = Zeroizing::new(text(file, PART_FILE_MAX_BYTES)?.into_owned());
+        let text = Zeroizing::new(text(file, RECOVERY_SHARE_FILE_MAX_BYTES)?.into_owned());
         let lines = text.split(['\n', '\r']).filter_map(|line| line.split('#').next());
         let mut typed = Zeroizing::new(Vec::with_capacity(text.len()));
         typed.extend(lines.flat_map(str::chars).filter(|c| c.is_alphanumeric()).map(
@@ -44,16 +44,16 @@ impl Part {
                 c => u8::try_from(c).unwrap_or(b'?'),
             },
         ));
-        let data = typed.strip_prefix(b"tallypartl").ok_or(RecoveryError::NotAPart)?;
+        let data = typed.strip_prefix(b"tallypartl").ok_or(RecoveryError::NotARecoveryShare)?;
         if data.len() != LENGTH {
-            return Err(RecoveryError::PartLength { found: data.len(), expected: LENGTH });
+            return Err(RecoveryError::RecoveryShareLength { found: data.len(), expected: LENGTH });
         }
-        Self::decode(data).ok_or_else(|| RecoveryError::PartMistyped { group: slip(data).map(|at| at / GROUP + 1) })
+        Self::decode(data).ok_or_else(|| RecoveryError::RecoveryShareMistyped { group: find_typo(data).map(|at| at / GROUP + 1) })
     }
 
     fn decode(data: &[u8]) -> Option<Self> {
-        let whole = Zeroizing::new([HRP.as_bytes(), b"1", data].concat());
-        let checked = CheckedHrpstring::new::<Bech32m>(std::str::from_utf8(&whole).ok()?).ok()?;
+        let encoded = Zeroizing::new([HRP.as_bytes(), b"1", data].concat());
+        let checked = CheckedHrpstring::new::<Bech32m>(std::str::from_utf8(&encoded).ok()?).ok()?;
         let mut bytes = Zeroizing::new([0; 37]);
         bytes.iter_mut().zip(checked.byte_iter()).for_each(|(to, byte)| *to = byte);
         let [a, b, c, d, number, value @ ..] = &*bytes;
@@ -65,10 +65,10 @@ impl Part {
     /// # Errors
     /// [`RecoveryError::Library`].
     pub fn to_text(&self) -> Result<SecretBytes, RecoveryError> {
-        let mut whole = Zeroizing::new(String::with_capacity(2 * LENGTH));
-        bech32::encode_lower_to_fmt::<Bech32m, String>(&mut whole, Hrp::parse_unchecked(HRP), &self.bytes())
+        let mut encoded = Zeroizing::new(String::with_capacity(2 * LENGTH));
+        bech32::encode_lower_to_fmt::<Bech32m, String>(&mut encoded, Hrp::parse_unchecked(HRP), &self.bytes())
             .map_err(|_| RecoveryError::Library)?;
-        let (prefix, data) = whole.as_bytes().split_at_checked(HRP.len() + 1).ok_or(RecoveryError::Library)?;
+        let (prefix, data) = encoded.as_bytes().split_at_checked(HRP.len() + 1).ok_or(RecoveryError::Library)?;
         let groups: Vec<&[u8]> = std::iter::once(prefix).chain(data.chunks(GROUP)).collect();
         Ok(SecretBytes::new(groups.join(&b' ')))
     }
@@ -79,8 +79,8 @@ impl Part {
     }
 
     /// Whether the recovery share claims to belong to this recovery key.
-    pub fn is_of(&self, key: Digest) -> bool {
-        self.key == crate::key::short(key)
+    pub fn belongs_to(&self, key: Digest) -> bool {
+        self.key == crate::key::short_id(key)
     }
 
     /// The digest of this recovery share. The key's file stores it, so that a wrong share can be identified.
@@ -94,14 +94,14 @@ impl Part {
 }
 
 /// Locates one wrong character, or two swapped ones. BIP-173 advises pointing out the error and not correcting it.
-fn slip(data: &[u8]) -> Option<usize> {
-    let fits = |change: &dyn Fn(&mut [u8])| {
-        let mut tried = Zeroizing::new(data.to_vec());
-        change(&mut tried);
-        Part::decode(&tried).is_some()
+fn find_typo(data: &[u8]) -> Option<usize> {
+    let decodes_after = |change: &dyn Fn(&mut [u8])| {
+        let mut candidate = Zeroizing::new(data.to_vec());
+        change(&mut candidate);
+        RecoveryShare::decode(&candidate).is_some()
     };
     (0..data.len()).find(|&at| {
-        ALPHABET.iter().any(|c| fits(&|tried| tried.get_mut(at).into_iter().for_each(|place| *place = *c)))
-            || (at + 1 < data.len() && fits(&|tried| tried.swap(at, at + 1)))
+        ALPHABET.iter().any(|c| decodes_after(&|candidate| candidate.get_mut(at).into_iter().for_each(|place| *place = *c)))
+            || (at + 1 < data.len() && decodes_after(&|candidate| candidate.swap(at, at + 1)))
     })
 }

@@ -1,7 +1,7 @@
 //! EVM addresses, to and from text.
 
 use crate::ChainError;
-use crate::shown::shown;
+use crate::shown::excerpt;
 use alloy_primitives::Address;
 use k256::elliptic_curve::sec1::ToSec1Point;
 
@@ -18,12 +18,12 @@ pub enum BadAddress {
     #[error("it must be 0x followed by 40 hex digits")]
     Prefix,
     /// A character is not a hex digit.
-    #[error("its character {place} is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
+    #[error("its character {position} is {character:?} (U+{:04X}), which is not a hex digit", u32::from(*character))]
     Digit {
         /// The first invalid character.
         character: char,
         /// Its position, counted from 1.
-        place: usize,
+        position: usize,
     },
     /// Too few or too many digits.
     #[error("it has {digits} hex digits, not 40")]
@@ -70,10 +70,10 @@ pub fn parse_evm_address(text: &str) -> Result<[u8; 20], ChainError> {
 /// # Errors
 /// [`ChainError::Address`].
 pub fn parse_evm_address_on(chain_ids: &[u64], text: &str) -> Result<[u8; 20], ChainError> {
-    let bad = |why| ChainError::Address { given: shown(text), why };
+    let bad = |why| ChainError::Address { given: excerpt(text), why };
     let digits = text.strip_prefix("0x").ok_or_else(|| bad(BadAddress::Prefix))?;
     if let Some((at, character)) = text.chars().enumerate().skip(2).find(|(_, c)| !c.is_ascii_hexdigit()) {
-        return Err(bad(BadAddress::Digit { character, place: at + 1 }));
+        return Err(bad(BadAddress::Digit { character, position: at + 1 }));
     }
     let address: Address = match digits.parse() {
         Ok(address) if digits.len() == DIGITS => address,

@@ -19,7 +19,7 @@ mod spend;
 
 pub use account::{Account, AddressType, address, output_address};
 pub use answer::replacing;
-pub use fault::{BadPsbt, Part, PsbtFault};
+pub use fault::{BadPsbt, PsbtPart, PsbtFault};
 pub use psbt::PSBT_MAX_BYTES;
 
 pub(crate) use answer::assemble;

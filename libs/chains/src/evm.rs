@@ -8,14 +8,14 @@ mod unsigned;
 
 pub use fields::{AccessListItem, Eip1559, EvmFees, EvmFields, eip1559_unsigned, erc20_transfer_input, evm_unsigned};
 pub use json::{BadTransactionRequest, TransactionRequest};
-pub use sent::SentTransaction;
+pub use sent::SignedEvmTransaction;
 
 use crate::{ChainError, Decoded, ToSign};
 use alloy_primitives::{Address, B256, Signature, U256, address, hex};
 use call::Effects;
-use tally_domain::facts::{Amount, Facts, Most, OpaqueFacts, TransactionFacts, UnreadCall, split_attribution};
+use tally_domain::facts::{Amount, Facts, AllowanceCap, OpaqueFacts, TransactionFacts, UndecodedCall, split_attribution};
 use tally_domain::{Digest, Edition};
-use unsigned::{Parts, Unsigned};
+use unsigned::{CommonFields, Unsigned};
 
 /// Uniswap's Permit2. It has this address on every chain with an official deployment. Other addresses are not
 /// recognised.
@@ -51,8 +51,8 @@ pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<De
 }
 
 /// Decodes a call made by a contract as if it were a transaction. The contract itself pays no fee.
-pub(crate) fn call_of_contract(edition: Edition, chain: &str, to: Address, value: U256, input: &[u8]) -> Facts {
-    facts(edition, chain, &Parts { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value, input })
+pub(crate) fn contract_call_facts(edition: Edition, chain: &str, to: Address, value: U256, input: &[u8]) -> Facts {
+    facts(edition, chain, &CommonFields { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value, input })
 }
 
 /// Returns opaque facts for a `delegatecall`, which runs the callee's code as the calling contract. Standard function
@@ -62,17 +62,17 @@ pub(crate) fn delegated_call(chain: &str, to: Address, input: &[u8]) -> Facts {
         Some(selector) => format!("delegatecall with selector {}", hex::encode_prefixed(selector)),
         None => "delegatecall without a selector".into(),
     };
-    let parts = Parts { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value: U256::ZERO, input };
+    let parts = CommonFields { nonce: 0, gas_limit: 0, fee_per_gas: 0, to: Some(to), value: U256::ZERO, input };
     opaque(chain, &parts, None, why)
 }
 
 /// Derives the policy facts from the same parsed value that the digest is computed from.
-fn facts(edition: Edition, chain: &str, parts: &Parts<'_>) -> Facts {
+fn facts(edition: Edition, chain: &str, parts: &CommonFields<'_>) -> Facts {
     let attributed = if edition >= Edition::Two { split_attribution(parts.input) } else { None };
     let (effects, attribution) = match (call::effects(parts), &attributed) {
         // Without a preceding call, a contract would read the first bytes of the attribution as a function selector.
         (Err(_), Some(([], _))) => (Err("attribution (ERC-8021) that no call comes before".into()), String::new()),
-        (Err(why), Some((input, to))) => match call::effects(&Parts { input, ..*parts }) {
+        (Err(why), Some((input, to))) => match call::effects(&CommonFields { input, ..*parts }) {
             Ok(effects) => (Ok(effects), to.clone()),
             Err(_) => (Err(why), String::new()),
         },
@@ -92,19 +92,19 @@ fn facts(edition: Edition, chain: &str, parts: &Parts<'_>) -> Facts {
     }
 }
 
-fn opaque(chain: &str, parts: &Parts<'_>, attributed: Option<(&[u8], String)>, why: String) -> Facts {
-    let to = parts.to.map(lower).unwrap_or_default();
-    let call = call::of_no_standard(parts).then(|| UnreadCall {
+fn opaque(chain: &str, parts: &CommonFields<'_>, attributed: Option<(&[u8], String)>, why: String) -> Facts {
+    let to = parts.to.map(lower_hex).unwrap_or_default();
+    let call = call::is_nonstandard(parts).then(|| UndecodedCall {
         value: amount(parts.value),
         input: parts.input.to_vec(),
         fee_max: fee_max(parts),
         nonce: parts.nonce,
         attributed: attributed.map(|(call, to)| (call.len(), to)),
     });
-    Facts::Opaque(OpaqueFacts { chain: chain.into(), to, why, call })
+    Facts::Opaque(OpaqueFacts { chain: chain.into(), to, description: why, call })
 }
 
-fn fee_max(parts: &Parts<'_>) -> Amount {
+fn fee_max(parts: &CommonFields<'_>) -> Amount {
     amount(U256::from(parts.gas_limit).saturating_mul(U256::from(parts.fee_per_gas)))
 }
 
@@ -118,12 +118,12 @@ const ALLOWANCE_BITS: [usize; 4] = [96, 128, 160, 256];
 
 /// Returns the cap of an allowance. By convention the maximum value of a type means unlimited, and is never
 /// decremented. The contract's type is unknown here, so the maximum of each width counts as unlimited.
-pub(crate) fn most(n: U256) -> Most {
+pub(crate) fn allowance_cap(n: U256) -> AllowanceCap {
     let all = ALLOWANCE_BITS.iter().any(|bits| n == U256::MAX >> (U256::BITS - bits));
-    if all { Most::Unlimited } else { Most::UpTo(amount(n)) }
+    if all { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount(n)) }
 }
 
-pub(crate) fn lower(address: Address) -> String {
+pub(crate) fn lower_hex(address: Address) -> String {
     hex::encode_prefixed(address)
 }
 

@@ -26,7 +26,7 @@ pub fn decode_hsm_as(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(edition, kind, scheme, chain, content).and_then(solana::is_none)
+    read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 fn read(

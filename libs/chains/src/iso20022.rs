@@ -24,7 +24,7 @@
 //! count is required. Other counts and control sums are optional, but must be correct if present.
 //!
 //! **Account identifiers are normalised**, however the file writes them:
-//! [`Account::by_one_name`](tally_domain::Account::by_one_name). Edition 1 uses them as written.
+//! [`Account::canonical`](tally_domain::Account::by_one_name). Edition 1 uses them as written.
 //!
 //! **Rejected XML features** are those on which parsers disagree:
 //!

@@ -66,8 +66,8 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
             (at, format!("unexpected character (U+{:04X})", u32::from(c)))
         }
         _ => {
-            let said = error.to_string();
-            (at, said.split(" at line ").next().unwrap_or_default().to_owned())
+            let message = error.to_string();
+            (at, message.split(" at line ").next().unwrap_or_default().to_owned())
         }
     };
     let before = text.get(..at).unwrap_or_default();
@@ -78,21 +78,21 @@ fn not_json(text: &str, error: &serde_json::Error) -> NotJson {
 
 /// Keeps the digits of numbers that the reader would round: as text, or as a `BigInt` where others would round them, too.
 fn with_exact_numbers(text: &str, below: usize) -> Cow<'_, str> {
-    let (mut out, mut kept) = (String::new(), 0);
+    let (mut out, mut copied) = (String::new(), 0);
     for number in numbers(text).filter(|number| number.depth > below && is_rounded(number.text)) {
-        out.push_str(text.get(kept..number.at).unwrap_or_default());
+        out.push_str(text.get(copied..number.at).unwrap_or_default());
         if is_exact(number.text) {
             out.extend(["\"", number.text, "\""]);
         } else {
             out.extend(["{\"", BIGINT, "\":\"", number.text, "\"}"]);
         }
-        kept = number.at + number.text.len();
+        copied = number.at + number.text.len();
     }
-    if kept == 0 { Cow::Borrowed(text) } else { Cow::Owned(out + text.get(kept..).unwrap_or_default()) }
+    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(out + text.get(copied..).unwrap_or_default()) }
 }
 
 /// A number where it stands in JSON.
-struct Written<'a> {
+struct NumberLiteral<'a> {
     /// Nesting depth in arrays and objects.
     depth: usize,
     at: usize,
@@ -104,7 +104,7 @@ pub(crate) fn number_texts(text: &str) -> impl Iterator<Item = &str> {
     numbers(text).map(|number| number.text)
 }
 
-fn numbers(text: &str) -> impl Iterator<Item = Written<'_>> {
+fn numbers(text: &str) -> impl Iterator<Item = NumberLiteral<'_>> {
     let (mut depth, mut at, bytes) = (0_usize, 0, text.as_bytes());
     std::iter::from_fn(move || {
         while let Some(byte) = bytes.get(at) {
@@ -113,12 +113,12 @@ fn numbers(text: &str) -> impl Iterator<Item = Written<'_>> {
             match byte {
                 b'{' | b'[' => depth += 1,
                 b'}' | b']' => depth = depth.saturating_sub(1),
-                b'"' => at = end_of_text(bytes, at),
+                b'"' => at = end_of_string(bytes, at),
                 b'-' | b'0'..=b'9' => {
                     let rest = bytes.get(at..).unwrap_or_default();
                     at +=
                         rest.iter().take_while(|b| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-')).count();
-                    return Some(Written { depth, at: from, text: text.get(from..at).unwrap_or_default() });
+                    return Some(NumberLiteral { depth, at: from, text: text.get(from..at).unwrap_or_default() });
                 }
                 _ => (),
             }
@@ -147,15 +147,15 @@ pub(crate) fn decimal(number: &str) -> Option<(String, i32)> {
     let (digits, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let all = format!("{whole}{fraction}");
-    let kept = all.trim_end_matches('0');
-    let zeros = i32::try_from(all.len() - kept.len()).ok()?;
+    let significant = all.trim_end_matches('0');
+    let zeros = i32::try_from(all.len() - significant.len()).ok()?;
     let exponent = exponent.parse::<i32>().ok()?.checked_add(zeros)?.checked_sub(fraction.len().try_into().ok()?)?;
     let is_number = !all.is_empty() && all.bytes().all(|b| b.is_ascii_digit());
-    is_number.then(|| (kept.trim_start_matches('0').to_owned(), exponent))
+    is_number.then(|| (significant.trim_start_matches('0').to_owned(), exponent))
 }
 
 /// Returns the end of the string whose content starts at `at`.
-fn end_of_text(bytes: &[u8], mut at: usize) -> usize {
+fn end_of_string(bytes: &[u8], mut at: usize) -> usize {
     while let Some(byte) = bytes.get(at) {
         at += if *byte == b'\\' { 2 } else { 1 };
         if *byte == b'"' {

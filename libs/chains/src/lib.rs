@@ -38,15 +38,15 @@ pub use self::bitcoin::{BitcoinNetwork, taproot_address};
 pub use address::{BadAddress, evm_address, parse_evm_address, parse_evm_address_on};
 pub use error::ChainError;
 pub use evm::{
-    AccessListItem, BadTransactionRequest, Eip1559, EvmFees, EvmFields, SentTransaction, TransactionRequest,
+    AccessListItem, BadTransactionRequest, Eip1559, EvmFees, EvmFields, SignedEvmTransaction, TransactionRequest,
     eip1559_unsigned, erc20_transfer_input, evm_transaction_hash, evm_unsigned, signed_transaction,
 };
 pub use hsm::{decode_hsm, decode_hsm_as};
 pub use jobs::{Job, Jobs, ToSign};
 pub use json::{NotJson, OtherDocument, read_json};
 pub use message::{NotReadable, not_readable};
-pub use typed_data::{BadTypedData, SHOWN_MAX_BYTES, VALUES_MAX};
-pub use wallet::{Assembled, INDEX_MAX, Made, Wallet, assemble};
+pub use typed_data::{BadTypedData, DISPLAY_MAX_BYTES, VALUES_MAX};
+pub use wallet::{Assembled, INDEX_MAX, ProducedSignature, Wallet, assemble};
 
 use tally_domain::facts::Facts;
 use tally_domain::{Edition, PayloadKind, Scheme};
@@ -85,7 +85,7 @@ pub fn decode_as(
     chain: &str,
     content: &[u8],
 ) -> Result<Decoded, ChainError> {
-    read(edition, kind, scheme, chain, content).and_then(solana::is_none)
+    read(edition, kind, scheme, chain, content).and_then(solana::reject_disguised_transaction)
 }
 
 fn read(

@@ -1,7 +1,7 @@
 //! Facts that depend on the signing key, such as whether the content names the key's own account.
 
 use crate::address::address_of;
-use crate::evm::lower;
+use crate::evm::lower_hex;
 use crate::{Decoded, message, parse_evm_address};
 use tally_domain::Edition;
 use tally_domain::facts::{
@@ -9,7 +9,7 @@ use tally_domain::facts::{
 };
 
 /// Field names for the signing account in permits and authorizations: ERC-2612, DAI, EIP-3009.
-const SIGNERS: [&str; 4] = ["owner", "holder", "from", "authorizer"];
+const SIGNER_FIELDS: [&str; 4] = ["owner", "holder", "from", "authorizer"];
 
 impl Decoded {
     /// Adds the facts that depend on the signing key. `content` is the payload that was decoded.
@@ -22,14 +22,14 @@ impl Decoded {
         if edition < Edition::Two {
             return self;
         }
-        let signer = || address_of(&public_key()?).ok().map(lower);
+        let signer = || address_of(&public_key()?).ok().map(lower_hex);
         match &mut self.facts {
             Facts::Transaction(tx) => {
                 if empty_transfer(tx).is_some_and(|to| signer().is_some_and(|signer| signer == to)) {
                     tx.method = CANCEL_NONCE.into();
                 }
             }
-            Facts::TypedData(typed) => typed.on_behalf = named_in(typed).and_then(|account| on_behalf(account, signer)),
+            Facts::TypedData(typed) => typed.on_behalf = named_signer(typed).and_then(|account| on_behalf(account, signer)),
             Facts::Message(facts) => {
                 facts.on_behalf = message::login(content).and_then(|account| on_behalf(account, signer));
             }
@@ -52,14 +52,14 @@ fn empty_transfer(tx: &TransactionFacts) -> Option<&str> {
 }
 
 /// The account that a permit or an authorization names as its signer.
-fn named_in(typed: &TypedDataFacts) -> Option<&str> {
-    let of_signer = !typed.allowances.is_empty() || typed.authorization.is_some();
-    let named = typed.fields.iter().find(|(path, _)| SIGNERS.contains(&path.as_str()));
-    named.filter(|_| of_signer).map(|(_, account)| account.as_str())
+fn named_signer(typed: &TypedDataFacts) -> Option<&str> {
+    let names_signer = !typed.allowances.is_empty() || typed.authorization.is_some();
+    let named = typed.fields.iter().find(|(path, _)| SIGNER_FIELDS.contains(&path.as_str()));
+    named.filter(|_| names_signer).map(|(_, account)| account.as_str())
 }
 
 /// Both accounts, if they are not the same.
 fn on_behalf(account: &str, signer: impl FnOnce() -> Option<String>) -> Option<Box<OnBehalf>> {
-    let (account, signer) = (lower(parse_evm_address(account).ok()?.into()), signer()?);
+    let (account, signer) = (lower_hex(parse_evm_address(account).ok()?.into()), signer()?);
     (account != signer).then(|| Box::new(OnBehalf { account, signer }))
 }

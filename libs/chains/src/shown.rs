@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 
 /// Longest part of a wrong value that an error repeats: an address and a little more.
-const SHOWN_MAX_CHARS: usize = 64;
+const EXCERPT_MAX_CHARS: usize = 64;
 
 /// Truncates the text, and escapes characters that a terminal would hide or interpret.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn excerpt(text: &str) -> String {
     let mut out = String::new();
-    for c in text.chars().take(SHOWN_MAX_CHARS) {
+    for c in text.chars().take(EXCERPT_MAX_CHARS) {
         match c {
             ' ' | '!'..='~' => out.push(c),
             c if c.is_alphanumeric() => out.push(c),
@@ -18,7 +18,7 @@ pub(crate) fn shown(text: &str) -> String {
             }
         }
     }
-    if text.chars().nth(SHOWN_MAX_CHARS).is_some() {
+    if text.chars().nth(EXCERPT_MAX_CHARS).is_some() {
         out.push('…');
     }
     out
@@ -30,8 +30,8 @@ mod tests {
 
     #[test]
     fn invisible_characters_are_escaped_and_long_text_is_truncated() {
-        assert_eq!(shown("0x1\u{200b}\u{202e}\n é"), "0x1\\u{200b}\\u{202e}\\u{a} é");
-        assert_eq!(shown(&"a".repeat(65)), format!("{}…", "a".repeat(64)));
-        assert_eq!(shown(&"a".repeat(64)), "a".repeat(64));
+        assert_eq!(excerpt("0x1\u{200b}\u{202e}\n é"), "0x1\\u{200b}\\u{202e}\\u{a} é");
+        assert_eq!(excerpt(&"a".repeat(65)), format!("{}…", "a".repeat(64)));
+        assert_eq!(excerpt(&"a".repeat(64)), "a".repeat(64));
     }
 }

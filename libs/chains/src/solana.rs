@@ -24,7 +24,7 @@ use crate::{ChainError, Decoded, ToSign};
 
 /// Rejects a Solana transaction that was submitted as another kind of content. This applies in every edition, because
 /// signing one is never safe.
-pub(crate) fn is_none(decoded: Decoded) -> Result<Decoded, ChainError> {
-    let sends = |to_sign: &ToSign| matches!(to_sign, ToSign::Message(bytes) if message::is_transaction(bytes));
-    if decoded.jobs.iter().any(|job| sends(&job.to_sign)) { Err(ChainError::SolanaTransaction) } else { Ok(decoded) }
+pub(crate) fn reject_disguised_transaction(decoded: Decoded) -> Result<Decoded, ChainError> {
+    let is_transaction = |to_sign: &ToSign| matches!(to_sign, ToSign::Message(bytes) if message::is_transaction(bytes));
+    if decoded.jobs.iter().any(|job| is_transaction(&job.to_sign)) { Err(ChainError::SolanaTransaction) } else { Ok(decoded) }
 }

@@ -21,7 +21,7 @@ pub use fault::BadTypedData;
 use crate::{ChainError, Decoded, OtherDocument, ToSign};
 use alloy_primitives::{U256, keccak256};
 use domain::Domain;
-use hash::{Leaf, Walk};
+use hash::{Scalar, StructHasher};
 use json::Json;
 use tally_domain::facts::{Facts, TypedDataFacts};
 use tally_domain::{Digest, Edition, text};
@@ -33,7 +33,7 @@ pub const VALUES_MAX: usize = 512;
 
 /// Maximum total size of all values and their paths, as displayed and logged. It equals what a client may send, so
 /// names repeated in paths cannot inflate the output.
-pub const SHOWN_MAX_BYTES: usize = 64 * 1024;
+pub const DISPLAY_MAX_BYTES: usize = 64 * 1024;
 
 pub(crate) fn decode(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainError> {
     read(edition, chain, content).map_err(|e| match e {
@@ -53,9 +53,9 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         let chain_id = data.domain.chain_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
         return Err(ChainError::ChainMismatch { chain_id, intent: chain.into() });
     }
-    let mut walk = Walk::new(&data.types);
+    let mut walk = StructHasher::new(&data.types);
     let message = walk.hash_struct(&data.primary_type, &data.message)?;
-    let fields = walk.into_leaves();
+    let fields = walk.into_fields();
     let digest = keccak256([&[0x19, 0x01], data.domain.separator().as_slice(), message.as_slice()].concat());
     let encode_type = data.types.encode_type(&data.primary_type)?;
     let values = Values(&fields);
@@ -78,10 +78,10 @@ fn read(edition: Edition, chain: &str, content: &[u8]) -> Result<Decoded, ChainE
         on_behalf: None,
         name: data.domain.name.unwrap_or_default(),
         version: data.domain.version.unwrap_or_default(),
-        contract: data.domain.contract.map(crate::evm::lower).unwrap_or_default(),
+        contract: data.domain.contract.map(crate::evm::lower_hex).unwrap_or_default(),
         salt: data.domain.salt.map(|salt| salt.to_string()).unwrap_or_default(),
         primary_type: data.primary_type,
-        fields: fields.into_iter().map(|(path, leaf)| (path, leaf.to_string())).collect(),
+        fields: fields.into_iter().map(|(path, scalar)| (path, scalar.to_string())).collect(),
     };
     Ok(Decoded { facts: Facts::TypedData(facts), jobs: ToSign::Digest(Digest(digest.0)).into(), account_nonce: None })
 }
@@ -100,7 +100,7 @@ impl TypedData {
             return Err(ChainError::Empty);
         }
         let (mut types, mut primary_type, mut domain, mut message) = (None, None, None, None);
-        let content = text::without_mark(content);
+        let content = text::strip_bom(content);
         if content.starts_with(X402_HEADER) {
             return Err(BadTypedData::Other(OtherDocument::X402).into());
         }
@@ -125,7 +125,7 @@ impl TypedData {
         let missing = |path: &str| BadTypedData::Missing { path: path.into() };
         let types = Types::parse(types.ok_or_else(|| missing("types"))?)?;
         let domain = Domain::parse(domain.ok_or_else(|| missing("domain"))?, &types)?;
-        let primary_type = primary_type.map_or_else(|| types.only_root(), Ok)?;
+        let primary_type = primary_type.map_or_else(|| types.infer_primary_type(), Ok)?;
         if primary_type == domain::TYPE_NAME {
             return Err(BadTypedData::PrimaryType.into());
         }
@@ -137,7 +137,7 @@ impl TypedData {
 const X402_HEADER: &[u8] = b"eyJ4NDAy";
 
 /// Alternative names for the parts of a document, used by hand or by eth_account's `encode_typed_data`.
-const OTHER_NAMES: [(&str, &str); 6] = [
+const ALTERNATIVE_NAMES: [(&str, &str); 6] = [
     ("values", "message"),
     ("data", "message"),
     ("message_data", "message"),
@@ -151,8 +151,8 @@ fn unknown(name: &str, all: &[String]) -> BadTypedData {
     let names: Vec<_> = all.iter().map(String::as_str).collect();
     let has = |part: &str| names.contains(&part) || part == "message" && names.contains(&"value");
     let other = OtherDocument::of(&names).filter(|kind| *kind != OtherDocument::TypedData);
-    let meant = OTHER_NAMES.iter().find(|(known, part)| *known == name && !has(part));
-    match (other, meant) {
+    let intended = ALTERNATIVE_NAMES.iter().find(|(known, part)| *known == name && !has(part));
+    match (other, intended) {
         (Some(other), _) => BadTypedData::Other(other),
         (None, Some((_, part))) => BadTypedData::Misnamed { name: name.to_owned(), part },
         (None, None) if !["types", "domain"].iter().any(|part| has(part)) => BadTypedData::NoDocument,
@@ -161,4 +161,4 @@ fn unknown(name: &str, all: &[String]) -> BadTypedData {
 }
 
 /// The values of the message by their paths, in the order of their types.
-type Fields = Vec<(String, Leaf)>;
+type Fields = Vec<(String, Scalar)>;

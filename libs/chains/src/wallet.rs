@@ -1,7 +1,7 @@
 //! Content that can only be decoded together with the key. Ownership of coins and accounts is derived from the public
 //! root alone, so every node reaches the same result.
 
-use crate::shown::shown;
+use crate::shown::excerpt;
 use crate::{ChainError, Decoded, bitcoin, solana};
 use std::fmt::Write as _;
 use tally_domain::{DerivationPath, Digest, Edition, HsmScheme, Network, PublicKey, Scheme, WalletKind};
@@ -25,7 +25,7 @@ pub struct Wallet {
 
 impl Wallet {
     /// The wallet of a key in an HSM, which is one address; `None` if no such chain has the key's scheme.
-    pub fn of_hsm(key: &PublicKey) -> Option<Self> {
+    pub fn from_hsm_key(key: &PublicKey) -> Option<Self> {
         let scheme = match key.scheme() {
             HsmScheme::EcdsaSecp256k1 => Scheme::EcdsaSecp256k1,
             HsmScheme::Ed25519 => Scheme::Ed25519,
@@ -71,7 +71,7 @@ impl Wallet {
             return Err(ChainError::WalletScheme { main });
         }
         let network = Network::of_chain(chain).filter(|network| network.main() == main);
-        let network = network.ok_or_else(|| ChainError::Network { given: shown(chain), main })?;
+        let network = network.ok_or_else(|| ChainError::Network { given: excerpt(chain), main })?;
         match kind {
             // BIP-322 signs an empty message too.
             WalletKind::BitcoinMessage => bitcoin::decode_proof(self, network, content),
@@ -93,7 +93,7 @@ impl Wallet {
 
 /// One signature from a signing result.
 #[derive(Debug, Clone, Copy)]
-pub struct Made<'a> {
+pub struct ProducedSignature<'a> {
     /// The key that it verifies under. For an HSM key, this is its SubjectPublicKeyInfo.
     pub public_key: &'a [u8],
     /// The signed bytes.
@@ -102,7 +102,7 @@ pub struct Made<'a> {
     pub signature: &'a [u8],
 }
 
-impl Made<'_> {
+impl ProducedSignature<'_> {
     /// The public key as the chain writes it.
     pub fn bare_key(&self) -> Vec<u8> {
         bare(self.public_key)
@@ -134,10 +134,10 @@ pub struct Assembled {
 ///
 /// # Errors
 /// [`ChainError::StraySignature`], or the content's parse error.
-pub fn assemble(kind: WalletKind, content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
-    match (kind, made) {
-        (WalletKind::Psbt, _) => bitcoin::assemble(content, made),
-        (WalletKind::SolanaTransaction, _) => solana::assemble(content, made),
+pub fn assemble(kind: WalletKind, content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
+    match (kind, produced) {
+        (WalletKind::Psbt, _) => bitcoin::assemble(content, produced),
+        (WalletKind::SolanaTransaction, _) => solana::assemble(content, produced),
         (WalletKind::BitcoinMessage, [one]) => bitcoin::assemble_proof(content, one),
         (WalletKind::SolanaMessage, [one]) => solana::assemble_proof(content, one),
         (WalletKind::BitcoinMessage | WalletKind::SolanaMessage, _) => Err(ChainError::StraySignature),

@@ -5,7 +5,7 @@ mod clearing;
 mod iban;
 mod names;
 
-pub use iban::{BadIban, Hidden};
+pub use iban::{BadIban, HiddenChar};
 
 use std::fmt;
 
@@ -64,36 +64,36 @@ impl Account {
     /// it is the account number without separators and leading zeros, with the bank's clearing number. A BIC beside the
     /// clearing number is dropped.
     #[must_use]
-    pub fn by_one_name(&self) -> Self {
-        Self(names::one(&self.0))
+    pub fn canonical(&self) -> Self {
+        Self(names::canonical(&self.0))
     }
 
     /// Whether both may name the same account. Each must be under its [canonical name](Self::by_one_name). Equality is
     /// not enough: a BIC does not determine a clearing number, and not every account number determines an IBAN.
-    pub fn may_be(&self, other: &Self) -> bool {
-        names::may_be_one(&self.0, &other.0)
+    pub fn may_match(&self, other: &Self) -> bool {
+        names::may_be_same(&self.0, &other.0)
     }
 
     /// Whether both certainly name the same account, though neither can be converted into the other.
-    pub fn is(&self, other: &Self) -> bool {
-        names::is_one(&self.0, &other.0)
+    pub fn is_same_account(&self, other: &Self) -> bool {
+        names::is_same(&self.0, &other.0)
     }
 
     /// Describes the expected format if the account has an invalid clearing number.
-    pub fn bad_clearing(&self) -> Option<&'static str> {
+    pub fn clearing_error(&self) -> Option<&'static str> {
         let (bank, _) = self.0.strip_prefix(OTHER)?.split_once('/')?;
         let (system, member) = bank.split_once('+').map_or(bank, |(_, clearing)| clearing).split_once(':')?;
         clearing::member(clearing::code(system), member).err()
     }
 
     /// The last four characters of the account number, which all names of one account share.
-    pub fn ending(&self) -> String {
-        names::ending(&self.0)
+    pub fn suffix(&self) -> String {
+        names::suffix(&self.0)
     }
 
     /// The form to write instead, if the account may have another name that cannot be matched with this one.
-    pub fn better_name(&self) -> Option<&'static str> {
-        names::unsure(&self.0)
+    pub fn naming_hint(&self) -> Option<&'static str> {
+        names::naming_hint(&self.0)
     }
 
     /// Whether its name is an IBAN.
@@ -154,12 +154,12 @@ impl Agent {
     ///
     /// # Errors
     /// A description of the expected format, if the number does not match it.
-    pub fn numbered(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, &'static str> {
+    pub fn normalized_clearing(system: Option<&str>, bic: Option<&Self>, member: &str) -> Result<Self, &'static str> {
         const FORM: &str = "1 to 35 letters, digits and `-`";
         let Some(system) = system.map(clearing::code) else {
-            return match clearing::unnamed(bic.and_then(|bic| bic.0.get(4..6)), member) {
+            return match clearing::infer_system(bic.and_then(|bic| bic.0.get(4..6)), member) {
                 Some((system, member)) => Ok(Self(format!("{system}:{member}"))),
-                None => Self::clearing("X", member).map(|_| Self(format!(":{}", names::plain(member)))).ok_or(FORM),
+                None => Self::clearing("X", member).map(|_| Self(format!(":{}", names::normalize(member)))).ok_or(FORM),
             };
         };
         Self::clearing(system, member).ok_or(FORM)?;
@@ -200,7 +200,7 @@ fn is_iban(text: &str) -> bool {
         && country.bytes().all(|b| b.is_ascii_uppercase())
         && check.bytes().all(|b| b.is_ascii_digit())
         && account.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit());
-    shaped && iban::has_right_check_digits(text)
+    shaped && iban::has_valid_check_digits(text)
 }
 
 #[cfg(test)]

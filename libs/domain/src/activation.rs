@@ -9,12 +9,12 @@ mod spec;
 
 pub use spec::VetoSpec;
 
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{ClusterId, NodeName};
 use crate::intent::decode_canonical;
-use crate::quorum::{Quorum, staying};
+use crate::quorum::{Quorum, quorum_without};
 use crate::roster::Roster;
 use crate::time::UnixMillis;
 use prost::Message as _;
@@ -43,8 +43,8 @@ pub struct BundleVote {
     pub previous: Digest,
     /// The bundle.
     pub bundle: BundleName,
-    /// Nodes that the voter's operator has declared gone. The quorum is computed without them ([`staying`]).
-    pub without: BTreeSet<NodeName>,
+    /// Nodes that the voter's operator has declared gone. The quorum is computed without them ([`quorum_without`]).
+    pub excluded: BTreeSet<NodeName>,
 }
 
 /// A node's veto of a bundle.
@@ -71,7 +71,7 @@ struct VoteBody {
     #[prost(bytes = "vec", tag = "4")]
     digest: Vec<u8>,
     #[prost(string, repeated, tag = "40")]
-    without: Vec<String>,
+    excluded: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -108,44 +108,44 @@ impl BundleVote {
             previous: self.previous.0.to_vec(),
             version: self.bundle.version,
             digest: self.bundle.digest.0.to_vec(),
-            without: self.without.iter().map(ToString::to_string).collect(),
+            excluded: self.excluded.iter().map(ToString::to_string).collect(),
         }
         .encode_to_vec()
     }
 
     /// Signs the vote with a node's boot key. The node stores it before it sends it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(BUNDLE_VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(BUNDLE_VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies one node's signed vote, and returns the node and the vote. Activation requires a quorum of them.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a vote from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(BUNDLE_VOTE_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a vote from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(BUNDLE_VOTE_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
-        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadStatement::UnknownNode) }
+        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 
     /// Reads the canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: VoteBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(&body).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: VoteBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: &VoteBody) -> Option<Self> {
-        if !b.without.is_sorted_by(|a, b| a < b) {
+        if !b.excluded.is_sorted_by(|a, b| a < b) {
             return None;
         }
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             previous: Digest::from_slice(&b.previous)?,
             bundle: BundleName::from_parts(b.version, &b.digest)?,
-            without: b.without.iter().map(|name| NodeName::parse(name).ok()).collect::<Option<_>>()?,
+            excluded: b.excluded.iter().map(|name| NodeName::parse(name).ok()).collect::<Option<_>>()?,
         })
     }
 }
@@ -164,27 +164,27 @@ impl BundleVeto {
     }
 
     /// Signs the veto with a node's boot key. The node stores it before it announces it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(BUNDLE_VETO_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(BUNDLE_VETO_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies a node's signed veto, and returns the node and the veto.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a veto from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(BUNDLE_VETO_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a veto from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(BUNDLE_VETO_TYPE, roster)?;
         let veto = Self::from_bytes(bytes)?;
-        if veto.cluster == roster.cluster { Ok((cert.node, veto)) } else { Err(BadStatement::UnknownNode) }
+        if veto.cluster == roster.cluster { Ok((cert.node, veto)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 
     /// Reads the canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: VetoBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(&body).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: VetoBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: &VetoBody) -> Option<Self> {
@@ -202,29 +202,29 @@ impl BundleVeto {
 pub struct BundleCertificate {
     /// One vote of each node.
     #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<Statement>,
+    pub votes: Vec<SignedMessage>,
 }
 
 impl BundleCertificate {
     /// Verifies that a quorum of distinct nodes cast the same vote, and returns that vote.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<BundleVote, BadStatement> {
-        let mut said: Option<BundleVote> = None;
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<BundleVote, BadSignedMessage> {
+        let mut agreed: Option<BundleVote> = None;
         let mut voters = BTreeSet::new();
-        for statement in &self.votes {
-            let (node, vote) = BundleVote::open(statement, roster)?;
-            if said.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
-                return Err(BadStatement::Malformed);
+        for message in &self.votes {
+            let (node, vote) = BundleVote::verify(message, roster)?;
+            if agreed.as_ref().is_some_and(|first| *first != vote) || !voters.insert(node) {
+                return Err(BadSignedMessage::Malformed);
             }
-            said = Some(vote);
+            agreed = Some(vote);
         }
-        said.filter(|vote| staying(roster, &vote.without).reached(&voters)).ok_or(BadStatement::Malformed)
+        agreed.filter(|vote| quorum_without(roster, &vote.excluded).reached(&voters)).ok_or(BadSignedMessage::Malformed)
     }
 }
 
 /// Whether these voters can activate a bundle. Any two such sets share an honest node that remembers its one vote.
-pub fn enough(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
+pub fn is_quorum(voters: &BTreeSet<NodeName>, roster: &Roster) -> bool {
     Quorum::of(roster).reached(voters)
 }

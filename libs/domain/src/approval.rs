@@ -3,9 +3,9 @@
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
-use crate::ids::{ClusterId, PersonName, RequestId, Tenant};
+use crate::ids::{ClusterId, ApproverName, RequestId, Tenant};
 use crate::intent::decode_canonical;
-use crate::passkey::{PersonKey, Weight};
+use crate::passkey::{ApproverKey, SignatureWeight};
 use crate::time::UnixMillis;
 use prost::Message as _;
 
@@ -42,7 +42,7 @@ pub struct Approval {
     /// Approved or rejected.
     pub verdict: Verdict,
     /// The approver.
-    pub person: PersonName,
+    pub approver: ApproverName,
     /// The time from which the approval is no longer valid.
     pub expires_at: UnixMillis,
 }
@@ -75,7 +75,7 @@ struct Body {
     #[prost(uint32, tag = "7")]
     verdict: u32,
     #[prost(string, tag = "8")]
-    person: String,
+    approver: String,
     #[prost(uint64, tag = "9")]
     expires_at_ms: u64,
     #[prost(string, tag = "10")]
@@ -88,7 +88,7 @@ impl Approval {
         self.to_bytes_with_reason("")
     }
 
-    /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See [`Approval::is_reason`].
+    /// The canonical bytes of a rejection with a reason, supported from edition 2 on. See [`Approval::is_valid_reason`].
     pub fn to_bytes_with_reason(&self, reason: &str) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),
@@ -98,7 +98,7 @@ impl Approval {
             summary_digest: self.summary_digest.0.to_vec(),
             bundle: self.bundle.0.to_vec(),
             verdict: self.verdict.number(),
-            person: self.person.as_str().into(),
+            approver: self.approver.as_str().into(),
             expires_at_ms: self.expires_at.0,
             reason: reason.into(),
         }
@@ -106,7 +106,7 @@ impl Approval {
     }
 
     /// Whether a text can be a reason: one line of at most [`REASON_MAX_BYTES`].
-    pub fn is_reason(text: &str) -> bool {
+    pub fn is_valid_reason(text: &str) -> bool {
         text.len() <= REASON_MAX_BYTES && !text.chars().any(char::is_control)
     }
 
@@ -124,8 +124,8 @@ impl Approval {
     ///
     /// # Errors
     /// [`BadApproval::NotCanonical`].
-    pub fn claimed_person(envelope: &Envelope) -> Result<PersonName, BadApproval> {
-        Self::read(&envelope.payload).map(|approval| approval.person)
+    pub fn claimed_approver(envelope: &Envelope) -> Result<ApproverName, BadApproval> {
+        Self::read(&envelope.payload).map(|approval| approval.approver)
     }
 
     /// The request that the payload names, unverified. Use it only to look up the request.
@@ -151,14 +151,14 @@ impl Approval {
     ///
     /// # Errors
     /// [`BadApproval`].
-    pub fn open<K: Clone + Into<PersonKey>>(envelope: &Envelope, keys: &[K]) -> Result<Self, BadApproval> {
+    pub fn verify<K: Clone + Into<ApproverKey>>(envelope: &Envelope, keys: &[K]) -> Result<Self, BadApproval> {
         let ([only], APPROVAL_TYPE) = (envelope.signatures.as_slice(), envelope.payload_type.as_str()) else {
             return Err(BadApproval::Signature);
         };
         let key = keys.iter().cloned().map(K::into).find(|key| key.to_string() == only.key_id);
-        let weight = key.and_then(|key| key.weigh(envelope, &only.signature)).ok_or(BadApproval::Signature)?;
+        let weight = key.and_then(|key| key.verify(envelope, &only.signature)).ok_or(BadApproval::Signature)?;
         let approval = Self::read(&envelope.payload)?;
-        let counts = weight == Weight::Full || approval.verdict == Verdict::Reject;
+        let counts = weight == SignatureWeight::Full || approval.verdict == Verdict::Reject;
         if counts { Ok(approval) } else { Err(BadApproval::Signature) }
     }
 
@@ -168,8 +168,8 @@ impl Approval {
     }
 
     fn from_body(b: &Body) -> Option<Self> {
-        let may_say_why = b.reason.is_empty() || b.verdict == Verdict::Reject.number();
-        (may_say_why && Self::is_reason(&b.reason)).then_some(())?;
+        let reason_allowed = b.reason.is_empty() || b.verdict == Verdict::Reject.number();
+        (reason_allowed && Self::is_valid_reason(&b.reason)).then_some(())?;
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             tenant: Tenant::parse(&b.tenant).ok()?,
@@ -178,7 +178,7 @@ impl Approval {
             summary_digest: Digest::from_slice(&b.summary_digest)?,
             bundle: Digest::from_slice(&b.bundle)?,
             verdict: Verdict::from_number(b.verdict)?,
-            person: PersonName::parse(&b.person).ok()?,
+            approver: ApproverName::parse(&b.approver).ok()?,
             expires_at: UnixMillis(b.expires_at_ms),
         })
     }
@@ -216,7 +216,7 @@ mod tests {
             summary_digest: Digest([5; 32]),
             bundle: Digest([6; 32]),
             verdict: Verdict::Approve,
-            person: PersonName::parse("alice").unwrap(),
+            approver: ApproverName::parse("alice").unwrap(),
             expires_at: UnixMillis(7),
         }
     }
@@ -226,14 +226,14 @@ mod tests {
         let key = SigningKey::ed25519(&[1; 32]);
         let keys = [SigningKey::ed25519(&[2; 32]).verifying_key(), key.verifying_key()];
         let good = sample().sign(&key);
-        assert_eq!(Approval::open(&good, &keys), Ok(sample()));
+        assert_eq!(Approval::verify(&good, &keys), Ok(sample()));
         let bytes = good.encode_to_vec();
         for i in 0..bytes.len() {
             for bit in 0..8 {
                 let mut bad = bytes.clone();
                 bad[i] ^= 1 << bit;
-                let opened = Envelope::decode(bad.as_slice()).map(|e| Approval::open(&e, &keys));
-                assert!(!matches!(opened, Ok(Ok(_))), "byte {i} bit {bit}");
+                let verified = Envelope::decode(bad.as_slice()).map(|e| Approval::verify(&e, &keys));
+                assert!(!matches!(verified, Ok(Ok(_))), "byte {i} bit {bit}");
             }
         }
     }
@@ -242,14 +242,14 @@ mod tests {
     fn foreign_keys_and_non_canonical_encodings_are_rejected_even_if_signed() {
         let key = SigningKey::ed25519(&[1; 32]);
         let keys = [key.verifying_key()];
-        assert_eq!(Approval::open(&sample().sign(&SigningKey::ed25519(&[2; 32])), &keys), Err(BadApproval::Signature));
+        assert_eq!(Approval::verify(&sample().sign(&SigningKey::ed25519(&[2; 32])), &keys), Err(BadApproval::Signature));
         let mut unknown = sample().to_bytes();
         unknown.extend_from_slice(&[0x98, 0x06, 0x01]); // field 99, varint 1
         for payload in [unknown, vec![], vec![0xff]] {
-            let sealed = key.seal(APPROVAL_TYPE, payload);
-            assert_eq!(Approval::open(&sealed, &keys), Err(BadApproval::NotCanonical));
+            let envelope = key.seal(APPROVAL_TYPE, payload);
+            assert_eq!(Approval::verify(&envelope, &keys), Err(BadApproval::NotCanonical));
         }
         let other_type = key.seal(crate::intent::PAYLOAD_TYPE, sample().to_bytes());
-        assert_eq!(Approval::open(&other_type, &keys), Err(BadApproval::Signature));
+        assert_eq!(Approval::verify(&other_type, &keys), Err(BadApproval::Signature));
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 /// Capacity of the cache of verified boot certificates, enough for a few starts of each node. A full cache is cleared.
-const BELIEVED_MAX: usize = 256;
+const BOOT_CACHE_MAX: usize = 256;
 
 /// DSSE payload type of a boot certificate.
 pub const PAYLOAD_TYPE: &str = "application/vnd.tally.boot.v1+protobuf";
@@ -43,7 +43,7 @@ struct Body {
 
 /// Why a boot certificate, or a message signed under one, fails verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadStatement {
+pub enum BadSignedMessage {
     /// Not canonical, or a field is not valid.
     #[error("the signed message is malformed")]
     Malformed,
@@ -55,7 +55,7 @@ pub enum BadStatement {
     Signature,
 }
 
-impl From<BadSignature> for BadStatement {
+impl From<BadSignature> for BadSignedMessage {
     fn from(_: BadSignature) -> Self {
         Self::Signature
     }
@@ -76,25 +76,25 @@ impl BootCert {
     /// Checks a certificate against the roster's identity key for the node that it names.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(envelope: &Envelope, roster: &Roster) -> Result<Self, BadStatement> {
+    /// [`BadSignedMessage`].
+    pub fn verify(envelope: &Envelope, roster: &Roster) -> Result<Self, BadSignedMessage> {
         let digest = Digest::of(&envelope.encode_to_vec());
-        if let Some(cert) = roster.boots.believed(&digest, roster) {
+        if let Some(cert) = roster.boot_cache.get(&digest, roster) {
             return Ok(cert);
         }
-        let body: Body = decode_canonical(&envelope.payload).map_err(|_| BadStatement::Malformed)?;
+        let body: Body = decode_canonical(&envelope.payload).map_err(|_| BadSignedMessage::Malformed)?;
         let cert = Self {
-            cluster: ClusterId::parse(&body.cluster).map_err(|_| BadStatement::Malformed)?,
-            node: NodeName::parse(&body.node).map_err(|_| BadStatement::Malformed)?,
+            cluster: ClusterId::parse(&body.cluster).map_err(|_| BadSignedMessage::Malformed)?,
+            node: NodeName::parse(&body.node).map_err(|_| BadSignedMessage::Malformed)?,
             incarnation: Incarnation(body.incarnation),
-            boot_key: VerifyingKey::parse(&body.boot_key).map_err(|_| BadStatement::Malformed)?,
+            boot_key: VerifyingKey::parse(&body.boot_key).map_err(|_| BadSignedMessage::Malformed)?,
         };
-        let node = roster.node(&cert.node).ok_or(BadStatement::UnknownNode)?;
+        let node = roster.node(&cert.node).ok_or(BadSignedMessage::UnknownNode)?;
         if cert.cluster != roster.cluster {
-            return Err(BadStatement::UnknownNode);
+            return Err(BadSignedMessage::UnknownNode);
         }
         node.identity.verify_envelope(envelope, PAYLOAD_TYPE)?;
-        roster.boots.keep(digest, node.identity.clone(), cert.clone());
+        roster.boot_cache.insert(digest, node.identity.clone(), cert.clone());
         Ok(cert)
     }
 }
@@ -102,43 +102,43 @@ impl BootCert {
 /// A cache of verified boot certificates. The same certificate comes with every vote of a node. An entry records which
 /// identity key signed the bytes, so it is valid for any roster with that key.
 #[derive(Debug, Default)]
-pub struct Believed(Mutex<BTreeMap<Digest, (VerifyingKey, BootCert)>>);
+pub struct BootCertCache(Mutex<BTreeMap<Digest, (VerifyingKey, BootCert)>>);
 
-impl Believed {
-    fn believed(&self, envelope: &Digest, roster: &Roster) -> Option<BootCert> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (identity, cert) = known.get(envelope)?;
+impl BootCertCache {
+    fn get(&self, envelope: &Digest, roster: &Roster) -> Option<BootCert> {
+        let cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (identity, cert) = cache.get(envelope)?;
         let fits = cert.cluster == roster.cluster && roster.node(&cert.node)?.identity == *identity;
         fits.then(|| cert.clone())
     }
 
-    fn keep(&self, envelope: Digest, identity: VerifyingKey, cert: BootCert) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= BELIEVED_MAX {
-            known.clear();
+    fn insert(&self, envelope: Digest, identity: VerifyingKey, cert: BootCert) {
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() >= BOOT_CACHE_MAX {
+            cache.clear();
         }
-        known.insert(envelope, (identity, cert));
+        cache.insert(envelope, (identity, cert));
     }
 }
 
-impl Clone for Believed {
+impl Clone for BootCertCache {
     fn clone(&self) -> Self {
         Self::default()
     }
 }
 
 /// The cache is ignored when rosters are compared.
-impl PartialEq for Believed {
+impl PartialEq for BootCertCache {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Believed {}
+impl Eq for BootCertCache {}
 
 /// A node's message, signed with its boot key, together with the boot certificate.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Statement {
+pub struct SignedMessage {
     /// The message and the boot key's signature.
     #[prost(message, optional, tag = "1")]
     pub signed: Option<Envelope>,
@@ -147,7 +147,7 @@ pub struct Statement {
     pub boot_cert: Option<Envelope>,
 }
 
-impl Statement {
+impl SignedMessage {
     /// Signs `body` as `payload_type`.
     pub fn sign(payload_type: &str, body: Vec<u8>, boot_key: &SigningKey, boot_cert: &Envelope) -> Self {
         Self { signed: Some(boot_key.seal(payload_type, body)), boot_cert: Some(boot_cert.clone()) }
@@ -156,20 +156,20 @@ impl Statement {
     /// Verifies both signatures, and returns the boot certificate and the message's bytes.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, payload_type: &str, roster: &Roster) -> Result<(BootCert, &[u8]), BadStatement> {
-        let (Some(signed), Some(cert)) = (&self.signed, &self.boot_cert) else { return Err(BadStatement::Malformed) };
-        let cert = BootCert::open(cert, roster)?;
+    /// [`BadSignedMessage`].
+    pub fn open(&self, payload_type: &str, roster: &Roster) -> Result<(BootCert, &[u8]), BadSignedMessage> {
+        let (Some(signed), Some(cert)) = (&self.signed, &self.boot_cert) else { return Err(BadSignedMessage::Malformed) };
+        let cert = BootCert::verify(cert, roster)?;
         cert.boot_key.verify_envelope(signed, payload_type)?;
         Ok((cert, &signed.payload))
     }
 
-    /// Like [`Statement::open`], for a past message from a current or former machine ([`Roster::open_past`]).
+    /// Like [`SignedMessage::open`], for a past message from a current or former machine ([`Roster::verify_with_history`]).
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open_past(&self, payload_type: &str, roster: &Roster) -> Result<(BootCert, &[u8]), BadStatement> {
-        roster.open_past(|then| self.open(payload_type, then))
+    /// [`BadSignedMessage`].
+    pub fn open_past(&self, payload_type: &str, roster: &Roster) -> Result<(BootCert, &[u8]), BadSignedMessage> {
+        roster.verify_with_history(|past_roster| self.open(payload_type, past_roster))
     }
 
     /// Returns the claimed signer and the signed bytes without verifying them. Used to display a node's own audit log.

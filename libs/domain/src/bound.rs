@@ -3,7 +3,7 @@
 //! anything.
 
 use crate::digest::Digest;
-use crate::ids::{Attempt, NodeName, PersonName, RequestId, Tenant};
+use crate::ids::{Attempt, NodeName, ApproverName, RequestId, Tenant};
 use crate::intent::decode_canonical;
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ pub const OBJECTION_MAX_BYTES: usize = 4 * 1024;
 
 /// The state of a request at other nodes, as received in state sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BoundRequest {
+pub struct InheritedRequest {
     /// Tenant.
     pub tenant: Tenant,
     /// Request.
@@ -38,7 +38,7 @@ pub struct BoundRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Objection {
     /// The approver, or `None` for a cancellation.
-    pub rejected_by: Option<PersonName>,
+    pub rejected_by: Option<ApproverName>,
     /// Encoded envelope.
     pub envelope: Vec<u8>,
 }
@@ -69,7 +69,7 @@ struct AttemptBody {
     signers: Vec<String>,
 }
 
-impl BoundRequest {
+impl InheritedRequest {
     /// Binds a request ID to one intent, with no other constraints.
     pub fn new(tenant: Tenant, request: RequestId, intent: Digest) -> Self {
         Self { tenant, request, intent: Some(intent), completed: false, attempts: BTreeSet::new(), objection: None }
@@ -130,7 +130,7 @@ impl BoundRequest {
         let attempt = |a: &AttemptBody| {
             Some((Attempt(a.attempt), a.signers.iter().map(|name| NodeName::parse(name).ok()).collect::<Option<_>>()?))
         };
-        let rejected_by = body.rejected_by.as_deref().map(PersonName::parse).transpose().ok()?;
+        let rejected_by = body.rejected_by.as_deref().map(ApproverName::parse).transpose().ok()?;
         Some(Self {
             tenant: Tenant::parse(&body.tenant).ok()?,
             request: RequestId::from_slice(&body.request)?,

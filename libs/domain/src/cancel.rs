@@ -98,7 +98,7 @@ impl Cancellation {
     ///
     /// # Errors
     /// [`BadCancellation`].
-    pub fn open(envelope: &Envelope, key: &VerifyingKey) -> Result<Self, BadCancellation> {
+    pub fn verify(envelope: &Envelope, key: &VerifyingKey) -> Result<Self, BadCancellation> {
         key.verify_envelope(envelope, CANCELLATION_TYPE).map_err(|_| BadCancellation::Signature)?;
         Self::read(&envelope.payload)
     }

@@ -12,14 +12,14 @@ mod memory;
 mod wire;
 
 pub use claimant::{Claimant, account_nonce, authorized_payment, permit_nonce, spent_coin};
-pub use memory::{Excluded, LineMemory, Units, Voted, forget_before, most};
+pub use memory::{ReservationConflict, BucketLedger, Units, VotedReservation, prune_cutoff, largest_reservation};
 
-use crate::limit::{Charge, LineId};
+use crate::limit::{Charge, BucketId};
 use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 
 /// Lifetime of a quorum certificate (V). A signer releases nothing under an older one. It allows for three calls by the
 /// leader, and is short compared with the shortest window.
-pub const CERTIFICATE_LIFE_MS: u64 = 60_000;
+pub const CERTIFICATE_TTL_MS: u64 = 60_000;
 
 /// Maximum difference between `issued_at` and a voter's clock (D). It allows for two round trips, a session's offline
 /// rounds and queueing.
@@ -31,11 +31,11 @@ pub const INTERVALS_MAX: usize = 8;
 
 /// Maximum number of limit buckets that one request is charged to. With eight ranges in each, a vote takes 12 KiB, and
 /// sixteen votes fit in a peer message.
-pub const LINES_MAX: usize = 32;
+pub const BUCKETS_MAX: usize = 32;
 
 /// Maximum reservations per request in one bucket. After a conflict, a leader can retry twice with other ranges. A
 /// malicious leader can reserve at most this multiple of the requested amount.
-pub const CLAIMS_MAX: usize = 3;
+pub const RESERVATIONS_MAX: usize = 3;
 
 /// Returns the horizon: the minimum time between two reservations of the same units. It is W + V + D + 2d, where W is
 /// the window and d is the clock tolerance.
@@ -44,7 +44,7 @@ pub const CLAIMS_MAX: usize = 3;
 /// earlier and no honest signer releases later, each checking its own clock. Reservations issued a horizon apart thus
 /// yield signatures at least W apart, so no window of length W contains both.
 pub const fn horizon_ms(window_ms: u64) -> u64 {
-    window_ms.saturating_add(CERTIFICATE_LIFE_MS + ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS)
+    window_ms.saturating_add(CERTIFICATE_TTL_MS + ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS)
 }
 
 /// A range of units that is never empty; includes `from`, excludes `to`.
@@ -84,39 +84,39 @@ impl Interval {
 /// A request's reservation in one limit bucket. Its ranges are ascending, non-adjacent and within the budget, so each
 /// set of units has exactly one representation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LineClaim {
-    line: LineId,
+pub struct BucketReservation {
+    bucket: BucketId,
     max: u128,
     window_ms: u64,
     intervals: Vec<Interval>,
 }
 
-impl LineClaim {
+impl BucketReservation {
     /// Builds a reservation of these ranges for a charge.
     ///
     /// # Errors
-    /// [`BadClaim`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged amount.
-    pub fn new(charge: &Charge, intervals: Vec<Interval>) -> Result<Self, BadClaim> {
-        let claim = Self::of_line(charge.line, charge.max, charge.window_ms, intervals)?;
-        if claim.amount() == charge.amount { Ok(claim) } else { Err(BadClaim::Amount) }
+    /// [`BadReservation`] if the ranges are not canonical, lie outside the budget, or do not add up to the charged amount.
+    pub fn new(charge: &Charge, intervals: Vec<Interval>) -> Result<Self, BadReservation> {
+        let reservation = Self::of_bucket(charge.bucket, charge.max, charge.window_ms, intervals)?;
+        if reservation.amount() == charge.amount { Ok(reservation) } else { Err(BadReservation::Amount) }
     }
 
-    fn of_line(line: LineId, max: u128, window_ms: u64, intervals: Vec<Interval>) -> Result<Self, BadClaim> {
+    fn of_bucket(bucket: BucketId, max: u128, window_ms: u64, intervals: Vec<Interval>) -> Result<Self, BadReservation> {
         if intervals.is_empty() || intervals.len() > INTERVALS_MAX {
-            return Err(BadClaim::Pieces);
+            return Err(BadReservation::Ranges);
         }
         if !intervals.iter().zip(intervals.iter().skip(1)).all(|(a, b)| a.to < b.from) {
-            return Err(BadClaim::Pieces);
+            return Err(BadReservation::Ranges);
         }
         if intervals.iter().any(|i| i.to > max) {
-            return Err(BadClaim::Outside);
+            return Err(BadReservation::Outside);
         }
-        Ok(Self { line, max, window_ms, intervals })
+        Ok(Self { bucket, max, window_ms, intervals })
     }
 
     /// The limit bucket.
-    pub fn line(&self) -> LineId {
-        self.line
+    pub fn bucket(&self) -> BucketId {
+        self.bucket
     }
 
     /// The bucket's total budget.
@@ -141,35 +141,35 @@ impl LineClaim {
 
     /// Whether the reservation exactly matches the charge.
     pub fn covers(&self, charge: &Charge) -> bool {
-        (self.line, self.max, self.window_ms, self.amount())
-            == (charge.line, charge.max, charge.window_ms, charge.amount)
+        (self.bucket, self.max, self.window_ms, self.amount())
+            == (charge.bucket, charge.max, charge.window_ms, charge.amount)
     }
 }
 
 /// All reservations of a request, one for each limit bucket that it is charged to. A node votes for all of them or
 /// none.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claims {
+pub struct Reservations {
     issued_at: UnixMillis,
-    lines: Vec<LineClaim>,
+    buckets: Vec<BucketReservation>,
 }
 
-impl Claims {
+impl Reservations {
     /// Combines reservations in distinct buckets, sorting them by bucket.
     ///
     /// # Errors
-    /// [`BadClaim::Lines`] if there are no reservations, too many, or two in one bucket.
-    pub fn new(issued_at: UnixMillis, mut lines: Vec<LineClaim>) -> Result<Self, BadClaim> {
-        lines.sort_by_key(|l| l.line);
-        Self::in_order(issued_at, lines)
+    /// [`BadReservation::Buckets`] if there are no reservations, too many, or two in one bucket.
+    pub fn new(issued_at: UnixMillis, mut buckets: Vec<BucketReservation>) -> Result<Self, BadReservation> {
+        buckets.sort_by_key(|l| l.bucket);
+        Self::from_sorted(issued_at, buckets)
     }
 
-    fn in_order(issued_at: UnixMillis, lines: Vec<LineClaim>) -> Result<Self, BadClaim> {
-        let ascending = lines.iter().zip(lines.iter().skip(1)).all(|(a, b)| a.line < b.line);
-        if lines.is_empty() || lines.len() > LINES_MAX || !ascending {
-            return Err(BadClaim::Lines);
+    fn from_sorted(issued_at: UnixMillis, buckets: Vec<BucketReservation>) -> Result<Self, BadReservation> {
+        let ascending = buckets.iter().zip(buckets.iter().skip(1)).all(|(a, b)| a.bucket < b.bucket);
+        if buckets.is_empty() || buckets.len() > BUCKETS_MAX || !ascending {
+            return Err(BadReservation::Buckets);
         }
-        Ok(Self { issued_at, lines })
+        Ok(Self { issued_at, buckets })
     }
 
     /// The time at which the leader issued the reservations, by its clock. Every voter compares this with its own
@@ -179,25 +179,25 @@ impl Claims {
     }
 
     /// The reservations, sorted by bucket.
-    pub fn lines(&self) -> &[LineClaim] {
-        &self.lines
+    pub fn buckets(&self) -> &[BucketReservation] {
+        &self.buckets
     }
 
     /// Whether a signer whose clock shows `now` may still release a signature under these reservations.
-    pub fn alive(&self, now: UnixMillis) -> bool {
-        now <= self.issued_at.plus(CERTIFICATE_LIFE_MS)
+    pub fn is_valid_at(&self, now: UnixMillis) -> bool {
+        now <= self.issued_at.plus(CERTIFICATE_TTL_MS)
     }
 }
 
 /// Why a reservation is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadClaim {
+pub enum BadReservation {
     /// Not canonical protobuf of the known fields.
     #[error("the reservation is malformed")]
     Malformed,
     /// There are no ranges or more than eight, or they are not ascending and non-adjacent.
     #[error("a reservation must have 1 to 8 ranges, in ascending order and not adjacent")]
-    Pieces,
+    Ranges,
     /// A range extends beyond the bucket's budget.
     #[error("a reserved range extends beyond the limit bucket's budget")]
     Outside,
@@ -206,5 +206,5 @@ pub enum BadClaim {
     Amount,
     /// There are no buckets, too many, or two reservations in one bucket.
     #[error("a request must reserve budget in 1 to 32 limit buckets, once in each")]
-    Lines,
+    Buckets,
 }

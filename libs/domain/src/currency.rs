@@ -52,7 +52,7 @@ impl Currency {
     }
 
     /// Formats an amount of minor units in major units, such as `1234.50`.
-    pub fn units(self, amount: &Amount) -> String {
+    pub fn format_amount(self, amount: &Amount) -> String {
         let places = usize::from(self.decimals);
         let digits = format!("{:0>width$}", amount.to_string(), width = places + 1);
         match digits.split_at_checked(digits.len() - places) {
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn amounts_are_shown_with_the_currencys_decimals() {
-        let show = |code, n: u128| Currency::parse(code).unwrap().units(&Amount::from(n));
+        let show = |code, n: u128| Currency::parse(code).unwrap().format_amount(&Amount::from(n));
         assert_eq!(show("EUR", 0), "0.00");
         assert_eq!(show("EUR", 5), "0.05");
         assert_eq!(show("EUR", 123_450), "1234.50");

@@ -8,7 +8,7 @@ use crate::ids::{ClientId, Tenant};
 pub const CONTENT_MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// Maximum content per upload call: a quarter of the default message limit of gRPC libraries and proxies.
-pub const UPLOAD_PIECE_BYTES: usize = 1024 * 1024;
+pub const UPLOAD_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// An intent's reference to its detached content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

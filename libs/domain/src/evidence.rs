@@ -1,10 +1,10 @@
 //! Evidence of equivocation: a pair of votes that no correct voter would cast. Anyone with the roster can verify it.
 //! The voter is faulty or malicious, or was restored from an older copy that lacks the first vote.
 
-use crate::boot::{BadStatement, Statement};
-use crate::claim::{LineClaim, horizon_ms};
+use crate::boot::{BadSignedMessage, SignedMessage};
+use crate::claim::{BucketReservation, horizon_ms};
 use crate::ids::{Attempt, NodeName, RequestId};
-use crate::limit::LineId;
+use crate::limit::BucketId;
 use crate::roster::Roster;
 use crate::vote::{VOTE_TYPE, VoteBody};
 
@@ -24,9 +24,9 @@ pub enum Contradiction {
         attempt: Attempt,
     },
     /// Two claimants reserved the same unit of a limit bucket within one window.
-    Line {
+    Bucket {
         /// The limit bucket.
-        line: LineId,
+        bucket: BucketId,
         /// The requests.
         requests: [RequestId; 2],
     },
@@ -38,8 +38,8 @@ pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Con
         return None;
     }
     if (&a.tenant, a.request_id) != (&b.tenant, b.request_id) {
-        let line = shared_line(a, b)?;
-        return Some(Contradiction::Line { line, requests: [a.request_id, b.request_id] });
+        let bucket = shared_bucket(a, b)?;
+        return Some(Contradiction::Bucket { bucket, requests: [a.request_id, b.request_id] });
     }
     // An attempt number is unique only among its signers. A voter outside the signer set may be asked to vote on two
     // attempts with one number.
@@ -50,20 +50,20 @@ pub fn contradiction(voter: &NodeName, a: &VoteBody, b: &VoteBody) -> Option<Con
 }
 
 /// Finds a limit bucket in which two claimants reserved the same unit within a horizon of each other.
-pub fn shared_line(a: &VoteBody, b: &VoteBody) -> Option<LineId> {
+pub fn shared_bucket(a: &VoteBody, b: &VoteBody) -> Option<BucketId> {
     if a.claimant().is_same(&b.claimant()) {
         return None;
     }
-    let (a, b) = (a.claims.as_ref()?, b.claims.as_ref()?);
+    let (a, b) = (a.reservations.as_ref()?, b.reservations.as_ref()?);
     let apart = a.issued_at().0.abs_diff(b.issued_at().0);
-    let excluded = |x: &LineClaim, y: &LineClaim| {
+    let conflicts = |x: &BucketReservation, y: &BucketReservation| {
         // The voter applied the window of whichever reservation it voted for last. The votes do not show their order,
         // so use the shorter window.
         let window = x.window_ms().min(y.window_ms());
         let overlap = || x.intervals().iter().any(|i| y.intervals().iter().any(|j| i.overlaps(*j)));
-        x.line() == y.line() && apart < horizon_ms(window) && overlap()
+        x.bucket() == y.bucket() && apart < horizon_ms(window) && overlap()
     };
-    a.lines().iter().find(|x| b.lines().iter().any(|y| excluded(x, y))).map(LineClaim::line)
+    a.buckets().iter().find(|x| b.buckets().iter().any(|y| conflicts(x, y))).map(BucketReservation::bucket)
 }
 
 /// Why two votes do not prove equivocation.
@@ -71,7 +71,7 @@ pub fn shared_line(a: &VoteBody, b: &VoteBody) -> Option<LineId> {
 pub enum NoProof {
     /// A vote is not valid.
     #[error("a vote is not valid: {0}")]
-    Vote(#[from] BadStatement),
+    Vote(#[from] BadSignedMessage),
     /// The votes are of two nodes.
     #[error("the votes were signed by different nodes")]
     TwoVoters,
@@ -84,13 +84,13 @@ pub enum NoProof {
 ///
 /// # Errors
 /// [`NoProof`].
-pub fn prove(a: &Statement, b: &Statement, roster: &Roster) -> Result<(NodeName, Contradiction), NoProof> {
+pub fn prove(a: &SignedMessage, b: &SignedMessage, roster: &Roster) -> Result<(NodeName, Contradiction), NoProof> {
     let (voter, first) = a.open(VOTE_TYPE, roster)?;
     let (other, second) = b.open(VOTE_TYPE, roster)?;
     if voter.node != other.node {
         return Err(NoProof::TwoVoters);
     }
     let (first, second) = (VoteBody::from_bytes(first)?, VoteBody::from_bytes(second)?);
-    let how = contradiction(&voter.node, &first, &second).ok_or(NoProof::NoContradiction)?;
-    Ok((voter.node, how))
+    let kind = contradiction(&voter.node, &first, &second).ok_or(NoProof::NoContradiction)?;
+    Ok((voter.node, kind))
 }

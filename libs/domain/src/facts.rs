@@ -8,13 +8,13 @@ mod payment;
 mod safe;
 mod spend;
 
-pub use allowance::{Allowance, Authorization, Most, TypedDataFacts};
+pub use allowance::{Allowance, Authorization, AllowanceCap, TypedDataFacts};
 pub use attribution::split_attribution;
-pub use call::{PERMIT2, STANDARD_SELECTORS, UnreadCall};
+pub use call::{PERMIT2, STANDARD_SELECTORS, UndecodedCall};
 pub use payment::{CreditTransfer, PaymentBlock, PaymentFacts, PaymentTerms};
 pub use safe::{SafeCall, SafeTransaction};
 pub use spend::{
-    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Kept, Payee, Payout, SpendFacts,
+    AddressProof, CONSOLIDATE, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, SelfPayment, Payee, Payout, SpendFacts,
     SpendTerms, TRANSFER,
 };
 
@@ -198,9 +198,9 @@ pub struct OpaqueFacts {
     /// Destination contract, if there is one; empty otherwise.
     pub to: String,
     /// A readable description of the undecoded part, such as `contract call with selector 0xdeadbeef`.
-    pub why: String,
+    pub description: String,
     /// The call, if its selector is not a standard one. A bundle with the contract's ABI may decode it.
-    pub call: Option<UnreadCall>,
+    pub call: Option<UndecodedCall>,
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod spec;
 
 pub use spec::{FreezeSpec, UnfreezeSpec};
 
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{ClusterId, KeyName, NodeName};
@@ -184,12 +184,12 @@ struct NameBody {
     id: Vec<u8>,
 }
 
-fn names_out(names: &BTreeSet<FreezeName>) -> Vec<NameBody> {
+fn encode_names(names: &BTreeSet<FreezeName>) -> Vec<NameBody> {
     names.iter().map(|name| NameBody { by: name.by.as_str().into(), id: name.id.0.to_vec() }).collect()
 }
 
 /// Reads names in ascending order without repetition, so that each set has one encoding.
-fn names_in(bodies: &[NameBody]) -> Option<BTreeSet<FreezeName>> {
+fn decode_names(bodies: &[NameBody]) -> Option<BTreeSet<FreezeName>> {
     let name = |b: &NameBody| Some(FreezeName { by: NodeName::parse(&b.by).ok()?, id: FreezeId::from_slice(&b.id)? });
     let names: Vec<FreezeName> = bodies.iter().map(name).collect::<Option<_>>()?;
     let ascending = names.is_sorted_by(|a, b| a < b);
@@ -210,27 +210,27 @@ impl Freeze {
     }
 
     /// Signs the freeze with a node's boot key. The node stores it before announcing it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(FREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(FREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: FreezeBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(&body).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: FreezeBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
     /// Verifies a signed freeze, and returns the node and the freeze.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a freeze from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(FREEZE_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a freeze from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(FREEZE_TYPE, roster)?;
         let freeze = Self::from_bytes(bytes)?;
-        if freeze.cluster == roster.cluster { Ok((cert.node, freeze)) } else { Err(BadStatement::UnknownNode) }
+        if freeze.cluster == roster.cluster { Ok((cert.node, freeze)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 
     fn from_body(b: &FreezeBody) -> Option<Self> {
@@ -250,40 +250,40 @@ impl Unfreeze {
         UnfreezeBody {
             cluster: self.cluster.as_str().into(),
             intent: self.intent.0.to_vec(),
-            lifts: names_out(&self.lifts),
+            lifts: encode_names(&self.lifts),
         }
         .encode_to_vec()
     }
 
     /// Signs the vote with a node's boot key. The node stores it before sending it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(UNFREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(UNFREEZE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies one node's unfreeze vote, and returns the node and the vote. Lifting requires a majority of them.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a vote from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(UNFREEZE_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a vote from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(UNFREEZE_TYPE, roster)?;
         let unfreeze = Self::from_bytes(bytes)?;
-        if unfreeze.cluster == roster.cluster { Ok((cert.node, unfreeze)) } else { Err(BadStatement::UnknownNode) }
+        if unfreeze.cluster == roster.cluster { Ok((cert.node, unfreeze)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 
     /// Reads the canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: UnfreezeBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(&body).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: UnfreezeBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&body).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: &UnfreezeBody) -> Option<Self> {
         Some(Self {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             intent: Digest::from_slice(&b.intent)?,
-            lifts: names_in(&b.lifts)?,
+            lifts: decode_names(&b.lifts)?,
         })
     }
 }
@@ -294,24 +294,24 @@ impl Unfreeze {
 pub struct UnfreezeCertificate {
     /// One signed vote per node.
     #[prost(message, repeated, tag = "1")]
-    pub statements: Vec<Statement>,
+    pub votes: Vec<SignedMessage>,
 }
 
 impl UnfreezeCertificate {
     /// Verifies that a majority of distinct nodes cast the same unfreeze vote, and returns that vote.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<Unfreeze, BadStatement> {
-        let mut said: Option<Unfreeze> = None;
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<Unfreeze, BadSignedMessage> {
+        let mut agreed: Option<Unfreeze> = None;
         let mut signers = BTreeSet::new();
-        for statement in &self.statements {
-            let (node, unfreeze) = Unfreeze::open(statement, roster)?;
-            if said.as_ref().is_some_and(|first| *first != unfreeze) || !signers.insert(node) {
-                return Err(BadStatement::Malformed);
+        for message in &self.votes {
+            let (node, unfreeze) = Unfreeze::verify(message, roster)?;
+            if agreed.as_ref().is_some_and(|first| *first != unfreeze) || !signers.insert(node) {
+                return Err(BadSignedMessage::Malformed);
             }
-            said = Some(unfreeze);
+            agreed = Some(unfreeze);
         }
-        said.filter(|_| signers.len() >= roster.majority()).ok_or(BadStatement::Malformed)
+        agreed.filter(|_| signers.len() >= roster.majority()).ok_or(BadSignedMessage::Malformed)
     }
 }

@@ -4,7 +4,7 @@
 //! Only the home node holds the key, authorizes its use and uses it. The other nodes only store its record. A node
 //! never signs two records for one name, so two keys with the same name cannot both get a majority.
 
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{ClusterId, KeyName, NodeName, RequestId, Tenant};
@@ -177,10 +177,10 @@ impl HsmKeyRecord {
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(&b).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(&b).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: &Body) -> Option<Self> {
@@ -201,19 +201,19 @@ impl HsmKeyRecord {
     }
 
     /// Signs the record with a node's boot key. The caller must first store the name's assignment to this key.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(HSM_KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(HSM_KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies one node's signed record, and returns the node and the record.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a record from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(HSM_KEY_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a record from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(HSM_KEY_TYPE, roster)?;
         let record = Self::from_bytes(bytes)?;
         if record.cluster != roster.cluster || roster.node(&record.home).is_none() {
-            return Err(BadStatement::UnknownNode);
+            return Err(BadSignedMessage::UnknownNode);
         }
         Ok((cert.node, record))
     }
@@ -242,29 +242,29 @@ fn tokens_material(b: &Body) -> Option<Material> {
 pub struct HsmKeyCertificate {
     /// One signed record per node.
     #[prost(message, repeated, tag = "1")]
-    pub statements: Vec<Statement>,
+    pub signed_records: Vec<SignedMessage>,
 }
 
 impl HsmKeyCertificate {
     /// Verifies that a majority of distinct nodes, including the home node, signed the same record. Returns the record.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<HsmKeyRecord, BadStatement> {
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<HsmKeyRecord, BadSignedMessage> {
         let mut record: Option<HsmKeyRecord> = None;
         let mut signers = BTreeSet::new();
-        for statement in &self.statements {
-            let (node, r) = HsmKeyRecord::open(statement, roster)?;
+        for message in &self.signed_records {
+            let (node, r) = HsmKeyRecord::verify(message, roster)?;
             if record.as_ref().is_some_and(|first| *first != r) || !signers.insert(node) {
-                return Err(BadStatement::Malformed);
+                return Err(BadSignedMessage::Malformed);
             }
             record = Some(r);
         }
-        let record = record.ok_or(BadStatement::Malformed)?;
+        let record = record.ok_or(BadSignedMessage::Malformed)?;
         if signers.len() >= roster.majority() && signers.contains(&record.home) {
             Ok(record)
         } else {
-            Err(BadStatement::Malformed)
+            Err(BadSignedMessage::Malformed)
         }
     }
 }

@@ -102,11 +102,11 @@ name!(/// A token domain's name, unique within a tenant.
 name!(/// The tenant's ID for a customer. All card tokens of one subject can be shredded together.
     Subject, "subject");
 name!(/// An approver's name, unique in a bundle.
-    PersonName, "approver name");
+    ApproverName, "approver name");
 name!(/// A limit of `limits.toml`, unique in a bundle.
     LimitId, "limit");
 name!(/// A risk provider's name, unique in a bundle.
-    SourceName, "risk provider name");
+    RiskProviderName, "risk provider name");
 name!(/// The version of a risk provider's model or lists.
     ModelName, "model");
 name!(/// A risk provider's verdict, such as `clear`.

@@ -148,7 +148,7 @@ struct Body {
     #[prost(uint64, tag = "17")]
     content_size: u64,
     #[prost(message, repeated, tag = "18")]
-    statements: Vec<Envelope>,
+    attestations: Vec<Envelope>,
 }
 
 impl Body {
@@ -157,8 +157,8 @@ impl Body {
             return Ok(None);
         }
         let kind = ContentKind::from_number(self.kind).and_then(ContentKind::payload);
-        let may_be = self.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
-        let sha256 = Digest::from_slice(&self.content_sha256).filter(|_| may_be && self.content.is_empty());
+        let detachable = self.action == Action::Sign.number() && kind.is_some_and(PayloadKind::may_be_detached);
+        let sha256 = Digest::from_slice(&self.content_sha256).filter(|_| detachable && self.content.is_empty());
         let sha256 = sha256.ok_or(BadIntent::Field { field: "content_sha256" })?;
         ContentRef::new(sha256, self.content_size).map(Some).ok_or(BadIntent::Field { field: "content_size" })
     }
@@ -229,7 +229,7 @@ impl Intent {
         Digest::of(&dsse::pae(PAYLOAD_TYPE, &self.body(Vec::new()).encode_to_vec()))
     }
 
-    fn body(&self, statements: Vec<Envelope>) -> Body {
+    fn body(&self, attestations: Vec<Envelope>) -> Body {
         Body {
             request_id: self.request_id.0.to_vec(),
             tenant: self.tenant.as_str().into(),
@@ -248,7 +248,7 @@ impl Intent {
             cluster: self.cluster.as_str().into(),
             content_sha256: self.detached.iter().flat_map(|content| content.sha256().0).collect(),
             content_size: self.detached.map_or(0, |content| content.size() as u64),
-            statements,
+            attestations,
         }
     }
 
@@ -268,7 +268,7 @@ impl Intent {
     /// [`BadIntent::Field`] unless it has the hash and the size that the intent names.
     pub fn attach(self, content: Vec<u8>) -> Result<Self, BadIntent> {
         match self.detached {
-            Some(named) if named.matches(&content) => Ok(Self { content, ..self }),
+            Some(content_ref) if content_ref.matches(&content) => Ok(Self { content, ..self }),
             _ => Err(BadIntent::Field { field: "content_sha256" }),
         }
     }
@@ -278,8 +278,8 @@ impl Intent {
         if b.note.len() > NOTE_MAX_BYTES || b.note.chars().any(char::is_control) {
             return Err(BadIntent::Field { field: "note" });
         }
-        let may_have_them = b.statements.is_empty() || b.action == Action::Sign.number();
-        if !may_have_them || !source::are_well_formed(&b.statements) {
+        let attestations_allowed = b.attestations.is_empty() || b.action == Action::Sign.number();
+        if !attestations_allowed || !source::are_well_formed(&b.attestations) {
             return Err(BadIntent::Field { field: "statements" });
         }
         Ok(Self {
@@ -299,7 +299,7 @@ impl Intent {
             min_bundle_version: b.min_bundle_version,
             note: b.note,
             cluster: ClusterId::parse(&b.cluster).map_err(|_| BadIntent::Field { field: "cluster" })?,
-            statements: b.statements,
+            statements: b.attestations,
         })
     }
 }

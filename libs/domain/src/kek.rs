@@ -50,7 +50,7 @@ pub struct KekVersion {
     /// Its state.
     pub state: KekState,
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// State of a KEK's version.
@@ -95,8 +95,8 @@ pub enum KekEvent {
 
 impl KekState {
     /// Rebuilds a state from the values of [`Self::as_str`] and [`Self::destroy_at`].
-    pub fn parse(word: &str, destroy_at: Option<UnixMillis>) -> Option<Self> {
-        match (word, destroy_at) {
+    pub fn parse(name: &str, destroy_at: Option<UnixMillis>) -> Option<Self> {
+        match (name, destroy_at) {
             ("enabled", None) => Some(Self::Enabled),
             ("disabled", None) => Some(Self::Disabled),
             ("pending-destruction", Some(at)) => Some(Self::PendingDestruction { at }),

@@ -4,7 +4,7 @@ pub mod change;
 pub mod end;
 pub mod epoch;
 
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{ClusterId, Epoch, KeyName, NodeName, PartyIndex, RequestId, Tenant};
@@ -49,7 +49,7 @@ pub struct KeyRecord {
     pub transcript: Digest,
 }
 
-/// The progress of a key's creation. For retirement and destruction, see [`end::EndState`].
+/// The progress of a key's creation. For retirement and destruction, see [`end::RetirementState`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
     /// This node has stored its share and signed the record; signatures of other nodes are missing.
@@ -125,10 +125,10 @@ impl KeyRecord {
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        Self::from_body(b).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        Self::from_body(b).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: Body) -> Option<Self> {
@@ -202,8 +202,8 @@ impl KeyRecord {
     }
 
     /// Signs the record with a node's boot key.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(KEY_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 }
 
@@ -212,32 +212,32 @@ impl KeyRecord {
 pub struct KeyCertificate {
     /// One signed record per participant.
     #[prost(message, repeated, tag = "1")]
-    pub statements: Vec<Statement>,
+    pub signed_records: Vec<SignedMessage>,
 }
 
 impl KeyCertificate {
     /// Returns the first record without verifying any signature.
     pub fn claimed(&self) -> Option<KeyRecord> {
-        KeyRecord::from_bytes(&self.statements.first()?.signed.as_ref()?.payload).ok()
+        KeyRecord::from_bytes(&self.signed_records.first()?.signed.as_ref()?.payload).ok()
     }
 
     /// Verifies that a record is signed by exactly its participants, and returns it.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<KeyRecord, BadStatement> {
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<KeyRecord, BadSignedMessage> {
         let mut record: Option<KeyRecord> = None;
         let mut signers = BTreeSet::new();
-        for s in &self.statements {
+        for s in &self.signed_records {
             let (cert, bytes) = s.open(KEY_TYPE, roster)?;
             let r = KeyRecord::from_bytes(bytes)?;
             if record.as_ref().is_some_and(|first| *first != r) || !signers.insert(cert.node) {
-                return Err(BadStatement::Malformed);
+                return Err(BadSignedMessage::Malformed);
             }
             record = Some(r);
         }
-        let record = record.ok_or(BadStatement::Malformed)?;
+        let record = record.ok_or(BadSignedMessage::Malformed)?;
         let expected: BTreeSet<_> = record.participants.iter().cloned().collect();
-        if expected == signers { Ok(record) } else { Err(BadStatement::Malformed) }
+        if expected == signers { Ok(record) } else { Err(BadSignedMessage::Malformed) }
     }
 }

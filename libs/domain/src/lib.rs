@@ -52,7 +52,7 @@ pub mod wrap;
 
 pub use account::{Account, Agent};
 pub use approval::Approval;
-pub use claim::{Claims, Interval, LineClaim};
+pub use claim::{Reservations, Interval, BucketReservation};
 pub use currency::Currency;
 pub use digest::Digest;
 pub use edition::Edition;
@@ -60,11 +60,11 @@ pub use freeze::{Freeze, FreezeId, FreezeName, Scope};
 pub use hsm_key::{HsmKeyRecord, HsmKeySpec, Material};
 pub use ids::{
     Attempt, ClientId, ClusterId, DomainName, Epoch, Incarnation, KeyName, LimitId, ModelName, NodeName, PartyIndex,
-    PersonName, RequestId, SinkName, SourceName, Subject, Tenant, VerdictName,
+    ApproverName, RequestId, SinkName, RiskProviderName, Subject, Tenant, VerdictName,
 };
 pub use intent::{Action, ContentKind, ExactAction, Intent, KeySpec, PayloadKind, WalletKind};
 pub use kek::{KekChange, KekEvent, KekNumber, KekSpec, KekState, KekVersion};
-pub use limit::{Charge, LineId};
+pub use limit::{Charge, BucketId};
 pub use network::Network;
 pub use path::DerivationPath;
 pub use quorum::Quorum;

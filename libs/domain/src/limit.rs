@@ -6,9 +6,9 @@ use crate::ids::LimitId;
 
 /// Identifies a limit bucket: a velocity limit, together with one value for each field in its `by` list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LineId(pub Digest);
+pub struct BucketId(pub Digest);
 
-impl LineId {
+impl BucketId {
     /// The bucket of this limit for these (field, value) pairs, in the order of the limit's `by`.
     pub fn of(limit: &LimitId, by: &[(&str, &str)]) -> Self {
         let hash = TaggedHash::new("tally/v1/line").field(limit.as_str().as_bytes());
@@ -23,7 +23,7 @@ pub struct Charge {
     /// The limit, by its id in `limits.toml`.
     pub limit: LimitId,
     /// The limit bucket. A request has at most one charge per bucket.
-    pub line: LineId,
+    pub bucket: BucketId,
     /// The bucket's budget per window, in accounting units.
     pub max: u128,
     /// The window, in milliseconds.
@@ -39,15 +39,15 @@ mod tests {
     #[test]
     fn limit_buckets_differ_by_limit_field_and_value() {
         let (a, b) = (LimitId::parse("a").unwrap(), LimitId::parse("b").unwrap());
-        let lines = [
-            LineId::of(&a, &[]),
-            LineId::of(&b, &[]),
-            LineId::of(&a, &[("key", "hot")]),
-            LineId::of(&a, &[("client", "hot")]),
-            LineId::of(&a, &[("key", "cold")]),
-            LineId::of(&a, &[("key", "h"), ("client", "ot")]),
+        let buckets = [
+            BucketId::of(&a, &[]),
+            BucketId::of(&b, &[]),
+            BucketId::of(&a, &[("key", "hot")]),
+            BucketId::of(&a, &[("client", "hot")]),
+            BucketId::of(&a, &[("key", "cold")]),
+            BucketId::of(&a, &[("key", "h"), ("client", "ot")]),
         ];
-        let distinct: std::collections::BTreeSet<_> = lines.iter().collect();
-        assert_eq!(distinct.len(), lines.len());
+        let distinct: std::collections::BTreeSet<_> = buckets.iter().collect();
+        assert_eq!(distinct.len(), buckets.len());
     }
 }

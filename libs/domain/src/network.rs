@@ -42,7 +42,7 @@ impl Network {
     pub const NAMES: &str = "bitcoin, bitcoin-testnet, bitcoin-testnet4, bitcoin-signet, bitcoin-regtest, solana, \
                              solana-devnet or solana-testnet";
 
-    fn words(self) -> (&'static str, &'static str) {
+    fn name_and_chain(self) -> (&'static str, &'static str) {
         match self {
             Self::Bitcoin => ("bitcoin", "bip122:000000000019d6689c085ae165831e93"),
             Self::BitcoinTestnet => ("bitcoin-testnet", "bip122:000000000933ea01ad0ee984209779ba"),
@@ -57,12 +57,12 @@ impl Network {
 
     /// The name in commands and approval text.
     pub fn name(self) -> &'static str {
-        self.words().0
+        self.name_and_chain().0
     }
 
     /// The CAIP-2 chain in intents, rules and assets: the first 32 characters of the genesis block's hash.
     pub fn chain(self) -> &'static str {
-        self.words().1
+        self.name_and_chain().1
     }
 
     /// The network of a CAIP-2 chain.

@@ -39,8 +39,8 @@ impl Progress {
     }
 
     /// Parses the status from text.
-    pub fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|progress| progress.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|progress| progress.as_str() == name)
     }
 }
 
@@ -128,7 +128,7 @@ impl Outcome {
     }
 
     /// Decodes an outcome, and verifies that a client in the roster signed it for its own tenant and this cluster.
-    pub fn open(envelope: &Envelope, roster: &Roster) -> Option<Self> {
+    pub fn verify(envelope: &Envelope, roster: &Roster) -> Option<Self> {
         let outcome = Self::read_checked(envelope)?;
         let client = roster.client(&outcome.client)?;
         client.intent_key.verify_envelope(envelope, OUTCOME_TYPE).ok()?;

@@ -8,7 +8,7 @@ mod key;
 mod words;
 
 pub use key::CredentialKey;
-pub use words::words;
+pub use words::mnemonic;
 
 use crate::approval::APPROVAL_TYPE;
 use crate::digest::{Digest, TaggedHash};
@@ -23,10 +23,10 @@ use std::sync::Arc;
 
 /// Maximum approvals covered by one assertion, enough for a morning's payments. Each approval carries the digests of
 /// the whole batch.
-pub const LIST_MAX: usize = 50;
+pub const BATCH_MAX: usize = 50;
 
 /// Maximum number of consoles that a bundle may require, and so of assertions in a signature.
-pub const PAGES_NEEDED_MAX: usize = 3;
+pub const CONSOLES_NEEDED_MAX: usize = 3;
 
 /// Maximum signature size. A typical one has 300 bytes per console, and 32 of the largest still fit in a peer message.
 pub const SIGNATURE_MAX_BYTES: usize = 5 * 1024;
@@ -53,9 +53,9 @@ pub struct RelyingParty {
     /// The domain that passkeys are made for.
     pub id: String,
     /// The origin of each node's console. All are distinct.
-    pub pages: BTreeMap<NodeName, String>,
+    pub consoles: BTreeMap<NodeName, String>,
     /// The number of consoles at which an approver must sign an approval, or an admin a bundle.
-    pub pages_needed: usize,
+    pub consoles_needed: usize,
 }
 
 /// An enrolled passkey.
@@ -93,7 +93,7 @@ pub struct PasskeySignature {
     pub assertions: Vec<Assertion>,
     /// For a batch approval, the digests of all approvals in ascending order.
     #[prost(bytes = "vec", repeated, tag = "2")]
-    pub list: Vec<Vec<u8>>,
+    pub batch: Vec<Vec<u8>>,
 }
 
 /// Why a passkey's signature is rejected.
@@ -131,16 +131,16 @@ impl Passkey {
     ///
     /// # Errors
     /// [`BadAssertion`].
-    pub fn pages(&self, envelope: &Envelope, signature: &[u8]) -> Result<usize, BadAssertion> {
+    pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Result<usize, BadAssertion> {
         let fits = signature.len() <= SIGNATURE_MAX_BYTES;
-        let read = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
-        let read = read.filter(|read| (1..=PAGES_NEEDED_MAX).contains(&read.assertions.len()));
-        let PasskeySignature { assertions, list } = read.ok_or(BadAssertion::Form)?;
+        let decoded = fits.then(|| decode_canonical::<PasskeySignature>(signature).ok()).flatten();
+        let decoded = decoded.filter(|decoded| (1..=CONSOLES_NEEDED_MAX).contains(&decoded.assertions.len()));
+        let PasskeySignature { assertions, batch } = decoded.ok_or(BadAssertion::Form)?;
         let own = content_digest(envelope);
-        let challenge = if list.is_empty() { own } else { listed(&list, own, &envelope.payload_type)? };
-        let pages = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
-        let pages = pages.collect::<Result<BTreeSet<_>, _>>()?;
-        if pages.len() == assertions.len() { Ok(pages.len()) } else { Err(BadAssertion::Origin) }
+        let challenge = if batch.is_empty() { own } else { challenge_if_in_batch(&batch, own, &envelope.payload_type)? };
+        let consoles = assertions.iter().map(|assertion| self.check(challenge.as_bytes(), assertion));
+        let consoles = consoles.collect::<Result<BTreeSet<_>, _>>()?;
+        if consoles.len() == assertions.len() { Ok(consoles.len()) } else { Err(BadAssertion::Origin) }
     }
 
     /// Verifies one assertion, and returns the node at whose console it was made.
@@ -148,15 +148,15 @@ impl Passkey {
     /// # Errors
     /// [`BadAssertion`].
     pub fn check(&self, challenge: &[u8], assertion: &Assertion) -> Result<&NodeName, BadAssertion> {
-        let page = self.page(challenge, &assertion.client_data)?;
+        let console = self.check_client_data(challenge, &assertion.client_data)?;
         self.check_authenticator(&assertion.authenticator_data)?;
         self.key.verify(&assertion.signed(), &assertion.signature).map_err(|_| BadAssertion::Signature)?;
-        Ok(page)
+        Ok(console)
     }
 
     /// Implements the "limited verification algorithm" of section 5.8.1.2, which needs no JSON parser. Browsers older
     /// than level 2 end the client data after the origin.
-    fn page(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
+    fn check_client_data(&self, challenge: &[u8], client_data: &[u8]) -> Result<&NodeName, BadAssertion> {
         let text = std::str::from_utf8(client_data).ok().filter(|text| text.len() <= CLIENT_DATA_MAX_BYTES);
         let rest = text.and_then(|text| text.strip_prefix(r#"{"type":"webauthn.get","challenge":""#));
         let (given, rest) = rest.and_then(|rest| rest.split_once(r#"","origin":""#)).ok_or(BadAssertion::Form)?;
@@ -168,7 +168,7 @@ impl Passkey {
         if !is_top && rest != "}" {
             return Err(BadAssertion::Frame);
         }
-        self.party.pages.iter().find(|(_, page)| *page == origin).map(|(node, _)| node).ok_or(BadAssertion::Origin)
+        self.party.consoles.iter().find(|(_, console)| *console == origin).map(|(node, _)| node).ok_or(BadAssertion::Origin)
     }
 
     fn check_authenticator(&self, data: &[u8]) -> Result<(), BadAssertion> {
@@ -196,7 +196,7 @@ impl Passkey {
         let [only] = envelope.signatures.as_slice() else { return false };
         let named = only.key_id.strip_prefix(PREFIX).filter(|_| envelope.payload_type == payload_type);
         let is_named = named.is_some_and(|named| named == self.key.fingerprint().to_string());
-        is_named && self.pages(envelope, &only.signature).is_ok()
+        is_named && self.verify(envelope, &only.signature).is_ok()
     }
 }
 
@@ -209,15 +209,15 @@ impl fmt::Display for Passkey {
 
 /// Returns the challenge of a batch that contains this approval. Only approvals may be batched, because a console could
 /// hide other payloads in the list.
-fn listed(list: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
-    let digests: Option<Vec<_>> = list.iter().map(|digest| Digest::from_slice(digest)).collect();
-    let digests = digests.filter(|all| (2..=LIST_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
+fn challenge_if_in_batch(batch: &[Vec<u8>], own: Digest, payload_type: &str) -> Result<Digest, BadAssertion> {
+    let digests: Option<Vec<_>> = batch.iter().map(|digest| Digest::from_slice(digest)).collect();
+    let digests = digests.filter(|all| (2..=BATCH_MAX).contains(&all.len()) && all.is_sorted_by(|a, b| a < b));
     let digests = digests.filter(|_| payload_type == APPROVAL_TYPE).ok_or(BadAssertion::Form)?;
-    if digests.contains(&own) { Ok(list_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
+    if digests.contains(&own) { Ok(batch_challenge(&digests)) } else { Err(BadAssertion::Challenge) }
 }
 
 /// Returns the challenge for a batch of approvals. The digests must be in ascending order.
-pub fn list_challenge(digests: &[Digest]) -> Digest {
+pub fn batch_challenge(digests: &[Digest]) -> Digest {
     digests.iter().fold(TaggedHash::new("tally/v1/approvals"), |hash, digest| hash.field(&digest.0)).finish()
 }
 
@@ -242,7 +242,7 @@ impl Assertion {
 
 /// A key of an approver, console user or admin.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PersonKey {
+pub enum ApproverKey {
     /// One that `tally` reads from a file.
     File(VerifyingKey),
     /// One that signs at the console.
@@ -251,37 +251,37 @@ pub enum PersonKey {
 
 /// The authority that a valid signature carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Weight {
+pub enum SignatureWeight {
     /// The signature has full authority.
     Full,
     /// A passkey signature from fewer consoles than the bundle requires. It can stop an operation, but cannot permit
     /// one.
-    TooFewPages,
+    TooFewConsoles,
 }
 
-impl PersonKey {
+impl ApproverKey {
     /// Checks one of an envelope's signatures; `None` if it is not this key's.
-    pub fn weigh(&self, envelope: &Envelope, signature: &[u8]) -> Option<Weight> {
+    pub fn verify(&self, envelope: &Envelope, signature: &[u8]) -> Option<SignatureWeight> {
         match self {
             Self::File(key) => {
                 let signed = crate::dsse::pae(&envelope.payload_type, &envelope.payload);
-                key.verify(&signed, signature).ok().map(|()| Weight::Full)
+                key.verify(&signed, signature).ok().map(|()| SignatureWeight::Full)
             }
             Self::Passkey(key) => {
-                let is_enough = key.pages(envelope, signature).ok()? >= key.party.pages_needed;
-                Some(if is_enough { Weight::Full } else { Weight::TooFewPages })
+                let is_enough = key.verify(envelope, signature).ok()? >= key.party.consoles_needed;
+                Some(if is_enough { SignatureWeight::Full } else { SignatureWeight::TooFewConsoles })
             }
         }
     }
 }
 
-impl From<VerifyingKey> for PersonKey {
+impl From<VerifyingKey> for ApproverKey {
     fn from(key: VerifyingKey) -> Self {
         Self::File(key)
     }
 }
 
-impl fmt::Display for PersonKey {
+impl fmt::Display for ApproverKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(key) => write!(f, "{key}"),

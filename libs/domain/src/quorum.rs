@@ -8,8 +8,8 @@
 mod change;
 mod consent;
 
-pub use change::{BadChange, Change, indispensable, may_follow, staying, survives_a_loss, tellers};
-pub use consent::{BadSeat, Consent, Seat, consents};
+pub use change::{BadRosterChange, RosterChange, required_consenters, check_successor, quorum_without, survives_a_loss, sync_sources};
+pub use consent::{BadNodeAssignment, Consent, NodeAssignment, consents};
 
 use crate::ids::NodeName;
 use crate::roster::Roster;
@@ -27,7 +27,7 @@ pub struct Tolerance {
 impl Tolerance {
     /// The default tolerance of a roster. It allows t - 1 malicious voters, where t is the smallest threshold of its
     /// keys. It also allows one restored voter if that does not enlarge the quorum.
-    pub fn usual(signers: usize, voters: usize) -> Self {
+    pub fn default_for(signers: usize, voters: usize) -> Self {
         let faulty = u8::try_from(signers / 2).unwrap_or(u8::MAX);
         let restored = u8::from(voters.saturating_add(usize::from(faulty)).is_multiple_of(2));
         Self { faulty, restored }
@@ -102,7 +102,7 @@ mod tests {
         ];
         for ((signers, witnesses), (f, r, q, spare)) in table {
             let voters = signers + witnesses;
-            let tolerance = Tolerance::usual(signers, voters);
+            let tolerance = Tolerance::default_for(signers, voters);
             assert_eq!(tolerance, Tolerance { faulty: f, restored: r }, "{signers} + {witnesses}");
             assert_eq!(tolerance.votes_needed(voters), q, "{signers} + {witnesses}");
             let quorum = Quorum::new((0..voters).map(name).collect(), tolerance);
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn vote_from_an_unknown_node_does_not_count() {
-        let quorum = Quorum::new((0..3).map(name).collect(), Tolerance::usual(3, 3));
+        let quorum = Quorum::new((0..3).map(name).collect(), Tolerance::default_for(3, 3));
         assert!(!quorum.reached(&[name(0), name(1), name(7)].into()));
         assert!(quorum.reached(&[name(0), name(1), name(2), name(7)].into()));
     }

@@ -1,7 +1,7 @@
 //! Signed messages for handling nodes that were restored from an older copy. In one, a node states the position of its
 //! audit log. In the other, a peer's operator accepts the node's current state.
 
-use crate::boot::{BadStatement, BootCert, Statement};
+use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey, VerifyingKey};
 use crate::ids::{Incarnation, NodeName};
@@ -11,7 +11,7 @@ use crate::time::UnixMillis;
 use prost::Message as _;
 
 /// DSSE payload type of a message that identifies a node's last audit log entry.
-pub const LAST_LEAF_TYPE: &str = "application/vnd.tally.last-leaf.v1+protobuf";
+pub const LAST_ENTRY_TYPE: &str = "application/vnd.tally.last-leaf.v1+protobuf";
 /// DSSE payload type of an operator's acceptance.
 pub const ACCEPTANCE_TYPE: &str = "application/vnd.tally.acceptance.v1+protobuf";
 
@@ -43,7 +43,7 @@ impl Start {
 /// The last audit log entry that a node had written when it sent a vote, a partial signature or a result. The node
 /// signs this and attaches it. A peer can later send it back as proof of what the node's log contained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LastLeaf {
+pub struct LastLogEntry {
     /// Its index in the log.
     pub index: u64,
     /// Its Merkle leaf hash.
@@ -56,7 +56,7 @@ pub struct Acceptance {
     /// The restored node.
     pub node: NodeName,
     /// The number of the restored node's audit log entries that the operator's node had seen.
-    pub leaves: u64,
+    pub entries_seen: u64,
     /// Starts of the restored node that the operator's node knew, oldest first. The restored log continues from the
     /// latest of these starts that it contains.
     pub starts: Vec<Start>,
@@ -65,7 +65,7 @@ pub struct Acceptance {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct LastLeafBody {
+struct LastLogEntryBody {
     #[prost(uint64, tag = "1")]
     index: u64,
     #[prost(bytes = "vec", tag = "2")]
@@ -88,7 +88,7 @@ struct AcceptanceBody {
     #[prost(string, tag = "1")]
     node: String,
     #[prost(uint64, tag = "2")]
-    leaves: u64,
+    entries_seen: u64,
     #[prost(message, repeated, tag = "3")]
     starts: Vec<StartBody>,
     #[prost(uint64, tag = "4")]
@@ -102,35 +102,35 @@ impl From<Start> for StartBody {
 }
 
 impl TryFrom<&StartBody> for Start {
-    type Error = BadStatement;
+    type Error = BadSignedMessage;
 
-    fn try_from(body: &StartBody) -> Result<Self, BadStatement> {
-        let key = Digest::from_slice(&body.key).ok_or(BadStatement::Malformed)?;
+    fn try_from(body: &StartBody) -> Result<Self, BadSignedMessage> {
+        let key = Digest::from_slice(&body.key).ok_or(BadSignedMessage::Malformed)?;
         Ok(Self { incarnation: Incarnation(body.incarnation), key })
     }
 }
 
-impl LastLeaf {
+impl LastLogEntry {
     /// Signs the message with the node's boot key.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        let body = LastLeafBody { index: self.index, hash: self.hash.0.to_vec() };
-        Statement::sign(LAST_LEAF_TYPE, body.encode_to_vec(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        let body = LastLogEntryBody { index: self.index, hash: self.hash.0.to_vec() };
+        SignedMessage::sign(LAST_ENTRY_TYPE, body.encode_to_vec(), boot_key, boot_cert)
     }
 
     /// Verifies a node's signed message. Returns the boot certificate that it was signed under, and the log position.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(BootCert, Self), BadStatement> {
-        let (cert, bytes) = statement.open(LAST_LEAF_TYPE, roster)?;
-        let body: LastLeafBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let hash = Digest::from_slice(&body.hash).ok_or(BadStatement::Malformed)?;
+    /// [`BadSignedMessage`].
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(BootCert, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(LAST_ENTRY_TYPE, roster)?;
+        let body: LastLogEntryBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let hash = Digest::from_slice(&body.hash).ok_or(BadSignedMessage::Malformed)?;
         Ok((cert, Self { index: body.index, hash }))
     }
 
     /// Decodes a message without verifying its signature. Use it only to find the latest of a node's messages.
-    pub fn read_unverified(statement: &Statement) -> Option<Self> {
-        let body: LastLeafBody = decode_canonical(&statement.signed.as_ref()?.payload).ok()?;
+    pub fn read_unverified(message: &SignedMessage) -> Option<Self> {
+        let body: LastLogEntryBody = decode_canonical(&message.signed.as_ref()?.payload).ok()?;
         Some(Self { index: body.index, hash: Digest::from_slice(&body.hash)? })
     }
 }
@@ -140,7 +140,7 @@ impl Acceptance {
     pub fn to_bytes(&self) -> Vec<u8> {
         AcceptanceBody {
             node: self.node.as_str().into(),
-            leaves: self.leaves,
+            entries_seen: self.entries_seen,
             starts: self.starts.iter().map(|start| (*start).into()).collect(),
             at_ms: self.at.0,
         }
@@ -148,22 +148,22 @@ impl Acceptance {
     }
 
     /// Signs the acceptance with the boot key of the operator's node.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(ACCEPTANCE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(ACCEPTANCE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: AcceptanceBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: AcceptanceBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         if body.starts.len() > STARTS_MAX {
-            return Err(BadStatement::Malformed);
+            return Err(BadSignedMessage::Malformed);
         }
         Ok(Self {
-            node: NodeName::parse(&body.node).map_err(|_| BadStatement::Malformed)?,
-            leaves: body.leaves,
+            node: NodeName::parse(&body.node).map_err(|_| BadSignedMessage::Malformed)?,
+            entries_seen: body.entries_seen,
             starts: body.starts.iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             at: UnixMillis(body.at_ms),
         })
@@ -172,10 +172,10 @@ impl Acceptance {
     /// Verifies a signed acceptance. Returns the node whose operator accepts, and the acceptance.
     ///
     /// # Errors
-    /// [`BadStatement`], including when a node accepts itself.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(ACCEPTANCE_TYPE, roster)?;
+    /// [`BadSignedMessage`], including when a node accepts itself.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(ACCEPTANCE_TYPE, roster)?;
         let acceptance = Self::from_bytes(bytes)?;
-        if acceptance.node == cert.node { Err(BadStatement::Malformed) } else { Ok((cert.node, acceptance)) }
+        if acceptance.node == cert.node { Err(BadSignedMessage::Malformed) } else { Ok((cert.node, acceptance)) }
     }
 }

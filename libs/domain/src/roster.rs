@@ -1,7 +1,7 @@
 //! The roster: all nodes with their identity keys, and all clients with their intent keys. It is part of the policy
 //! bundle.
 
-use crate::boot::Believed;
+use crate::boot::BootCertCache;
 use crate::cancel::{BadCancellation, CANCELLATION_TYPE, Cancellation};
 use crate::dsse::{Envelope, VerifyingKey};
 use crate::ids::{ClientId, ClusterId, KeyName, NodeName, Tenant};
@@ -24,14 +24,14 @@ pub struct Roster {
     /// The number of faulty voters that a quorum certificate tolerates.
     pub tolerance: Tolerance,
     /// The previous sets of voters, oldest first.
-    pub earlier: Vec<Earlier>,
+    pub earlier: Vec<EarlierRoster>,
     /// Boot certificates that have been verified.
-    pub boots: Believed,
+    pub boot_cache: BootCertCache,
 }
 
-/// A previous set of voters. Its signatures still verify ([`Roster::open_past`]), but it casts no new votes.
+/// A previous set of voters. Its signatures still verify ([`Roster::verify_with_history`]), but it casts no new votes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Earlier {
+pub struct EarlierRoster {
     /// The voters, as returned by [`Roster::voters`].
     pub roster: Roster,
     /// Keys that the admins declared lost when this set of voters was replaced.
@@ -57,8 +57,8 @@ impl NodeRole {
     }
 
     /// Parses a role name.
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Signer, Self::Witness].into_iter().find(|role| role.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Signer, Self::Witness].into_iter().find(|role| role.as_str() == name)
     }
 }
 
@@ -125,7 +125,7 @@ impl RosterClient {
     ///
     /// # Errors
     /// As [`Intent::open`].
-    pub fn open_intent(&self, envelope: &Envelope) -> Result<Intent, BadIntent> {
+    pub fn verify_intent(&self, envelope: &Envelope) -> Result<Intent, BadIntent> {
         if !self.is_by_operator(envelope, intent::PAYLOAD_TYPE) {
             return Intent::open(envelope, &self.intent_key);
         }
@@ -142,11 +142,11 @@ impl RosterClient {
     /// Verifies and decodes a cancellation of this client.
     ///
     /// # Errors
-    /// As [`Cancellation::open`].
-    pub fn open_cancellation(&self, envelope: &Envelope) -> Result<Cancellation, BadCancellation> {
+    /// As [`Cancellation::verify`].
+    pub fn verify_cancellation(&self, envelope: &Envelope) -> Result<Cancellation, BadCancellation> {
         match self.is_by_operator(envelope, CANCELLATION_TYPE) {
             true => Cancellation::read_checked(envelope),
-            false => Cancellation::open(envelope, &self.intent_key),
+            false => Cancellation::verify(envelope, &self.intent_key),
         }
     }
 
@@ -159,7 +159,7 @@ impl Roster {
     /// A roster of voters alone, sorted by name.
     pub fn of_voters(cluster: ClusterId, mut nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
-        Self { cluster, nodes, clients: Vec::new(), tolerance, earlier: Vec::new(), boots: Believed::default() }
+        Self { cluster, nodes, clients: Vec::new(), tolerance, earlier: Vec::new(), boot_cache: BootCertCache::default() }
     }
 
     /// Returns the part needed to verify quorum certificates: names, roles, identity keys and tolerance.
@@ -171,7 +171,7 @@ impl Roster {
     /// Returns a successor roster with new voters, and with the current voters added to its history.
     pub fn followed_by(&self, nodes: Vec<RosterNode>, tolerance: Tolerance) -> Self {
         let mut next = Self { nodes, tolerance, ..self.clone() };
-        next.earlier.push(Earlier { roster: self.voters(), keys_lost: Vec::new() });
+        next.earlier.push(EarlierRoster { roster: self.voters(), keys_lost: Vec::new() });
         next
     }
 
@@ -184,18 +184,18 @@ impl Roster {
     /// being counted: anyone with the keys of decommissioned machines can sign for a past roster at any time.
     ///
     /// # Errors
-    /// The error that `open` returns for the current roster.
-    pub fn open_past<'a, T, E>(&'a self, open: impl Fn(&'a Self) -> Result<T, E>) -> Result<T, E> {
-        open(self).or_else(|error| self.history().skip(1).find_map(|roster| open(roster).ok()).ok_or(error))
+    /// The error that `verify` returns for the current roster.
+    pub fn verify_with_history<'a, T, E>(&'a self, verify: impl Fn(&'a Self) -> Result<T, E>) -> Result<T, E> {
+        verify(self).or_else(|error| self.history().skip(1).find_map(|roster| verify(roster).ok()).ok_or(error))
     }
 
     /// The maximum number of nodes that a quorum certificate could omit, over all of this cluster's rosters.
-    pub fn most_spare(&self) -> usize {
+    pub fn max_spare(&self) -> usize {
         self.history().filter_map(|roster| Quorum::of(roster).spare()).max().unwrap_or(0)
     }
 
     /// The most nodes that this cluster has ever had, which bounds the number of votes in a quorum certificate.
-    pub fn most_nodes(&self) -> usize {
+    pub fn max_nodes(&self) -> usize {
         self.history().map(|roster| roster.nodes.len()).max().unwrap_or(0)
     }
 

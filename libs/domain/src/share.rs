@@ -30,8 +30,8 @@ impl ShareState {
     }
 
     /// Parses a state name. Returns `None` for a name that only other versions know.
-    pub fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|state| state.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|state| state.as_str() == name)
     }
 
     /// Whether the node cannot sign with it, unless somebody restores what was lost.

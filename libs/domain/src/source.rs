@@ -5,29 +5,29 @@
 
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey, VerifyingKey};
-use crate::ids::{ModelName, SourceName, VerdictName};
+use crate::ids::{ModelName, RiskProviderName, VerdictName};
 use crate::intent::{Intent, decode_canonical};
 use crate::time::UnixMillis;
 use prost::Message as _;
 
 /// DSSE payload type of an attestation.
-pub const STATEMENT_TYPE: &str = "application/vnd.tally.source-statement.v1+protobuf";
+pub const ATTESTATION_TYPE: &str = "application/vnd.tally.source-statement.v1+protobuf";
 
 /// Maximum number of risk providers in a bundle, and of attestations in an intent. Each attestation costs every node
 /// one signature check per decision.
-pub const SOURCES_MAX: usize = 8;
+pub const RISK_PROVIDERS_MAX: usize = 8;
 
 /// Maximum total size of an intent's attestations. One takes at most 450 bytes, including its envelope.
-pub const STATEMENTS_MAX_BYTES: usize = SOURCES_MAX * 512;
+pub const ATTESTATIONS_MAX_BYTES: usize = RISK_PROVIDERS_MAX * 512;
 
 /// Length of a signature by Ed25519 or P-256.
 const SIGNATURE_BYTES: usize = 64;
 
 /// A risk provider's attestation about one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SourceStatement {
+pub struct Attestation {
     /// The risk provider's name in the policy bundle.
-    pub source: SourceName,
+    pub source: RiskProviderName,
     /// [`Intent::subject_digest`] of the request.
     pub subject: Digest,
     /// The version of the model or lists that assessed the request.
@@ -66,7 +66,7 @@ struct RequestBody {
     content: Vec<u8>,
 }
 
-impl SourceStatement {
+impl Attestation {
     /// Signs the attestation with a key of the risk provider.
     pub fn sign(&self, key: &SigningKey) -> Envelope {
         let body = Body {
@@ -77,7 +77,7 @@ impl SourceStatement {
             verdict: self.verdict.as_ref().map(ToString::to_string).unwrap_or_default(),
             expires_at_ms: self.expires_at.0,
         };
-        key.seal(STATEMENT_TYPE, body.encode_to_vec())
+        key.seal(ATTESTATION_TYPE, body.encode_to_vec())
     }
 
     /// Decodes an attestation without verifying it; [`is_signed_by`] checks the signature. Returns `None` unless the
@@ -85,13 +85,13 @@ impl SourceStatement {
     pub fn claimed(envelope: &Envelope) -> Option<Self> {
         let [signature] = envelope.signatures.as_slice() else { return None };
         let names_a_key = signature.key_id.is_empty() || VerifyingKey::parse(&signature.key_id).is_ok();
-        if envelope.payload_type != STATEMENT_TYPE || signature.signature.len() != SIGNATURE_BYTES || !names_a_key {
+        if envelope.payload_type != ATTESTATION_TYPE || signature.signature.len() != SIGNATURE_BYTES || !names_a_key {
             return None;
         }
         let body: Body = decode_canonical(&envelope.payload).ok()?;
-        let verdict = Some(body.verdict).filter(|word| !word.is_empty());
+        let verdict = Some(body.verdict).filter(|name| !name.is_empty());
         Some(Self {
-            source: SourceName::parse(&body.source).ok()?,
+            source: RiskProviderName::parse(&body.source).ok()?,
             subject: Digest::from_slice(&body.subject)?,
             model: ModelName::parse(&body.model).ok()?,
             score: body.score,
@@ -103,15 +103,15 @@ impl SourceStatement {
 
 /// Whether one of these keys has signed the envelope as an attestation.
 pub fn is_signed_by<'a>(envelope: &Envelope, keys: impl IntoIterator<Item = &'a VerifyingKey>) -> bool {
-    keys.into_iter().any(|key| key.verify_envelope(envelope, STATEMENT_TYPE).is_ok())
+    keys.into_iter().any(|key| key.verify_envelope(envelope, ATTESTATION_TYPE).is_ok())
 }
 
-/// Whether this is a valid list of attestations for an intent: at most [`SOURCES_MAX`], sorted by provider name, and
+/// Whether this is a valid list of attestations for an intent: at most [`RISK_PROVIDERS_MAX`], sorted by provider name, and
 /// one per provider.
-pub fn are_well_formed(statements: &[Envelope]) -> bool {
-    let sources = || statements.iter().map(|envelope| Some(SourceStatement::claimed(envelope)?.source));
-    statements.len() <= SOURCES_MAX
-        && sources().collect::<Option<Vec<_>>>().is_some_and(|names| names.is_sorted_by(|a, b| a < b))
+pub fn are_well_formed(attestations: &[Envelope]) -> bool {
+    let providers = || attestations.iter().map(|envelope| Some(Attestation::claimed(envelope)?.source));
+    attestations.len() <= RISK_PROVIDERS_MAX
+        && providers().collect::<Option<Vec<_>>>().is_some_and(|names| names.is_sorted_by(|a, b| a < b))
 }
 
 /// Encodes the request to a risk provider for an intent that has no attestations yet. It holds the intent's body and

@@ -18,7 +18,7 @@ pub enum NotText {
     },
     /// UTF-16 without a byte-order mark: every other byte is zero, and nothing says which byte of a pair comes first.
     #[error("the file is UTF-16 without a byte-order mark: save it as UTF-8")]
-    Unmarked,
+    MissingBom,
     /// A character is cut off or invalid.
     #[error("line {line} has a character that is not valid {encoding}: save the file as UTF-8")]
     Broken {
@@ -47,11 +47,11 @@ pub fn read(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
     if let Some(rest) = bytes.strip_prefix(&[0xfe, 0xff]) {
         return utf16(rest, u16::from_be_bytes).map(Cow::Owned);
     }
-    let rest = without_mark(bytes);
+    let rest = strip_bom(bytes);
     match std::str::from_utf8(rest) {
-        Ok(_) if is_unmarked(rest) => Err(NotText::Unmarked),
+        Ok(_) if is_utf16_without_bom(rest) => Err(NotText::MissingBom),
         Ok(text) => Ok(Cow::Borrowed(text)),
-        Err(_) if is_unmarked(rest) => Err(NotText::Unmarked),
+        Err(_) if is_utf16_without_bom(rest) => Err(NotText::MissingBom),
         Err(e) => {
             let (before, from) = rest.split_at_checked(e.valid_up_to()).unwrap_or((rest, &[]));
             Err(NotText::NotUtf8 { line: line(before), byte: from.first().copied().unwrap_or_default() })
@@ -60,12 +60,12 @@ pub fn read(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
 }
 
 /// Strips a UTF-8 byte-order mark. Use it to parse content that is also signed or hashed exactly as received.
-pub fn without_mark(bytes: &[u8]) -> &[u8] {
+pub fn strip_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
 }
 
 /// Detects UTF-16 without a mark. Text that people write has no zeros, but ASCII in UTF-16 has one in each pair.
-fn is_unmarked(bytes: &[u8]) -> bool {
+fn is_utf16_without_bom(bytes: &[u8]) -> bool {
     let (pairs, _) = bytes.as_chunks::<2>();
     let zeros = |at: fn(&[u8; 2]) -> (u8, u8)| pairs.iter().map(at).all(|(zero, other)| zero == 0 && other != 0);
     !pairs.is_empty() && (zeros(|[a, b]| (*a, *b)) || zeros(|[a, b]| (*b, *a)))
@@ -133,8 +133,8 @@ mod tests {
     #[test]
     fn unmarked_encoding_is_rejected_with_the_position() {
         assert_eq!(read(b"a\nM\xfcller"), Err(NotText::NotUtf8 { line: 2, byte: 0xfc }));
-        assert_eq!(read(b"a\0b\0"), Err(NotText::Unmarked));
-        assert_eq!(read(b"\0a\0b"), Err(NotText::Unmarked));
+        assert_eq!(read(b"a\0b\0"), Err(NotText::MissingBom));
+        assert_eq!(read(b"\0a\0b"), Err(NotText::MissingBom));
         assert_eq!(read(b"\xff\xfea\0\n\0b"), Err(NotText::Broken { line: 2, encoding: "UTF-16" }));
         assert_eq!(read(b"\xff\xfe\0\xd8"), Err(NotText::Broken { line: 1, encoding: "UTF-16" }));
     }

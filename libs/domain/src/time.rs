@@ -22,8 +22,8 @@ pub const APPROVED_INTENT_VALIDITY_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
 impl UnixMillis {
     /// The beginning of a day in UTC, if the calendar has that day and it is in the years 1970 to 9999.
     pub fn of_day(year: u64, month: u64, day: u64) -> Option<Self> {
-        let is_near = year <= 9_999 && month <= 12 && day <= 31;
-        let days = is_near.then(|| days_since_1970(year, month, day)).flatten();
+        let in_range = year <= 9_999 && month <= 12 && day <= 31;
+        let days = in_range.then(|| days_since_1970(year, month, day)).flatten();
         days.filter(|days| civil(*days) == (year, month, day)).map(|days| Self(days * DAY_MS))
     }
 
@@ -101,7 +101,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
 }
 
 /// Formats a duration with its two largest units: `1 day 3 h`, `10 min`, `45 s`, `250 ms`.
-pub fn span_words(ms: u64) -> String {
+pub fn format_duration(ms: u64) -> String {
     let days = ms / DAY_MS;
     let units = [
         (days, if days == 1 { "day" } else { "days" }),
@@ -116,20 +116,20 @@ pub fn span_words(ms: u64) -> String {
 }
 
 /// Formats a clock offset, for example `7 ms ahead`.
-pub fn offset_words(offset_ms: i64) -> String {
-    let way = if offset_ms < 0 { "behind" } else { "ahead" };
-    format!("{} {way}", span_words(offset_ms.unsigned_abs()))
+pub fn format_offset(offset_ms: i64) -> String {
+    let direction = if offset_ms < 0 { "behind" } else { "ahead" };
+    format!("{} {direction}", format_duration(offset_ms.unsigned_abs()))
 }
 
-/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `whose` minus that of `others`.
-pub fn offset_between(offset_ms: i64, whose: &str, others: &str) -> String {
-    let way = if offset_ms < 0 { "behind" } else { "ahead of" };
-    format!("{whose}'s clock is {} {way} {others}'s", span_words(offset_ms.unsigned_abs()))
+/// Describes the offset between two clocks in a sentence. `offset_ms` is the clock of `subject` minus that of `reference`.
+pub fn describe_offset(offset_ms: i64, subject: &str, reference: &str) -> String {
+    let direction = if offset_ms < 0 { "behind" } else { "ahead of" };
+    format!("{subject}'s clock is {} {direction} {reference}'s", format_duration(offset_ms.unsigned_abs()))
 }
 
 /// Returns the offset of the median of all clocks, including this node's, from this node's clock. With an even count,
 /// the middle value nearer to this node's clock is used. The median is correct as long as a majority of clocks is.
-pub fn most_are_apart(others: impl Iterator<Item = i64>) -> i64 {
+pub fn median_offset(others: impl Iterator<Item = i64>) -> i64 {
     let mut clocks: Vec<i64> = others.chain([0]).collect();
     clocks.sort_unstable();
     let upper = clocks.len() / 2;
@@ -138,7 +138,7 @@ pub fn most_are_apart(others: impl Iterator<Item = i64>) -> i64 {
 }
 
 /// Parses a duration such as `90s`, `15m`, `24h` or `7d` into seconds.
-pub fn parse_span(text: &str) -> Option<u32> {
+pub fn parse_duration(text: &str) -> Option<u32> {
     let (digits, seconds) = match text.chars().last()? {
         's' => (text.strip_suffix('s')?, 1),
         'm' => (text.strip_suffix('m')?, 60),
@@ -157,9 +157,9 @@ mod tests {
     #[test]
     fn durations_parse_only_in_human_readable_form() {
         let good = [("0s", 0), ("90s", 90), ("15m", 900), ("24h", 86_400), ("7d", 604_800)];
-        assert!(good.into_iter().all(|(text, seconds)| parse_span(text) == Some(seconds)));
+        assert!(good.into_iter().all(|(text, seconds)| parse_duration(text) == Some(seconds)));
         let bad = ["", "s", "7", "-1s", "+1s", "1.5h", "1 d", "7D", "99999999999s", "4294967295d", "7é"];
-        assert!(bad.into_iter().all(|text| parse_span(text).is_none()));
+        assert!(bad.into_iter().all(|text| parse_duration(text).is_none()));
     }
 
     /// The expected values come from `date --utc --rfc-3339`.
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn durations_display_in_their_two_largest_units() {
-        for (ms, words) in [
+        for (ms, expected) in [
             (0, "0 s"),
             (250, "250 ms"),
             (5_000, "5 s"),
@@ -193,12 +193,12 @@ mod tests {
             (DAY_MS + 3 * HOUR_MS + 59_000, "1 day 3 h"),
             (2 * DAY_MS + 59_000, "2 days"),
         ] {
-            assert_eq!(span_words(ms), words);
+            assert_eq!(format_duration(ms), expected);
         }
-        assert_eq!((offset_words(-(DAY_MS as i64)), offset_words(7)), ("1 day behind".into(), "7 ms ahead".into()));
-        assert!(offset_words(i64::MIN).ends_with("behind"));
-        assert_eq!(offset_between(-420_000, "this machine", "node-2"), "this machine's clock is 7 min behind node-2's");
-        assert_eq!(offset_between(5_000, "node-1", "node-2"), "node-1's clock is 5 s ahead of node-2's");
+        assert_eq!((format_offset(-(DAY_MS as i64)), format_offset(7)), ("1 day behind".into(), "7 ms ahead".into()));
+        assert!(format_offset(i64::MIN).ends_with("behind"));
+        assert_eq!(describe_offset(-420_000, "this machine", "node-2"), "this machine's clock is 7 min behind node-2's");
+        assert_eq!(describe_offset(5_000, "node-1", "node-2"), "node-1's clock is 5 s ahead of node-2's");
     }
 
     #[test]
@@ -206,8 +206,8 @@ mod tests {
         let day = DAY_MS as i64;
         let table: [(&[i64], i64); 6] =
             [(&[], 0), (&[day], 0), (&[day, 3], 3), (&[-day, -day], -day), (&[day, day, 2, 0], 2), (&[day; 4], day)];
-        for (others, apart) in table {
-            assert_eq!(most_are_apart(others.iter().copied()), apart, "{others:?}");
+        for (others, offset) in table {
+            assert_eq!(median_offset(others.iter().copied()), offset, "{others:?}");
         }
     }
 

@@ -28,23 +28,23 @@ impl fmt::Display for TokenDomain {
 /// A card token, which stands for a card number (PAN) outside the vault. It is not a secret, because it cannot be
 /// resolved without the vault.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(String);
+pub struct CardToken(String);
 
 /// Not a token: empty, too long, or with a character outside `a-z A-Z 0-9 _ -`. The error does not repeat the text,
 /// which may be a card number that was sent by mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the value is not a valid card token: a card token has 1 to 64 characters out of a-z, A-Z, 0-9, `_`, `-`")]
-pub struct BadToken;
+pub struct BadCardToken;
 
-impl Token {
+impl CardToken {
     /// Reads a token.
     ///
     /// # Errors
-    /// [`BadToken`].
-    pub fn parse(text: &str) -> Result<Self, BadToken> {
+    /// [`BadCardToken`].
+    pub fn parse(text: &str) -> Result<Self, BadCardToken> {
         let fits = (1..=TOKEN_MAX_BYTES).contains(&text.len());
         let plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'));
-        if fits && plain { Ok(Self(text.to_owned())) } else { Err(BadToken) }
+        if fits && plain { Ok(Self(text.to_owned())) } else { Err(BadCardToken) }
     }
 
     /// Its text.
@@ -53,15 +53,15 @@ impl Token {
     }
 }
 
-impl fmt::Display for Token {
+impl fmt::Display for CardToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::str::FromStr for Token {
-    type Err = BadToken;
-    fn from_str(text: &str) -> Result<Self, BadToken> {
+impl std::str::FromStr for CardToken {
+    type Err = BadCardToken;
+    fn from_str(text: &str) -> Result<Self, BadCardToken> {
         Self::parse(text)
     }
 }
@@ -230,7 +230,7 @@ words!(
     /// State of a key version of a domain.
     VersionState {
         /// An index key whose fingerprints are not complete yet.
-        Filling = 1 "filling",
+        Backfilling = 1 "filling",
         /// In use for new data.
         Current = 2 "current",
         /// In use for old data.
@@ -247,10 +247,10 @@ mod tests {
     #[test]
     fn card_tokens_unsafe_for_logs_are_rejected_without_being_echoed() {
         for bad in ["", "a b", "a/b", "ä", "a.b", &"x".repeat(65)] {
-            assert_eq!(Token::parse(bad), Err(BadToken), "{bad:?}");
+            assert_eq!(CardToken::parse(bad), Err(BadCardToken), "{bad:?}");
         }
-        assert!(!BadToken.to_string().contains("a/b"));
-        assert_eq!(Token::parse("tok_a-1").unwrap().as_str(), "tok_a-1");
+        assert!(!BadCardToken.to_string().contains("a/b"));
+        assert_eq!(CardToken::parse("tok_a-1").unwrap().as_str(), "tok_a-1");
     }
 
     #[test]

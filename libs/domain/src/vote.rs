@@ -5,8 +5,8 @@ mod home;
 
 pub use home::HomeTask;
 
-use crate::boot::{BadStatement, BootCert, Statement};
-use crate::claim::{Claimant, Claims};
+use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
+use crate::claim::{Claimant, Reservations};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};
@@ -47,13 +47,13 @@ pub struct VoteBody {
     pub rule: String,
     /// The budget ranges that the request reserves, if limits apply. Reservations need a quorum of all voters, not only
     /// S.
-    pub claims: Option<Claims>,
+    pub reservations: Option<Reservations>,
     /// Digests of the approvals on which each member based its decision, ordered by approver.
     pub approvals: Vec<Digest>,
     /// Identifies an effect that can happen only once, whichever request causes it: see
     /// [`account_nonce`](crate::claim::account_nonce). Set only from edition 2 and only with reservations, because
     /// older nodes do not know the field.
-    pub once: Option<Digest>,
+    pub exclusion_key: Option<Digest>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -80,11 +80,11 @@ struct Body {
     rule: String,
     /// Encoded reservations; empty when no limit applies.
     #[prost(bytes = "vec", tag = "11")]
-    claims: Vec<u8>,
+    reservations: Vec<u8>,
     #[prost(bytes = "vec", repeated, tag = "12")]
     approvals: Vec<Vec<u8>>,
     #[prost(bytes = "vec", tag = "13")]
-    once: Vec<u8>,
+    exclusion_key: Vec<u8>,
 }
 
 impl VoteBody {
@@ -101,9 +101,9 @@ impl VoteBody {
             session: self.session.0.to_vec(),
             bundle: self.bundle.0.to_vec(),
             rule: self.rule.clone(),
-            claims: self.claims.as_ref().map(Claims::to_bytes).unwrap_or_default(),
+            reservations: self.reservations.as_ref().map(Reservations::to_bytes).unwrap_or_default(),
             approvals: self.approvals.iter().map(|d| d.0.to_vec()).collect(),
-            once: self.once.map(|d| d.0.to_vec()).unwrap_or_default(),
+            exclusion_key: self.exclusion_key.map(|d| d.0.to_vec()).unwrap_or_default(),
         }
         .encode_to_vec()
     }
@@ -111,55 +111,55 @@ impl VoteBody {
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let b: Body = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let digest = |d: &[u8]| Digest::from_slice(d).ok_or(BadStatement::Malformed);
-        let once = Some(b.once.as_slice()).filter(|once| !once.is_empty()).map(digest).transpose()?;
-        let claims = match b.claims.as_slice() {
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let b: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let digest = |d: &[u8]| Digest::from_slice(d).ok_or(BadSignedMessage::Malformed);
+        let exclusion_key = Some(b.exclusion_key.as_slice()).filter(|exclusion_key| !exclusion_key.is_empty()).map(digest).transpose()?;
+        let reservations = match b.reservations.as_slice() {
             [] => None,
-            bytes => Some(Claims::from_bytes(bytes).map_err(|_| BadStatement::Malformed)?),
+            bytes => Some(Reservations::from_bytes(bytes).map_err(|_| BadSignedMessage::Malformed)?),
         };
         Ok(Self {
-            tenant: Tenant::parse(&b.tenant).map_err(|_| BadStatement::Malformed)?,
-            request_id: RequestId::from_slice(&b.request_id).ok_or(BadStatement::Malformed)?,
+            tenant: Tenant::parse(&b.tenant).map_err(|_| BadSignedMessage::Malformed)?,
+            request_id: RequestId::from_slice(&b.request_id).ok_or(BadSignedMessage::Malformed)?,
             intent_digest: digest(&b.intent_digest)?,
             attempt: Attempt(b.attempt),
             signers: b
                 .signers
                 .iter()
-                .map(|s| NodeName::parse(s).map_err(|_| BadStatement::Malformed))
+                .map(|s| NodeName::parse(s).map_err(|_| BadSignedMessage::Malformed))
                 .collect::<Result<_, _>>()?,
             digest: digest(&b.digest)?,
             nonce_binding: digest(&b.nonce_binding)?,
             session: digest(&b.session)?,
             bundle: digest(&b.bundle)?,
             rule: b.rule,
-            claims,
+            reservations,
             approvals: b.approvals.iter().map(|d| digest(d)).collect::<Result<_, _>>()?,
-            once,
+            exclusion_key,
         })
     }
 
     /// The owner of the vote's reservations.
     pub fn claimant(&self) -> Claimant {
         let request = Claimant::of_intent(&self.tenant, self.request_id, &self.intent_digest);
-        Claimant { once: self.once.unwrap_or(request.once), ..request }
+        Claimant { exclusion_key: self.exclusion_key.unwrap_or(request.exclusion_key), ..request }
     }
 
     /// Signs the vote with the node's boot key. The caller must store the vote before sending it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(VOTE_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 }
 
 /// A quorum certificate: the votes for one body. A node releases its partial signature only with such a certificate.
 /// The votes of S come first. If a limit applies, those of other voters follow.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct Certificate {
+pub struct QuorumCertificate {
     /// One vote of each voter.
     #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<Statement>,
+    pub votes: Vec<SignedMessage>,
 }
 
 /// Why a certificate is refused.
@@ -167,13 +167,13 @@ pub struct Certificate {
 pub enum BadCertificate {
     /// A vote is not valid.
     #[error("a vote is not valid: {0}")]
-    Vote(#[from] BadStatement),
+    Vote(#[from] BadSignedMessage),
     /// Two votes have different bodies.
     #[error("the votes differ in content")]
     Differ,
     /// A member of S is missing, a node votes twice, or a node votes that may not.
     #[error("the voters do not match the signer set")]
-    NotAllOfS,
+    SignerSetMismatch,
     /// A limit applies, and too few voters confirm that it has enough budget.
     #[error("a velocity limit applies, and the votes do not reach its quorum")]
     TooFew,
@@ -182,19 +182,19 @@ pub enum BadCertificate {
     OtherKind,
 }
 
-impl Certificate {
+impl QuorumCertificate {
     /// Verifies every vote and checks that all required nodes have voted. Returns the votes' body.
     ///
     /// # Errors
     /// [`BadCertificate`].
     pub fn open(&self, roster: &Roster) -> Result<VoteBody, BadCertificate> {
         let (body, voters) = self.read_session(roster)?;
-        if body.claims.is_none() {
+        if body.reservations.is_none() {
             return exactly_signers(body, &voters);
         }
         let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
         if signers.len() != body.signers.len() || !signers.is_subset(&voters) {
-            return Err(BadCertificate::NotAllOfS);
+            return Err(BadCertificate::SignerSetMismatch);
         }
         if Quorum::of(roster).reached(&voters) { Ok(body) } else { Err(BadCertificate::TooFew) }
     }
@@ -202,10 +202,10 @@ impl Certificate {
     /// Returns the voters whose boot certificates are valid. Does not verify the votes.
     pub fn voters(&self, roster: &Roster) -> BTreeSet<NodeName> {
         let certs = self.votes.iter().filter_map(|vote| vote.boot_cert.as_ref());
-        certs.filter_map(|cert| BootCert::open(cert, roster).ok()).map(|cert| cert.node).collect()
+        certs.filter_map(|cert| BootCert::verify(cert, roster).ok()).map(|cert| cert.node).collect()
     }
 
-    /// Like [`Certificate::open`], but for the certificate in a result, which holds exactly the votes of S even if
+    /// Like [`QuorumCertificate::open`], but for the certificate in a result, which holds exactly the votes of S even if
     /// limits apply. Other votes are omitted because each member may have seen different ones, and a result must be
     /// identical everywhere. The signature itself proves that its signers saw the whole certificate.
     ///
@@ -216,7 +216,7 @@ impl Certificate {
         exactly_signers(body, &voters)
     }
 
-    /// Keeps only the first `signers` votes, which are those that [`Certificate::open_signers`] expects.
+    /// Keeps only the first `signers` votes, which are those that [`QuorumCertificate::open_signers`] expects.
     #[must_use]
     pub fn signers_part(mut self, signers: usize) -> Self {
         self.votes.truncate(signers);
@@ -236,7 +236,7 @@ impl Certificate {
             let (cert, bytes) = vote.open(VOTE_TYPE, roster)?;
             let body = VoteBody::from_bytes(bytes)?;
             if !voters.insert(cert.node) {
-                return Err(BadCertificate::NotAllOfS);
+                return Err(BadCertificate::SignerSetMismatch);
             }
             match &first {
                 None => first = Some(body),
@@ -244,13 +244,13 @@ impl Certificate {
                 Some(_) => return Err(BadCertificate::Differ),
             }
         }
-        first.map(|body| (body, voters)).ok_or(BadCertificate::NotAllOfS)
+        first.map(|body| (body, voters)).ok_or(BadCertificate::SignerSetMismatch)
     }
 }
 
 fn exactly_signers(body: VoteBody, voters: &BTreeSet<NodeName>) -> Result<VoteBody, BadCertificate> {
     let signers: BTreeSet<_> = body.signers.iter().cloned().collect();
-    if signers.len() == body.signers.len() && signers == *voters { Ok(body) } else { Err(BadCertificate::NotAllOfS) }
+    if signers.len() == body.signers.len() && signers == *voters { Ok(body) } else { Err(BadCertificate::SignerSetMismatch) }
 }
 
 /// A member's durable promise never to release a partial signature for an attempt. All t are needed, so one promise
@@ -277,27 +277,27 @@ struct AbandonBody {
 
 impl Abandonment {
     /// Signs the promise. The caller must store it before sending it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
         let body = AbandonBody {
             tenant: self.tenant.as_str().into(),
             request_id: self.request_id.0.to_vec(),
             attempt: self.attempt.0,
         };
-        Statement::sign(ABANDON_TYPE, body.encode_to_vec(), boot_key, boot_cert)
+        SignedMessage::sign(ABANDON_TYPE, body.encode_to_vec(), boot_key, boot_cert)
     }
 
     /// Verifies a promise, and returns it with the node that made it.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(ABANDON_TYPE, roster)?;
-        let b: AbandonBody = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
-        let this = Self {
-            tenant: Tenant::parse(&b.tenant).map_err(|_| BadStatement::Malformed)?,
-            request_id: RequestId::from_slice(&b.request_id).ok_or(BadStatement::Malformed)?,
+    /// [`BadSignedMessage`].
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(ABANDON_TYPE, roster)?;
+        let b: AbandonBody = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
+        let abandonment = Self {
+            tenant: Tenant::parse(&b.tenant).map_err(|_| BadSignedMessage::Malformed)?,
+            request_id: RequestId::from_slice(&b.request_id).ok_or(BadSignedMessage::Malformed)?,
             attempt: Attempt(b.attempt),
         };
-        Ok((cert.node, this))
+        Ok((cert.node, abandonment))
     }
 }

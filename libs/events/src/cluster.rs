@@ -1,100 +1,100 @@
 //! Events about bundles, keys, backups and nodes. The node verified each signature before it wrote the audit log entry.
 
-use crate::event::{Audience, Told};
+use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use crate::reader::Log;
 use serde_json::json;
-use tally_audit::event::{Asked, BundleEvent, Event, What};
+use tally_audit::event::{CausingRequest, BundleEvent, Event, EventBody};
 use tally_domain::activation::{BundleName, BundleVeto, BundleVote};
-use tally_domain::key::end::KeyEnd;
+use tally_domain::key::end::KeyRetirement;
 use tally_domain::{HsmKeyRecord, KeyName, NodeName, RequestId, Tenant};
 use tally_policy::SignedBundle;
 
 /// Builds the event for an audit log entry that is not about a request's lifecycle.
-pub(crate) fn told(log: &impl Log, index: u64, leaf: &Event) -> Option<Told> {
+pub(crate) fn draft(log: &impl Log, index: u64, entry: &Event) -> Option<EventDraft> {
     // Each node-local event is a distinct occurrence.
-    let here = || format!("{}/{index}/{}", leaf.node, leaf.time.0);
+    let local_instance = || format!("{}/{index}/{}", entry.node, entry.time.0);
     let of_key = |kind, key| of_key(log, kind, key);
-    let of_node = |kind, node: &NodeName| Told::new(kind, Audience::Everyone, node).instance(here());
+    let of_node = |kind, node: &NodeName| EventDraft::new(kind, Audience::Everyone, node).instance(local_instance());
     let by =
-        |told: Told, by: Option<&Asked>| by.into_iter().fold(told, |told, by| asked(told, &by.tenant, by.request_id));
-    Some(match &leaf.what {
-        What::Bundle(BundleEvent::MachineLeft { node, .. }) => {
+        |draft: EventDraft, by: Option<&CausingRequest>| by.into_iter().fold(draft, |draft, by| with_request(draft, &by.tenant, by.request_id));
+    Some(match &entry.body {
+        EventBody::Bundle(BundleEvent::MachineLeft { node, .. }) => {
             of_node(Kind::NodeLeft, node).with(json!({ "peer": node }))
         }
-        What::Bundle(event) => bundle(event)?,
-        What::KekMade(made) => {
-            let told = by(of_key(Kind::KekChanged, &made.kek), Some(&made.by)).instance(here());
-            told.with(json!({ "version": made.number.0, "change": "made" }))
+        EventBody::Bundle(event) => bundle(event)?,
+        EventBody::KekCreated(created) => {
+            let draft = by(of_key(Kind::KekChanged, &created.kek), Some(&created.cause)).instance(local_instance());
+            draft.with(json!({ "version": created.number.0, "change": "made" }))
         }
-        What::KekChanged(changed) => {
-            let told = by(of_key(Kind::KekChanged, &changed.kek), changed.by.as_ref()).instance(here());
-            told.with(json!({ "version": changed.number.0, "change": changed.event.as_str() }))
+        EventBody::KekChanged(changed) => {
+            let draft = by(of_key(Kind::KekChanged, &changed.kek), changed.cause.as_ref()).instance(local_instance());
+            draft.with(json!({ "version": changed.number.0, "change": changed.event.as_str() }))
         }
-        What::Wrapped(done) => {
-            let told = by(of_key(Kind::KekUsed, &done.kek), Some(&done.by)).instance(here());
-            told.with(json!({ "version": done.number.0, "action": done.kind.action().as_str() }))
+        EventBody::Wrapped(done) => {
+            let draft = by(of_key(Kind::KekUsed, &done.kek), Some(&done.cause)).instance(local_instance());
+            draft.with(json!({ "version": done.number.0, "action": done.kind.action().as_str() }))
         }
-        What::DomainChanged(changed) => {
-            let told = by(of_key(Kind::DomainChanged, &changed.domain), changed.by.as_ref()).instance(here());
-            told.with(json!({ "change": changed.what }))
+        EventBody::DomainChanged(changed) => {
+            let draft = by(of_key(Kind::DomainChanged, &changed.domain), changed.cause.as_ref()).instance(local_instance());
+            draft.with(json!({ "change": changed.description }))
         }
-        What::TokensUsed(used) => {
-            let told = by(of_key(Kind::DomainUsed, &used.domain), Some(&used.by)).instance(here());
-            told.with(json!({ "action": used.action.as_str(), "rows": used.rows, "refused": used.refused }))
+        EventBody::TokensUsed(used) => {
+            let draft = by(of_key(Kind::DomainUsed, &used.domain), Some(&used.cause)).instance(local_instance());
+            draft.with(json!({ "action": used.action.as_str(), "rows": used.rows, "refused": used.refused }))
         }
-        What::KeyErased { key } => of_key(Kind::KeyErased, key).instance(&leaf.node),
-        What::BackedUp { key, epoch, file, .. } => of_key(Kind::BackupWritten, key)
-            .instance(here())
+        EventBody::KeyErased { key } => of_key(Kind::KeyErased, key).instance(&entry.node),
+        EventBody::BackedUp { key, epoch, file, .. } => of_key(Kind::BackupWritten, key)
+            .instance(local_instance())
             .with(json!({ "epoch": epoch.0, "file": file.to_string() })),
-        What::HomeRestored(restored) => of_key(Kind::BackupRestored, &restored.key)
-            .instance(here())
+        EventBody::HsmKeyRestored(restored) => of_key(Kind::BackupRestored, &restored.key)
+            .instance(local_instance())
             .with(json!({ "file": restored.file.to_string() })),
-        What::Boot { bundle, version, .. } => of_node(Kind::NodeStarted, &leaf.node)
-            .with(json!({ "start": leaf.incarnation.0, "version": version, "bundle": bundle.to_string() })),
-        What::HandedOver { tellers } => of_node(Kind::NodeJoined, &leaf.node).with(json!({ "tellers": tellers })),
-        What::Accepted { statement } => {
-            of_node(Kind::NodeAccepted, &leaf.node).with(json!({ "by": statement.claimed()?.0 }))
+        EventBody::Boot { bundle, version, .. } => of_node(Kind::NodeStarted, &entry.node)
+            .with(json!({ "start": entry.incarnation.0, "version": version, "bundle": bundle.to_string() })),
+        EventBody::StateSynced { sync_sources: tellers } => of_node(Kind::NodeJoined, &entry.node).with(json!({ "tellers": tellers })),
+        EventBody::RestoreAccepted { message: statement } => {
+            of_node(Kind::NodeAccepted, &entry.node).with(json!({ "by": statement.claimed()?.0 }))
         }
-        What::Banned { key, peer, .. } => of_key(Kind::NodeBanned, key).instance(here()).with(json!({ "peer": peer })),
-        What::BanLifted { key, peer } => of_key(Kind::NodeUnbanned, key).instance(here()).with(json!({ "peer": peer })),
+        EventBody::Banned { key, peer, .. } => of_key(Kind::NodeBanned, key).instance(local_instance()).with(json!({ "peer": peer })),
+        EventBody::BanLifted { key, peer } => of_key(Kind::NodeUnbanned, key).instance(local_instance()).with(json!({ "peer": peer })),
         other => key(other)?,
     })
 }
 
-pub(crate) fn of_key(log: &impl Log, kind: Kind, key: &KeyName) -> Told {
+pub(crate) fn of_key(log: &impl Log, kind: Kind, key: &KeyName) -> EventDraft {
     let tenant = log.owner(key);
     let data = json!({ "tenant": tenant, "key": key });
-    Told::new(kind, tenant.map_or(Audience::Unknown, Audience::Tenant), key).with(data)
+    EventDraft::new(kind, tenant.map_or(Audience::Unknown, Audience::Tenant), key).with(data)
 }
 
-fn asked(told: Told, tenant: &Tenant, request: RequestId) -> Told {
-    let told = Told { audience: Audience::Tenant(tenant.clone()), ..told };
-    told.with(json!({ "tenant": tenant, "request": request.to_string() }))
+fn with_request(draft: EventDraft, tenant: &Tenant, request: RequestId) -> EventDraft {
+    let draft = EventDraft { audience: Audience::Tenant(tenant.clone()), ..draft };
+    draft.with(json!({ "tenant": tenant, "request": request.to_string() }))
 }
 
 /// Builds the event for a key change that a quorum certificate records.
-fn key(what: &What) -> Option<Told> {
+fn key(body: &EventBody) -> Option<EventDraft> {
     let of = |kind, key: &KeyName, tenant: Tenant, request| {
-        asked(Told::new(kind, Audience::Unknown, key), &tenant, request).with(json!({ "key": key }))
+        with_request(EventDraft::new(kind, Audience::Unknown, key), &tenant, request).with(json!({ "key": key }))
     };
-    match what {
-        What::KeyActive { certificate } => certificate.claimed().map(|key| {
+    match body {
+        EventBody::KeyActive { certificate } => certificate.claimed().map(|key| {
             let shape = json!({
                 "backing": "threshold", "scheme": key.scheme.as_str(), "purpose": key.purpose.as_str(),
                 "threshold": key.threshold.t(), "holders": key.participants,
             });
             of(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape)
         }),
-        What::HsmKeyActive { certificate } => {
-            let key = HsmKeyRecord::from_bytes(certificate.statements.first()?.claimed()?.1).ok()?;
+        EventBody::HsmKeyActive { certificate } => {
+            let key = HsmKeyRecord::from_bytes(certificate.signed_records.first()?.claimed()?.1).ok()?;
             let shape = json!({
                 "backing": "hsm", "scheme": key.algorithm(), "purpose": key.purpose.as_str(), "threshold": 1,
                 "holders": [key.home],
             });
             Some(of(Kind::KeyCreated, &key.name, key.tenant.clone(), key.request_id).with(shape))
         }
-        What::EpochActive { certificate } => {
+        EventBody::EpochActive { certificate } => {
             let vote = certificate.claimed()?;
             let key = &vote.record;
             let shares = json!({ "epoch": key.epoch.0, "threshold": key.threshold.t(), "holders": key.participants });
@@ -104,11 +104,11 @@ fn key(what: &What) -> Option<Told> {
                     .with(shares),
             )
         }
-        What::KeyEndCertified { certificate } => {
+        EventBody::RetirementCertified { certificate } => {
             let vote = certificate.claimed().ok()?;
-            let kind = match vote.end {
-                KeyEnd::Retire => Kind::KeyRetired,
-                KeyEnd::Destroy => Kind::KeyDestroyed,
+            let kind = match vote.stage {
+                KeyRetirement::Retire => Kind::KeyRetired,
+                KeyRetirement::Destroy => Kind::KeyDestroyed,
             };
             Some(of(kind, &vote.key, vote.tenant, vote.request_id))
         }
@@ -116,19 +116,19 @@ fn key(what: &What) -> Option<Told> {
     }
 }
 
-fn bundle(event: &BundleEvent) -> Option<Told> {
+fn bundle(event: &BundleEvent) -> Option<EventDraft> {
     let of = |kind, name: BundleName| {
         let data = json!({ "version": name.version, "bundle": name.digest.to_string() });
-        Told::new(kind, Audience::Everyone, "policy").instance(name.digest).with(data)
+        EventDraft::new(kind, Audience::Everyone, "policy").instance(name.digest).with(data)
     };
     let signed = |kind, envelope: &[u8]| {
         let bundle = SignedBundle::from_bytes(envelope).ok()?;
-        let told = of(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
-        Some(told.with(json!({ "valid_until": bundle.header().validity.map(|valid| valid.not_after.to_string()) })))
+        let draft = of(kind, BundleName { version: bundle.header().version, digest: bundle.digest() });
+        Some(draft.with(json!({ "valid_until": bundle.header().validity.map(|valid| valid.not_after.to_string()) })))
     };
     match event {
-        BundleEvent::Began { envelope } => signed(Kind::BundleActivated, envelope),
-        BundleEvent::Seen { envelope, tightens } => {
+        BundleEvent::Pinned { envelope } => signed(Kind::BundleActivated, envelope),
+        BundleEvent::Seen { envelope, restrictive: tightens } => {
             Some(signed(Kind::BundleProposed, envelope)?.with(json!({ "tightens": tightens })))
         }
         BundleEvent::Forked { envelope } => signed(Kind::BundleForked, envelope),
@@ -136,7 +136,7 @@ fn bundle(event: &BundleEvent) -> Option<Told> {
             Kind::BundleActivated,
             BundleVote::from_bytes(certificate.votes.first()?.claimed()?.1).ok()?.bundle,
         )),
-        BundleEvent::Vetoed { statement } => {
+        BundleEvent::Vetoed { message: statement } => {
             let (by, body) = statement.claimed()?;
             let name = BundleVeto::from_bytes(body).ok()?.bundle;
             Some(of(Kind::BundleVetoed, name).instance(format!("{}/{by}", name.digest)).with(json!({ "by": by })))

@@ -17,7 +17,7 @@ pub const CONTENT_TYPE: &str = "application/cloudevents+json";
 const ID_HASH_BYTES: usize = 8;
 
 /// Initial buffer size, enough for a payment event.
-const USUAL_BYTES: usize = 1280;
+const INITIAL_CAPACITY: usize = 1280;
 
 /// The tenants that may receive an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub enum Audience {
 }
 
 /// An event that has not yet been assigned a log position.
-pub(crate) struct Told {
+pub(crate) struct EventDraft {
     pub(crate) kind: Kind,
     pub(crate) slot: u32,
     pub(crate) audience: Audience,
@@ -45,7 +45,7 @@ pub(crate) struct Told {
     pub(crate) data: Map<String, Value>,
 }
 
-impl Told {
+impl EventDraft {
     pub(crate) fn new(kind: Kind, audience: Audience, subject: impl ToString) -> Self {
         let (instance, request, data) = Default::default();
         Self { kind, slot: 0, audience, subject: subject.to_string(), instance, request, data }
@@ -94,7 +94,7 @@ pub struct CloudEvent {
 /// The serialized form of an event. All fields are borrowed, because copying JSON trees would be a large part of a
 /// sink's cost.
 #[derive(Serialize)]
-struct Written<'a> {
+struct WireEvent<'a> {
     specversion: &'static str,
     r#type: &'a str,
     source: Arguments<'a>,
@@ -116,41 +116,41 @@ struct Data<'a> {
     #[serde(flatten)]
     own: &'a Map<String, Value>,
     node: &'a str,
-    leaf: LeafName<'a>,
+    leaf: EntryRef<'a>,
 }
 
 #[derive(Serialize)]
-struct LeafName<'a> {
+struct EntryRef<'a> {
     index: u64,
     hash: &'a str,
 }
 
 impl CloudEvent {
-    pub(crate) fn new(told: Told, cluster: &ClusterId, (index, hash): (u64, Digest), leaf: &Event) -> Self {
-        let Told { kind, slot, audience, subject, instance, request, data } = told;
-        let (position, node, hash) = (Position { leaf: index, slot }, &leaf.node, hex::encode(hash.0));
+    pub(crate) fn new(draft: EventDraft, cluster: &ClusterId, (index, hash): (u64, Digest), entry: &Event) -> Self {
+        let EventDraft { kind, slot, audience, subject, instance, request, data } = draft;
+        let (position, node, hash) = (Position { entry: index, slot }, &entry.node, hex::encode(hash.0));
         let id = format!("{index}-{slot}-{}", hash.get(..2 * ID_HASH_BYTES).unwrap_or_default());
         let parts = [kind.word(), &subject, &instance];
         let request = request.as_deref();
-        let mut body = Vec::with_capacity(USUAL_BYTES);
-        let written = Written {
+        let mut body = Vec::with_capacity(INITIAL_CAPACITY);
+        let wire = WireEvent {
             specversion: "1.0",
             r#type: kind.type_name(),
             source: format_args!("/tally/{cluster}/{node}"),
             id: &id,
-            time: format_args!("{}", leaf.time),
+            time: format_args!("{}", entry.time),
             subject: &subject,
             datacontenttype: "application/json",
             dataschema: format_args!("urn:tally:event:{}:1", kind.word()),
             partitionkey: &subject,
             occurrence: &parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("/"),
             cursor: &position.after().cursor(node),
-            data: Data { request, own: &data, node: node.as_str(), leaf: LeafName { index, hash: &hash } },
+            data: Data { request, own: &data, node: node.as_str(), leaf: EntryRef { index, hash: &hash } },
         };
         // Serializing strings and JSON values to memory cannot fail.
-        let body = serde_json::to_writer(&mut body, &written).ok().and_then(|()| String::from_utf8(body).ok());
+        let body = serde_json::to_writer(&mut body, &wire).ok().and_then(|()| String::from_utf8(body).ok());
         let is_from_peer = request.and_then(|request| request.get("origin")).is_some_and(|origin| origin == "peer");
-        Self { kind, position, id, time: leaf.time, audience, body: body.unwrap_or_default(), is_from_peer }
+        Self { kind, position, id, time: entry.time, audience, body: body.unwrap_or_default(), is_from_peer }
     }
 
     /// Parses the body as JSON.
@@ -159,8 +159,8 @@ impl CloudEvent {
     }
 
     /// Returns the request if this event reports that it is pending approval.
-    pub fn waiting_request(&self) -> Option<(&Tenant, RequestId)> {
-        let (Kind::Waiting, Audience::Tenant(tenant)) = (self.kind, &self.audience) else { return None };
+    pub fn pending_request(&self) -> Option<(&Tenant, RequestId)> {
+        let (Kind::PendingApproval, Audience::Tenant(tenant)) = (self.kind, &self.audience) else { return None };
         Some((tenant, RequestId::from_slice(&hex::decode(self.json().pointer("/data/request")?.as_str()?).ok()?)?))
     }
 }

@@ -16,7 +16,7 @@ pub struct Filter {
     kinds: BTreeSet<Kind>,
     /// `None` for all.
     tenants: Option<BTreeSet<Tenant>>,
-    only_asked_here: bool,
+    only_direct: bool,
 }
 
 impl Filter {
@@ -32,13 +32,13 @@ impl Filter {
         let named = tenants.iter().filter(|name| *name != ALL).map(|name| Tenant::parse(name));
         let named = named.collect::<Result<BTreeSet<_>, _>>()?;
         let is_all = tenants.is_empty() || tenants.iter().any(|name| name == ALL);
-        Ok(Self { kinds, tenants: (!is_all).then_some(named), only_asked_here: false })
+        Ok(Self { kinds, tenants: (!is_all).then_some(named), only_direct: false })
     }
 
     /// If `only` is set, omits the events of requests that reached this node through a peer.
     #[must_use]
-    pub fn only_asked_here(self, only: bool) -> Self {
-        Self { only_asked_here: only, ..self }
+    pub fn only_direct(self, only: bool) -> Self {
+        Self { only_direct: only, ..self }
     }
 
     /// The tenants that it names.
@@ -50,23 +50,23 @@ impl Filter {
         self.kinds.contains(&kind)
     }
 
-    pub(crate) fn takes(&self, event: &CloudEvent) -> bool {
-        let is_for_it = match (&self.tenants, &event.audience) {
+    pub(crate) fn matches(&self, event: &CloudEvent) -> bool {
+        let tenant_matches = match (&self.tenants, &event.audience) {
             (None, _) | (_, Audience::Everyone) => true,
             (Some(tenants), Audience::Tenant(tenant)) => tenants.contains(tenant),
             (Some(_), Audience::Unknown) => false,
         };
-        self.wants(event.kind) && is_for_it && !(self.only_asked_here && event.is_from_peer)
+        self.wants(event.kind) && tenant_matches && !(self.only_direct && event.is_from_peer)
     }
 }
 
 /// The kinds that `request.signed`, `tally.request.signed.v1`, `request`, `request.*` or `*` stands for.
 fn matching(pattern: &str) -> Result<BTreeSet<Kind>, EventsError> {
-    let word = pattern.strip_prefix("tally.").unwrap_or(pattern);
-    let word = word.strip_suffix(".v1").or_else(|| word.strip_suffix(".*")).unwrap_or(word);
+    let name = pattern.strip_prefix("tally.").unwrap_or(pattern);
+    let name = name.strip_suffix(".v1").or_else(|| name.strip_suffix(".*")).unwrap_or(name);
     let matches = |kind: &Kind| {
-        let is_of_family = word == ALL || kind.word().split('.').next() == Some(word);
-        kind.word() == word || (is_of_family && !kind.is_bulk())
+        let is_of_family = name == ALL || kind.word().split('.').next() == Some(name);
+        kind.word() == name || (is_of_family && !kind.is_bulk())
     };
     let kinds: BTreeSet<_> = Kind::ALL.iter().copied().filter(matches).collect();
     let unknown = || EventsError::UnknownType { given: pattern.chars().take(NAME_MAX_BYTES).collect() };

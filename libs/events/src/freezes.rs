@@ -2,35 +2,35 @@
 //! the same tenant.
 
 use crate::cluster::of_key;
-use crate::event::{Audience, Told};
+use crate::event::{Audience, EventDraft};
 use crate::kind::Kind;
 use crate::reader::Log;
 use serde_json::json;
-use tally_audit::event::{Event, What};
+use tally_audit::event::{Event, EventBody};
 use tally_domain::freeze::Unfreeze;
 use tally_domain::{Freeze, FreezeName, Reason, Refusal, Scope};
 
-pub(crate) fn told(log: &impl Log, leaf: &Event) -> Result<Option<Told>, Refusal> {
+pub(crate) fn draft(log: &impl Log, entry: &Event) -> Result<Option<EventDraft>, Refusal> {
     let of = |kind, scope: &Scope| {
-        let told = scope.key().map_or_else(|| Told::new(kind, Audience::Everyone, "*"), |key| of_key(log, kind, key));
-        told.with(json!({ "scope": scope.as_str() }))
+        let draft = scope.key().map_or_else(|| EventDraft::new(kind, Audience::Everyone, "*"), |key| of_key(log, kind, key));
+        draft.with(json!({ "scope": scope.as_str() }))
     };
-    Ok(Some(match &leaf.what {
-        What::Frozen { statement } => {
+    Ok(Some(match &entry.body {
+        EventBody::Frozen { message: statement } => {
             let (by, body) = statement.claimed().ok_or(Reason::Tampered)?;
             let freeze = Freeze::from_bytes(body).map_err(|_| Reason::Tampered)?;
             let name = FreezeName { by, id: freeze.id };
             of(Kind::Frozen, &freeze.scope).instance(&name).with(json!({ "freeze": name.to_string(), "by": name.by }))
         }
-        What::Unfrozen { certificate } => {
-            let body = certificate.statements.first().and_then(|statement| statement.claimed());
+        EventBody::Unfrozen { certificate } => {
+            let body = certificate.votes.first().and_then(|statement| statement.claimed());
             let lifted = body.and_then(|(_, body)| Unfreeze::from_bytes(body).ok()).ok_or(Reason::Tampered)?;
             // Nodes vote for an unfreeze only if all its freezes have the same scope.
             let scope = lifted.lifts.iter().find_map(|name| log.freeze_scope(name).transpose()).transpose()?;
-            let unknown = || Told::new(Kind::Unfrozen, Audience::Unknown, "freezes");
+            let unknown = || EventDraft::new(Kind::Unfrozen, Audience::Unknown, "freezes");
             let names: Vec<_> = lifted.lifts.iter().map(ToString::to_string).collect();
-            let told = scope.map_or_else(unknown, |scope| of(Kind::Unfrozen, &scope));
-            told.instance(lifted.intent).with(json!({ "freezes": names }))
+            let draft = scope.map_or_else(unknown, |scope| of(Kind::Unfrozen, &scope));
+            draft.instance(lifted.intent).with(json!({ "freezes": names }))
         }
         _ => return Ok(None),
     }))

@@ -26,11 +26,11 @@ macro_rules! kinds {
 
 kinds! {
     /// This node evaluates a request for the first time.
-    Asked = "request.asked";
+    Submitted = "request.asked";
     /// This node's policy permits a request.
     Permitted = "request.permitted";
     /// A request is pending approval.
-    Waiting = "request.waiting";
+    PendingApproval = "request.waiting";
     /// An approver has approved a request.
     Approved = "request.approved";
     /// An approver has rejected a request.

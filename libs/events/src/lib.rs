@@ -28,5 +28,5 @@ pub use event::{Audience, CONTENT_TYPE, CloudEvent};
 pub use filter::Filter;
 pub use kind::Kind;
 pub use position::{Position, Since};
-pub use reader::{Log, PAGE_LEAVES, Page, Reader};
-pub use request::Particulars;
+pub use reader::{Log, PAGE_ENTRIES, Page, Reader};
+pub use request::RequestDetails;

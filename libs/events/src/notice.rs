@@ -13,7 +13,7 @@ const NAME_MAX_CHARS: usize = 40;
 const LINE_MAX_CHARS: usize = 260;
 
 /// Data fields omitted from a notice's field list: digests, and values that the start of the notice already covers.
-const UNSAID: [&str; 15] = [
+const OMITTED_FIELDS: [&str; 15] = [
     "tenant",
     "request",
     "intent",
@@ -35,12 +35,12 @@ const UNSAID: [&str; 15] = [
 /// them.
 const DETAILS: [&str; 5] = ["condition", "used", "max", "decimals", "transaction_id"];
 
-const NO_APPROVAL: &str = "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
+const PHISHING_WARNING: &str = "This notice approves nothing. A genuine notice never has a link or asks you to sign in.";
 
 /// An event on one line, with its time first.
 pub fn line(event: &Value) -> String {
-    let words = [headline(event)].into_iter().chain(movements(event)).chain(needs(event)).chain(fields(event, true));
-    format!("{} {}", text(event, "/time"), words.collect::<Vec<_>>().join("; "))
+    let parts = [headline(event)].into_iter().chain(movements(event)).chain(needs(event)).chain(fields(event, true));
+    format!("{} {}", text(event, "/time"), parts.collect::<Vec<_>>().join("; "))
 }
 
 /// The body for an incoming webhook of Slack. `text` is what a phone shows, and the only field that Slack would format.
@@ -64,19 +64,19 @@ pub fn teams(event: &Value, details: bool) -> Value {
 }
 
 fn lines(event: &Value, details: bool) -> Vec<String> {
-    let of = |name| text(event, name);
+    let field = |name| text(event, name);
     let mut lines = vec![title(event)];
     lines.extend(movements(event).into_iter().filter(|_| details));
-    if kind(event) == Some(Kind::Waiting) {
-        let (client, tenant, key) = (of("/data/client"), of("/data/tenant"), of("/data/key"));
-        lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", of("/data/action")));
-        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "is pending approval".into()), of("/data/until")));
-        let sooner = Some(of("/data/statement_until")).filter(|end| !end.is_empty());
+    if kind(event) == Some(Kind::PendingApproval) {
+        let (client, tenant, key) = (field("/data/client"), field("/data/tenant"), field("/data/key"));
+        lines.push(format!("Client {client} of {tenant} requests: {} with {key}.", field("/data/action")));
+        lines.push(format!("It {} until {}.", needs(event).unwrap_or_else(|| "is pending approval".into()), field("/data/until")));
+        let sooner = Some(field("/data/statement_until")).filter(|end| !end.is_empty());
         lines.extend(sooner.map(|end| format!("A risk provider's attestation for it expires sooner, at {end}.")));
-        lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", of("/data/request")));
-        lines.push(NO_APPROVAL.into());
+        lines.push(format!("Review it with: tally approve {} --key YOUR_KEY_FILE", field("/data/request")));
+        lines.push(PHISHING_WARNING.into());
     } else {
-        lines.push(format!("{}, at {}", headline(event), of("/data/node")));
+        lines.push(format!("{}, at {}", headline(event), field("/data/node")));
         lines.extend(Some(fields(event, details).join("; ")).filter(|line| !line.is_empty()));
     }
     lines.iter().map(|line| line.chars().take(LINE_MAX_CHARS).collect()).collect()
@@ -86,8 +86,8 @@ fn lines(event: &Value, details: bool) -> Vec<String> {
 fn title(event: &Value) -> String {
     let pays = event.pointer("/data/movement_count").and_then(Value::as_u64).is_some_and(|count| count > 0);
     match kind(event) {
-        Some(Kind::Waiting) if pays => "A payment needs your approval".into(),
-        Some(Kind::Waiting) => "A request needs your approval".into(),
+        Some(Kind::PendingApproval) if pays => "A payment needs your approval".into(),
+        Some(Kind::PendingApproval) => "A request needs your approval".into(),
         other => format!("Tigertally: {}", other.map_or("event", Kind::word).replace(['.', '_'], " ")),
     }
 }
@@ -99,14 +99,14 @@ fn headline(event: &Value) -> String {
 fn movements(event: &Value) -> Vec<String> {
     let all = event.pointer("/data/movements").and_then(Value::as_array).into_iter().flatten();
     let one = |movement: &Value| {
-        let of = |name| text(movement, name);
-        let what = match of("/asset") {
-            "" => format!("{} smallest units of an unknown asset", of("/units")),
-            asset => format!("{} {asset}", of("/amount")),
+        let field = |name| text(movement, name);
+        let amount = match field("/asset") {
+            "" => format!("{} smallest units of an unknown asset", field("/units")),
+            asset => format!("{} {asset}", field("/amount")),
         };
-        match of("/payee") {
-            "" => format!("{what} to {}", of("/to")),
-            name => format!("{what} to {} ({})", of("/to"), name.chars().take(NAME_MAX_CHARS).collect::<String>()),
+        match field("/payee") {
+            "" => format!("{amount} to {}", field("/to")),
+            name => format!("{amount} to {} ({})", field("/to"), name.chars().take(NAME_MAX_CHARS).collect::<String>()),
         }
     };
     let mut lines: Vec<_> = all.take(MOVEMENTS_SHOWN).map(one).collect();
@@ -119,21 +119,21 @@ fn movements(event: &Value) -> Vec<String> {
 /// `needs 2 of treasury or 1 of board`
 fn needs(event: &Value) -> Option<String> {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
-    let way = |way: &Value| {
-        let groups = way.get("groups").and_then(Value::as_object).into_iter().flatten();
+    let path = |path: &Value| {
+        let groups = path.get("groups").and_then(Value::as_object).into_iter().flatten();
         groups.map(|(group, count)| format!("{count} of {group}")).collect::<Vec<_>>().join(" and ")
     };
-    let need = |need: &Value| items(need).iter().map(way).collect::<Vec<_>>().join(" or ");
+    let need = |need: &Value| items(need).iter().map(path).collect::<Vec<_>>().join(" or ");
     let all: Vec<_> = items(event.pointer("/data/needs")?).iter().map(need).collect();
     (!all.is_empty()).then(|| format!("needs {}", all.join(", and also ")))
 }
 
 fn fields(event: &Value, details: bool) -> Vec<String> {
-    let is_said = |name: &str| !UNSAID.contains(&name) && (details || !DETAILS.contains(&name));
+    let is_included = |name: &str| !OMITTED_FIELDS.contains(&name) && (details || !DETAILS.contains(&name));
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let data = event.get("data").and_then(Value::as_object).into_iter().flatten();
-    let said = data.filter(|(name, value)| is_said(name) && value.as_array().is_none_or(|items| !items.is_empty()));
-    said.map(|(name, value)| format!("{name} {}", plain(value))).collect()
+    let included = data.filter(|(name, value)| is_included(name) && value.as_array().is_none_or(|items| !items.is_empty()));
+    included.map(|(name, value)| format!("{name} {}", plain(value))).collect()
 }
 
 fn kind(event: &Value) -> Option<Kind> {

@@ -8,7 +8,7 @@ use tally_domain::{NodeName, UnixMillis};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// Index of the audit log entry.
-    pub leaf: u64,
+    pub entry: u64,
     /// The event's number within its log entry. Each sort of event has a permanently assigned number, so there are
     /// gaps.
     pub slot: u32,
@@ -16,8 +16,8 @@ pub struct Position {
 
 impl Position {
     /// The position before all events of a log entry.
-    pub fn at(leaf: u64) -> Self {
-        Self { leaf, slot: 0 }
+    pub fn at(entry: u64) -> Self {
+        Self { entry, slot: 0 }
     }
 
     /// The position immediately after this event.
@@ -28,7 +28,7 @@ impl Position {
 
     /// Formats the position as a cursor into `node`'s log, which [`Since`] parses.
     pub fn cursor(self, node: &NodeName) -> String {
-        format!("{node}/{}.{}", self.leaf, self.slot)
+        format!("{node}/{}.{}", self.entry, self.slot)
     }
 }
 
@@ -36,7 +36,7 @@ impl Position {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Since {
     /// The first log entry at or after this time.
-    Moment(UnixMillis),
+    Time(UnixMillis),
     /// A position in the named node's log.
     Cursor(NodeName, Position),
 }
@@ -45,16 +45,16 @@ impl FromStr for Since {
     type Err = EventsError;
 
     fn from_str(text: &str) -> Result<Self, EventsError> {
-        let cursor = |(node, place): (&str, &str)| {
-            let (leaf, slot) = place.split_once('.').unwrap_or((place, "0"));
-            let position = Position { leaf: leaf.parse().ok()?, slot: slot.parse().ok()? };
+        let cursor = |(node, offset): (&str, &str)| {
+            let (entry, slot) = offset.split_once('.').unwrap_or((offset, "0"));
+            let position = Position { entry: entry.parse().ok()?, slot: slot.parse().ok()? };
             Some(Self::Cursor(NodeName::parse(node).ok()?, position))
         };
-        let read = match text.split_once('/') {
+        let parsed = match text.split_once('/') {
             Some(parts) => cursor(parts),
-            None if text == "beginning" => Some(Self::Moment(UnixMillis(0))),
-            None => UnixMillis::parse_utc(text).map(Self::Moment),
+            None if text == "beginning" => Some(Self::Time(UnixMillis(0))),
+            None => UnixMillis::parse_utc(text).map(Self::Time),
         };
-        read.ok_or_else(|| EventsError::Since { given: text.chars().take(tally_domain::ids::NAME_MAX_BYTES).collect() })
+        parsed.ok_or_else(|| EventsError::Since { given: text.chars().take(tally_domain::ids::NAME_MAX_BYTES).collect() })
     }
 }

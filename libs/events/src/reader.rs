@@ -1,6 +1,6 @@
 //! Reads an audit log page by page, and returns its events.
 
-use crate::event::{CloudEvent, Told};
+use crate::event::{CloudEvent, EventDraft};
 use crate::filter::Filter;
 use crate::position::Position;
 use crate::{cluster, freezes, request};
@@ -12,17 +12,17 @@ use tally_domain::ports::store::RequestOrigin;
 use tally_domain::{
     ClusterId, Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
-use tally_policy::{Bundle, Need};
+use tally_policy::{Bundle, ApprovalRequirement};
 
 /// Audit log entries per page. A page takes a millisecond or two to read, and is at most 16 MiB.
-pub const PAGE_LEAVES: u32 = 256;
+pub const PAGE_ENTRIES: u32 = 256;
 
 /// Access to a node's audit log, and to immutable data about the objects that it refers to. Every error is a
 /// [`Refusal`] such as `STORAGE`.
 #[expect(clippy::missing_errors_doc, reason = "all methods fail alike")]
 pub trait Log {
     /// Returns up to `limit` log entries, starting at index `from`.
-    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal>;
+    fn entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal>;
 
     /// The intent that a request ID is reserved for, and its position in the log.
     fn origin(&self, tenant: &Tenant, request: RequestId) -> Result<Option<RequestOrigin>, Refusal>;
@@ -37,7 +37,7 @@ pub trait Log {
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal>;
 
     /// The approvals that a request needs before any has been given.
-    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<Need>, Refusal>;
+    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal>;
 
     /// The on-chain ID of a signed transaction.
     fn transaction_id(&self, tenant: &Tenant, request: RequestId) -> Result<Option<String>, Refusal>;
@@ -62,14 +62,14 @@ pub struct Page {
 pub struct Reader<L> {
     pub(crate) log: L,
     pub(crate) filter: Filter,
-    pub(crate) known: request::Known,
+    pub(crate) cache: request::ContextCache,
     cluster: ClusterId,
 }
 
 impl<L: Log> Reader<L> {
     /// Creates a reader of the events that match a filter.
     pub fn new(log: L, cluster: ClusterId, filter: Filter) -> Self {
-        Self { log, filter, known: request::Known::default(), cluster }
+        Self { log, filter, cache: request::ContextCache::default(), cluster }
     }
 
     /// Returns the next page of events from position `from`, reading only log entries before `end`. An empty page does
@@ -78,28 +78,28 @@ impl<L: Log> Reader<L> {
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
     pub fn page(&mut self, from: Position, end: u64) -> Result<Page, Refusal> {
-        let wanted = u32::try_from(end.saturating_sub(from.leaf)).unwrap_or(PAGE_LEAVES).min(PAGE_LEAVES);
+        let wanted = u32::try_from(end.saturating_sub(from.entry)).unwrap_or(PAGE_ENTRIES).min(PAGE_ENTRIES);
         let mut page = Page { events: Vec::new(), next: from };
-        for (index, bytes) in (from.leaf..).zip(self.log.leaves(from.leaf, wanted)?) {
-            let leaf = read(&bytes)?;
-            let told = self.told(index, &leaf)?;
-            let hash = (!told.is_empty()).then(|| leaf_hash(&bytes));
-            let events = told.into_iter().zip(hash.into_iter().cycle());
-            let events = events.map(|(told, hash)| CloudEvent::new(told, &self.cluster, (index, hash), &leaf));
-            page.events.extend(events.filter(|event| event.position >= from && self.filter.takes(event)));
+        for (index, bytes) in (from.entry..).zip(self.log.entries(from.entry, wanted)?) {
+            let entry = parse_entry(&bytes)?;
+            let draft = self.drafts(index, &entry)?;
+            let hash = (!draft.is_empty()).then(|| leaf_hash(&bytes));
+            let events = draft.into_iter().zip(hash.into_iter().cycle());
+            let events = events.map(|(draft, hash)| CloudEvent::new(draft, &self.cluster, (index, hash), &entry));
+            page.events.extend(events.filter(|event| event.position >= from && self.filter.matches(event)));
             page.next = Position::at(index + 1);
         }
         Ok(page)
     }
 
-    fn told(&mut self, index: u64, leaf: &Event) -> Result<Vec<Told>, Refusal> {
-        match freezes::told(&self.log, leaf)?.or_else(|| cluster::told(&self.log, index, leaf)) {
-            Some(told) => Ok(Vec::from_iter(self.filter.wants(told.kind).then_some(told))),
-            None => self.of_request(index, leaf),
+    fn drafts(&mut self, index: u64, entry: &Event) -> Result<Vec<EventDraft>, Refusal> {
+        match freezes::draft(&self.log, entry)?.or_else(|| cluster::draft(&self.log, index, entry)) {
+            Some(draft) => Ok(Vec::from_iter(self.filter.wants(draft.kind).then_some(draft))),
+            None => self.of_request(index, entry),
         }
     }
 }
 
-pub(crate) fn read(leaf: &[u8]) -> Result<Event, Refusal> {
-    Event::from_leaf(leaf).map_err(|_| Reason::Tampered.into())
+pub(crate) fn parse_entry(entry: &[u8]) -> Result<Event, Refusal> {
+    Event::from_entry(entry).map_err(|_| Reason::Tampered.into())
 }

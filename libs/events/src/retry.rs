@@ -14,15 +14,15 @@ const PAUSE_MAX_MS: u64 = 60 * 60 * 1_000;
 const PAUSE_DIVISOR: u64 = 4;
 
 /// Longest `Retry-After` that is obeyed.
-const ASKED_MAX_MS: u64 = 24 * PAUSE_MAX_MS;
+const RETRY_AFTER_MAX_MS: u64 = 24 * PAUSE_MAX_MS;
 
 /// A sink is considered dead after this long without a success. The period outlasts a long weekend.
 pub const DEAD_AFTER_MS: u64 = 5 * 24 * PAUSE_MAX_MS;
 
-/// Returns the time of the next retry, or `None` if the sink is dead. `asked_ms` is the delay that the receiver
-/// requested. `chance` adds up to 10% of jitter, so that the nodes of a cluster do not retry together.
-pub fn next_try(failing_since: UnixMillis, now: UnixMillis, asked_ms: u64, chance: u64) -> Option<UnixMillis> {
+/// Returns the time of the next retry, or `None` if the sink is dead. `retry_after_ms` is the delay that the receiver
+/// requested. `jitter` adds up to 10% of jitter, so that the nodes of a cluster do not retry together.
+pub fn next_try(failing_since: UnixMillis, now: UnixMillis, retry_after_ms: u64, jitter: u64) -> Option<UnixMillis> {
     let failed_ms = now.0.saturating_sub(failing_since.0);
-    let pause = (failed_ms / PAUSE_DIVISOR).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS).max(asked_ms.min(ASKED_MAX_MS));
-    (failed_ms < DEAD_AFTER_MS).then(|| now.plus(pause + chance % (pause / 10)))
+    let pause = (failed_ms / PAUSE_DIVISOR).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS).max(retry_after_ms.min(RETRY_AFTER_MAX_MS));
+    (failed_ms < DEAD_AFTER_MS).then(|| now.plus(pause + jitter % (pause / 10)))
 }

@@ -48,13 +48,13 @@ fn sink_retries_back_off_to_hourly_and_stop_after_five_days() {
 #[test]
 fn cursors_dates_and_event_type_filters_are_parsed() {
     let node = "node-1".parse().unwrap();
-    let place = Position { leaf: 42, slot: 1 };
-    assert_eq!(place.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), place)));
+    let position = Position { entry: 42, slot: 1 };
+    assert_eq!(position.cursor(&node).parse(), Ok(Since::Cursor(node.clone(), position)));
     assert_eq!("node-1/42".parse(), Ok(Since::Cursor(node, Position::at(42))));
     for (text, ms) in
         [("beginning", 0), ("2000-02-29", 951_782_400_000), ("2024-12-31T23:59:59.0019Z", 1_735_689_599_001)]
     {
-        assert_eq!(text.parse(), Ok(Since::Moment(UnixMillis(ms))));
+        assert_eq!(text.parse(), Ok(Since::Time(UnixMillis(ms))));
     }
     for text in [
         "",
@@ -83,7 +83,7 @@ fn the_longest_notice_fits_a_section_of_slack() {
     let movement = json!({ "asset": "USDC", "amount": "1", "to": "0x01", "payee": "&".repeat(300) });
     let data =
         json!({ "movements": vec![movement; 100], "movement_count": 10_000, "until": "2026-12-01T08:00:00.000Z" });
-    let event = json!({ "type": Kind::Waiting.type_name(), "data": data });
+    let event = json!({ "type": Kind::PendingApproval.type_name(), "data": data });
     let message = notice::slack(&event, true);
     let text = message["blocks"][0]["text"]["text"].as_str().unwrap();
     assert!(

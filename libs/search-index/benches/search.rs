@@ -4,10 +4,10 @@
 
 use serde_json::json;
 use std::time::Instant;
-use tally_activity::{Filter, Index, Scope, Taken};
+use tally_activity::{Filter, Index, Scope, IndexEvent};
 use tally_domain::{Digest, UnixMillis};
-use tally_events::{Kind, Particulars};
-use tally_policy::{Payout, Sight};
+use tally_events::{Kind, RequestDetails};
+use tally_policy::{Payout, UserAccess};
 
 const REQUESTS: u64 = 1_000_000;
 const PAYEES: u64 = 20_000;
@@ -17,15 +17,15 @@ fn hex(n: u64, digits: usize) -> String {
     Digest::of(&n.to_be_bytes()).to_string().chars().take(digits).collect()
 }
 
-fn events(n: u64) -> [(Taken, Particulars); 2] {
+fn events(n: u64) -> [(IndexEvent, RequestDetails); 2] {
     let data = json!({ "tenant": "acme", "key": "hot", "request": hex(n, 32), "intent": hex(n, 64), "action": "sign" });
-    let taken = |kind| Taken { kind, leaf: n, time: UnixMillis(n * 30_000), data: data.clone(), reason: String::new() };
+    let event = |kind| IndexEvent { kind, entry: n, time: UnixMillis(n * 30_000), data: data.clone(), reason: String::new() };
     let (asset, amount) = (Some("USDC".into()), Some(format!("{}.{:02}", n * 7_919 % 100_000, n % 100)));
     let (to, payee) = (format!("0x{}", hex(n % PAYEES, 40)), Some(format!("Vendor {} Ltd", n % PAYEES)));
     let payouts = vec![Payout { asset, amount, contract: None, item: None, units: 0.into(), to, payee }];
-    let particulars =
-        Particulars { note: format!("Invoice 2026-{n:07} for services"), summary: String::new(), payouts };
-    [(taken(Kind::Asked), particulars), (taken(Kind::Signed), Particulars::default())]
+    let details =
+        RequestDetails { note: format!("Invoice 2026-{n:07} for services"), summary: String::new(), payouts };
+    [(event(Kind::Submitted), details), (event(Kind::Signed), RequestDetails::default())]
 }
 
 fn timed(name: &str, mut work: impl FnMut() -> usize) {
@@ -40,7 +40,7 @@ fn main() {
     let path = folder.path().join("index");
     Index::open(&path).unwrap().fill((0..REQUESTS).flat_map(events)).unwrap();
     let (index, hr) =
-        (Index::open(&path).unwrap(), Scope::Person(Sight { groups: ["hr".into()].into(), ..Sight::default() }));
+        (Index::open(&path).unwrap(), Scope::ConsoleUser(UserAccess { groups: ["hr".into()].into(), ..UserAccess::default() }));
     println!("| search | found, of a page of 50 | ms |");
     for (name, scope, filter) in [
         ("the newest", &Scope::All, json!({})),

@@ -6,14 +6,14 @@ use crate::search::Entry;
 use rusqlite::params;
 use serde::Serialize;
 use std::collections::BTreeSet;
-use tally_policy::{Bundle, likeness};
+use tally_policy::{Bundle, lookalike_key};
 
 /// Maximum number of payees in each list. In the first run of a payroll, every payee is new.
 const NAMED_MAX: usize = 100;
 
 /// The payees that deserve an approver's attention.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Advice {
+pub struct PayeeWarnings {
     /// Number of new payees, to which this key has never signed a payment.
     pub first_count: usize,
     /// The new payees, up to `NAMED_MAX`.
@@ -28,32 +28,32 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn advice(&self, entry: &Entry, bundle: &Bundle) -> Result<Advice, ActivityError> {
+    pub fn warnings(&self, entry: &Entry, bundle: &Bundle) -> Result<PayeeWarnings, ActivityError> {
         let mut query =
             self.connection.prepare_cached("SELECT DISTINCT address, likeness FROM payment WHERE seq = ?1")?;
         let payees: Vec<(String, String)> =
             query.query_map([entry.place], |row| row.try_into())?.collect::<Result<_, _>>()?;
-        let listed = bundle.listed_like(&payees.iter().map(|(_, like)| like.clone()).collect::<BTreeSet<_>>());
+        let listed = bundle.listed_lookalikes(&payees.iter().map(|(_, like)| like.clone()).collect::<BTreeSet<_>>());
         let listed: BTreeSet<_> =
-            listed.into_iter().filter_map(|payee| Some((likeness(&payee.address)?, payee.address))).collect();
+            listed.into_iter().filter_map(|payee| Some((lookalike_key(&payee.address)?, payee.address))).collect();
         let mut query = self
             .connection
             .prepare_cached("SELECT address FROM paid WHERE tenant = ?1 AND key = ?2 AND likeness = ?3")?;
-        let mut advice = Advice::default();
+        let mut warnings = PayeeWarnings::default();
         for (address, like) in payees {
             let paid = query.query_map(params![entry.tenant, entry.key, like], |row| row.get(0))?;
             let paid: Vec<String> = paid.collect::<Result<_, _>>()?;
             let on_lists = listed.range((like.clone(), String::new())..).take_while(|(other, _)| *other == like);
-            let twin =
+            let lookalike =
                 on_lists.map(|(_, other)| other).chain(&paid).find(|other| !like.is_empty() && **other != address);
-            advice
+            warnings
                 .alike
-                .extend(twin.filter(|_| advice.alike.len() < NAMED_MAX).map(|twin| (address.clone(), twin.clone())));
+                .extend(lookalike.filter(|_| warnings.alike.len() < NAMED_MAX).map(|lookalike| (address.clone(), lookalike.clone())));
             if !paid.contains(&address) {
-                advice.first_count += 1;
-                advice.first.extend((advice.first.len() < NAMED_MAX).then_some(address));
+                warnings.first_count += 1;
+                warnings.first.extend((warnings.first.len() < NAMED_MAX).then_some(address));
             }
         }
-        Ok(advice)
+        Ok(warnings)
     }
 }

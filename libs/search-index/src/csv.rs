@@ -8,7 +8,7 @@ use tally_domain::UnixMillis;
 
 /// Number of requests read per chunk, and the size at which a chunk ends after the current request.
 const PAGE: u32 = 200;
-const PART_BYTES: usize = 256 * 1024;
+const CHUNK_BYTES: usize = 256 * 1024;
 
 const HEADINGS: [&str; 16] = [
     "Time (UTC)",
@@ -43,18 +43,18 @@ impl Index {
         after: &str,
         language: Language,
     ) -> Result<(String, String), ActivityError> {
-        let headings = || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.say(heading))).join(","));
+        let headings = || format!("\u{feff}{}\r\n", HEADINGS.map(|heading| cell(&language.translate(heading))).join(","));
         let (mut text, mut next) = (if after.is_empty() { headings() } else { String::new() }, String::new());
         for entry in self.search(scope, filter, after, PAGE, 0)? {
-            let story = self.story(&entry)?;
-            let mut persons: Vec<_> =
-                story.iter().filter(|step| step.kind == "request.approved").map(|step| step.who.as_str()).collect();
-            persons.sort_unstable();
-            persons.dedup();
+            let history = self.history(&entry)?;
+            let mut approvers: Vec<_> =
+                history.iter().filter(|event| event.kind == "request.approved").map(|event| event.who.as_str()).collect();
+            approvers.sort_unstable();
+            approvers.dedup();
             let head =
-                [&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &language.say(&entry.state)];
-            let head = format!("{},{}", moment(entry.time), head.map(|text| cell(text)).join(","));
-            let tail = [&entry.note, &entry.rule, &entry.reason, &persons.join(" "), &entry.transaction]
+                [&entry.tenant, &entry.id, &entry.client, &entry.action, &entry.key, &language.translate(&entry.state)];
+            let head = format!("{},{}", timestamp(entry.time), head.map(|text| cell(text)).join(","));
+            let tail = [&entry.note, &entry.rule, &entry.reason, &approvers.join(" "), &entry.transaction]
                 .map(|text| cell(text))
                 .join(",");
             let mut payments = self.payments(&entry, u32::MAX)?;
@@ -71,8 +71,8 @@ impl Index {
                     "\r\n",
                 ]);
             }
-            next = entry.token();
-            if text.len() >= PART_BYTES {
+            next = entry.page_token();
+            if text.len() >= CHUNK_BYTES {
                 break;
             }
         }
@@ -81,7 +81,7 @@ impl Index {
 }
 
 /// `2026-12-01 08:00:00`, which spreadsheets read as a time.
-pub(crate) fn moment(time: i64) -> String {
+pub(crate) fn timestamp(time: i64) -> String {
     UnixMillis(time.cast_unsigned()).to_string().replace('T', " ").chars().take("2026-12-01 08:00:00".len()).collect()
 }
 

@@ -20,12 +20,12 @@ pub enum ActivityError {
     )]
     InvalidAmount,
     /// A search field is invalid.
-    #[error("`{field}` must be {want}")]
+    #[error("`{field}` must be {expected}")]
     Filter {
         /// The field's name.
         field: &'static str,
         /// A description of the valid values.
-        want: &'static str,
+        expected: &'static str,
     },
 }
 

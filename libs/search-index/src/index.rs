@@ -1,7 +1,7 @@
 //! Opens the index file and keeps it up to date with the audit log.
 
 use crate::error::ActivityError;
-use crate::take::{Taken, take};
+use crate::take::{IndexEvent, apply};
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -58,7 +58,7 @@ impl Index {
     pub fn open(path: &Path) -> Result<Self, ActivityError> {
         match Self::connect(path) {
             Ok(Some(index)) => return Ok(index),
-            Err(error) if !error.is_damage() => return Err(error),
+            Err(error) if !error.is_corruption() => return Err(error),
             Ok(None) | Err(_) => Self::remove(path)?,
         }
         Self::connect(path)?.ok_or(rusqlite::Error::InvalidQuery.into())
@@ -69,9 +69,9 @@ impl Index {
     /// # Errors
     /// [`ActivityError::File`].
     pub fn remove(path: &Path) -> Result<(), ActivityError> {
-        for ending in ["-wal", "-shm", ""] {
+        for suffix in ["-wal", "-shm", ""] {
             let mut name = path.as_os_str().to_owned();
-            name.push(ending);
+            name.push(suffix);
             match std::fs::remove_file(name) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
                 _ => {}
@@ -101,62 +101,62 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn follow(&mut self, reader: &mut Reader<impl Log>, end: u64) -> Result<u64, ActivityError> {
-        let change = self.connection.transaction()?;
+    pub fn catch_up(&mut self, reader: &mut Reader<impl Log>, end: u64) -> Result<u64, ActivityError> {
+        let transaction = self.connection.transaction()?;
         let last =
-            change.query_one("SELECT leaf, hash FROM position", [], |row| Ok((row.get(0)?, Digest(row.get(1)?))));
-        let from = match last.optional()?.map(|(leaf, hash): (i64, _)| (leaf.cast_unsigned(), hash)) {
-            Some((leaf, hash)) if reader.leaf_hash(leaf)? == Some(hash) => leaf + 1,
+            transaction.query_one("SELECT leaf, hash FROM position", [], |row| Ok((row.get(0)?, Digest(row.get(1)?))));
+        let from = match last.optional()?.map(|(entry, hash): (i64, _)| (entry.cast_unsigned(), hash)) {
+            Some((entry, hash)) if reader.entry_hash(entry)? == Some(hash) => entry + 1,
             Some(_) => {
-                TABLES.iter().try_for_each(|table| change.execute_batch(&format!("DELETE FROM {table}"))).map(|()| 0)?
+                TABLES.iter().try_for_each(|table| transaction.execute_batch(&format!("DELETE FROM {table}"))).map(|()| 0)?
             }
             None => 0,
         };
         let page = reader.page(Position::at(from), end)?;
         for event in &page.events {
-            let (kind, leaf, time) = (event.kind, event.position.leaf, event.time);
+            let (kind, entry, time) = (event.kind, event.position.entry, event.time);
             let data = event.json().get_mut("data").map(serde_json::Value::take).unwrap_or_default();
             let reason = if kind == Kind::Rejected { reader.reason(event)? } else { String::new() };
-            let taken = Taken { kind, leaf, time, data, reason };
-            take(&change, &taken, || particulars(reader, &taken, event))?;
+            let indexed = IndexEvent { kind, entry, time, data, reason };
+            apply(&transaction, &indexed, || details(reader, &indexed, event))?;
         }
-        if let Some(last) = page.next.leaf.checked_sub(1).filter(|last| *last >= from)
-            && let Some(hash) = reader.leaf_hash(last)?
+        if let Some(last) = page.next.entry.checked_sub(1).filter(|last| *last >= from)
+            && let Some(hash) = reader.entry_hash(last)?
         {
-            change.execute("DELETE FROM position", [])?;
-            change.execute("INSERT INTO position VALUES (?1, ?2)", params![last.cast_signed(), hash.0])?;
+            transaction.execute("DELETE FROM position", [])?;
+            transaction.execute("INSERT INTO position VALUES (?1, ?2)", params![last.cast_signed(), hash.0])?;
         }
-        change.commit()?;
-        Ok(page.next.leaf)
+        transaction.commit()?;
+        Ok(page.next.entry)
     }
 
     /// Inserts synthetic events in one transaction, for tests and benchmarks.
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn fill(&mut self, all: impl Iterator<Item = (Taken, tally_events::Particulars)>) -> Result<(), ActivityError> {
-        let change = self.connection.transaction()?;
-        for (taken, particulars) in all {
-            take(&change, &taken, || Ok(particulars))?;
+    pub fn fill(&mut self, all: impl Iterator<Item = (IndexEvent, tally_events::RequestDetails)>) -> Result<(), ActivityError> {
+        let transaction = self.connection.transaction()?;
+        for (indexed, details) in all {
+            apply(&transaction, &indexed, || Ok(details))?;
         }
-        Ok(change.commit()?)
+        Ok(transaction.commit()?)
     }
 }
 
-fn particulars(
+fn details(
     reader: &mut Reader<impl Log>,
-    taken: &Taken,
+    indexed: &IndexEvent,
     event: &CloudEvent,
-) -> Result<tally_events::Particulars, ActivityError> {
-    let intent = hex::decode(taken.text("intent")).ok().and_then(|bytes| Digest::from_slice(&bytes));
-    let name = Tenant::parse(taken.text("tenant")).ok().zip(RequestId::from_hex(taken.text("request")));
-    let Some(((tenant, id), intent)) = name.zip(intent) else { return Ok(tally_events::Particulars::default()) };
-    Ok(reader.particulars(&tenant, id, intent, event)?.unwrap_or_default())
+) -> Result<tally_events::RequestDetails, ActivityError> {
+    let intent = hex::decode(indexed.text("intent")).ok().and_then(|bytes| Digest::from_slice(&bytes));
+    let name = Tenant::parse(indexed.text("tenant")).ok().zip(RequestId::from_hex(indexed.text("request")));
+    let Some(((tenant, id), intent)) = name.zip(intent) else { return Ok(tally_events::RequestDetails::default()) };
+    Ok(reader.details(&tenant, id, intent, event)?.unwrap_or_default())
 }
 
 impl ActivityError {
     /// Whether the file is corrupt and must be rebuilt.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         let Self::Database(error) = self else { return false };
         matches!(error.sqlite_error_code(), Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase))
     }

@@ -97,8 +97,8 @@ const CHINESE: &[(&str, &str)] = &[
 
 impl Language {
     /// Reads `en` or `zh`; empty is English.
-    pub fn parse(word: &str) -> Option<Self> {
-        match word {
+    pub fn parse(code: &str) -> Option<Self> {
+        match code {
             "" | "en" => Some(Self::English),
             "zh" => Some(Self::Chinese),
             _ => None,
@@ -113,7 +113,7 @@ impl Language {
     }
 
     /// Translates a built-in English label into this language.
-    pub(crate) fn say(self, english: &str) -> String {
+    pub(crate) fn translate(self, english: &str) -> String {
         let found = CHINESE.iter().find(|(word, _)| self == Self::Chinese && *word == english);
         found.map_or(english, |(_, chinese)| chinese).to_owned()
     }

@@ -14,10 +14,10 @@ mod report;
 mod search;
 mod take;
 
-pub use advice::Advice;
+pub use advice::PayeeWarnings;
 pub use error::ActivityError;
 pub use index::Index;
 pub use language::Language;
-pub use report::{Period, Report, Root, Table};
-pub use search::{Entry, Filter, Happening, Payment, STATES, Scope};
-pub use take::Taken;
+pub use report::{Period, Report, LogRoot, Table};
+pub use search::{Entry, Filter, HistoryEvent, Payment, STATES, Scope};
+pub use take::IndexEvent;

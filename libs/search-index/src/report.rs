@@ -3,7 +3,7 @@
 mod html;
 
 use crate::amount::Sum;
-use crate::csv::moment;
+use crate::csv::timestamp;
 use crate::error::ActivityError;
 use crate::index::Index;
 use crate::language::Language;
@@ -27,7 +27,7 @@ pub struct Period {
 
 /// The log that a report is made from.
 #[derive(Debug, Clone)]
-pub struct Root {
+pub struct LogRoot {
     /// The node that owns the log.
     pub node: NodeName,
     /// Number of log entries.
@@ -96,55 +96,55 @@ struct LimitUse {
 struct Changes {
     rows: VecDeque<Vec<String>>,
     /// Whether older rows were dropped.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 /// A row of the index's `event` table.
 struct Event {
     /// The position of the event's entry in the audit log.
-    leaf: i64,
+    entry: i64,
     time: i64,
     kind: String,
     key: Option<String>,
-    who: String,
+    actor: String,
     detail: String,
 }
 
 impl Event {
     fn read(row: &rusqlite::Row<'_>) -> rusqlite::Result<Self> {
-        let (leaf, time, kind, key, who, detail) = row.try_into()?;
-        Ok(Self { leaf, time, kind, key, who, detail })
+        let (entry, time, kind, key, actor, detail) = row.try_into()?;
+        Ok(Self { entry, time, kind, key, actor, detail })
     }
 }
 
 impl Counts {
-    fn add(&mut self, Event { leaf, time, kind, key, who, detail }: Event, language: Language) {
+    fn add(&mut self, Event { entry, time, kind, key, actor, detail }: Event, language: Language) {
         let list = match kind.split_once('.').unwrap_or_default() {
             ("bundle", _) => Some(&mut self.policy_changes),
             ("backup", _) => Some(&mut self.backups),
             ("request" | "limit", _) => None,
             _ => Some(&mut self.key_changes),
         };
-        if let Some(Changes { rows, is_cut }) = list {
-            let said = [detail.as_str(), who.as_str()].join(" ").trim().to_owned();
+        if let Some(Changes { rows, is_truncated }) = list {
+            let description = [detail.as_str(), actor.as_str()].join(" ").trim().to_owned();
             rows.push_back(vec![
-                moment(time),
-                language.say(&kind.replace('.', " ")),
+                timestamp(time),
+                language.translate(&kind.replace('.', " ")),
                 key.unwrap_or_default(),
-                said,
-                leaf.to_string(),
+                description,
+                entry.to_string(),
             ]);
-            *is_cut |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
+            *is_truncated |= rows.len() > LISTED_MAX && rows.pop_front().is_some();
         }
         match kind.as_str() {
             "request.signed" => {
-                *self.days.entry(moment(time).chars().take("2026-12-01".len()).collect()).or_default() += 1
+                *self.days.entry(timestamp(time).chars().take("2026-12-01".len()).collect()).or_default() += 1
             }
-            "request.refused" => *self.refusals.entry((detail, who)).or_default() += 1,
-            "request.approved" => self.approvers.entry(who).or_default().approvals += 1,
-            "request.rejected" => self.approvers.entry(who).or_default().rejections += 1,
+            "request.refused" => *self.refusals.entry((detail, actor)).or_default() += 1,
+            "request.approved" => self.approvers.entry(actor).or_default().approvals += 1,
+            "request.rejected" => self.approvers.entry(actor).or_default().rejections += 1,
             "limit.nearly_used" | "limit.reached" => {
-                let limit = self.limits.entry(who).or_default();
+                let limit = self.limits.entry(actor).or_default();
                 limit.highest_percent = detail.parse().unwrap_or(0).max(limit.highest_percent);
                 limit.times_reached += u64::from(kind == "limit.reached");
             }
@@ -163,13 +163,13 @@ impl Index {
         &self,
         scope: &Scope,
         period: Period,
-        root: &Root,
+        root: &LogRoot,
         language: Language,
     ) -> Result<Report, ActivityError> {
         let mut conditions = Conditions::default();
         let [since, until, size] =
             [period.since.0, period.until.0, root.size].map(|n| conditions.bind(i64::try_from(n).unwrap_or(i64::MAX)));
-        let (requests, others) = (conditions.shown(scope, "request"), conditions.shown(scope, "event"));
+        let (requests, others) = (conditions.visibility(scope, "request"), conditions.visibility(scope, "event"));
         let events = format!(
             "event LEFT JOIN request USING (seq) WHERE event.time >= {since} AND event.time < {until} AND leaf < {size}
              AND iif(seq IS NULL, {others} OR (event.key IS NULL AND event.tenant IS NULL), {requests})"
@@ -187,25 +187,25 @@ impl Index {
         ))?;
         for payment in query.query_map(params_from_iter(&conditions.values), |row| row.try_into())? {
             let (tenant, key, asset, state, amount): (_, _, _, String, String) = payment?;
-            let (count, sum) = sums.entry([tenant, key, asset, language.say(&state)]).or_default();
+            let (count, sum) = sums.entry([tenant, key, asset, language.translate(&state)]).or_default();
             *count += 1;
             sum.add(&amount)?;
         }
         let paid = sums
             .into_iter()
-            .map(|(what, (count, sum))| what.into_iter().chain([count.to_string(), sum.text()]).collect());
-        let [since, until] = [period.since, period.until].map(|time| moment(i64::try_from(time.0).unwrap_or(i64::MAX)));
-        let title = format!("{}: {since} – {until} UTC", language.say("Report"));
+            .map(|(label, (count, sum))| label.into_iter().chain([count.to_string(), sum.text()]).collect());
+        let [since, until] = [period.since, period.until].map(|time| timestamp(i64::try_from(time.0).unwrap_or(i64::MAX)));
+        let title = format!("{}: {since} – {until} UTC", language.translate("Report"));
         Ok(Report { title, tables: tables(counts, paid.collect(), root, language), language })
     }
 }
 
-fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Language) -> Vec<Table> {
+fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &LogRoot, language: Language) -> Vec<Table> {
     let table = |id, title, columns: &[&str], rows: Vec<Vec<String>>, bars| Table {
         id,
-        title: language.say(title),
-        columns: columns.iter().map(|column| language.say(column)).collect(),
-        remark: if rows.is_empty() { language.say("Nothing in this period.") } else { String::new() },
+        title: language.translate(title),
+        columns: columns.iter().map(|column| language.translate(column)).collect(),
+        remark: if rows.is_empty() { language.translate("Nothing in this period.") } else { String::new() },
         rows,
         bars,
     };
@@ -218,7 +218,7 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
         ("Rejections", "rejected"),
     ];
     let total =
-        |(what, kind)| vec![language.say(what), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()];
+        |(label, kind)| vec![language.translate(label), kinds.get(&format!("request.{kind}")).unwrap_or(&0).to_string()];
     let days = days.into_iter().map(|(day, count)| vec![day, count.to_string()]);
     let refusals = refusals.into_iter().map(|((reason, rule), count)| {
         let meaning = Reason::parse(&reason).map(Reason::sentence).unwrap_or_default().to_owned();
@@ -247,23 +247,23 @@ fn tables(counts: Counts, paid: Vec<Vec<String>>, root: &Root, language: Languag
         ("keys", "Keys and freezes", key_changes),
         ("backups", "Backups", backups),
     ];
-    for (id, title, Changes { rows, is_cut }) in lists {
+    for (id, title, Changes { rows, is_truncated }) in lists {
         let listed = table(id, title, &["Time (UTC)", "Item", "Key", "Detail", "Log entry"], rows.into(), None);
-        all.push(if is_cut { Table { remark: language.say("Only the newest are listed."), ..listed } } else { listed });
+        all.push(if is_truncated { Table { remark: language.translate("Only the newest are listed."), ..listed } } else { listed });
     }
-    let Root { node, size, root, checkpoint } = root;
+    let LogRoot { node, size, root, checkpoint } = root;
     let command = format!(
         "tally audit export --out logs && tally audit verify logs --bundle FIRST.bundle --root {node}:{size}:{root}"
     );
     let rows = [("Node", node.to_string()), ("Audit log entries", size.to_string()), ("Root", root.to_string())];
     let rows = rows.into_iter().chain([("Signed checkpoint", checkpoint.clone()), ("Command", command)]);
-    let first = language.say("The cluster's first policy bundle, whose digest the nodes have pinned.");
+    let first = language.translate("The cluster's first policy bundle, whose digest the nodes have pinned.");
     let rows = rows.chain([("FIRST.bundle", first)]);
     all.push(table(
         "roots",
         "How to check this report",
         &["Item", "Detail"],
-        rows.map(|(what, text)| vec![language.say(what), text]).collect(),
+        rows.map(|(label, text)| vec![language.translate(label), text]).collect(),
         None,
     ));
     all

@@ -7,7 +7,7 @@ use rusqlite::types::Value;
 use rusqlite::{Row, params, params_from_iter};
 use serde::{Deserialize, Serialize};
 use tally_domain::{RequestId, Tenant};
-use tally_policy::Sight;
+use tally_policy::UserAccess;
 
 /// The states of a request. A search for `signed` also matches the three states after it, which clients report.
 pub const STATES: [&str; 12] = [
@@ -29,7 +29,7 @@ pub const STATES: [&str; 12] = [
 const TEXT_MAX_BYTES: usize = 256;
 
 /// Maximum number of events in a request's history. Repeated denials could otherwise make it arbitrarily long.
-const STORY_MAX: u32 = 200;
+const HISTORY_MAX: u32 = 200;
 
 /// The requests that a caller may see.
 #[derive(Debug, Clone)]
@@ -39,7 +39,7 @@ pub enum Scope {
     /// A client sees the requests of its tenant.
     Tenant(Tenant),
     /// A console user sees the requests in their views and those that asked their groups for approval.
-    Person(Sight),
+    ConsoleUser(UserAccess),
 }
 
 /// Search criteria. Every field that is set must match. Texts match as case-insensitive substrings.
@@ -115,14 +115,14 @@ pub struct Entry {
 
 impl Entry {
     /// Returns the pagination cursor for a page that ends with this entry.
-    pub fn token(&self) -> String {
+    pub fn page_token(&self) -> String {
         format!("{}/{}", self.tenant, self.id)
     }
 }
 
 /// One event in a request's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Happening {
+pub struct HistoryEvent {
     /// Position of its audit log entry.
     pub leaf: i64,
     /// In Unix milliseconds.
@@ -163,33 +163,33 @@ impl Conditions {
 
     /// Returns the SQL condition that restricts a table with `tenant` and `key` columns to `scope`. On `request`, it
     /// also admits requests that asked one of the console user's groups for approval.
-    pub(crate) fn shown(&mut self, scope: &Scope, table: &str) -> String {
+    pub(crate) fn visibility(&mut self, scope: &Scope, table: &str) -> String {
         let [tenant, key] = ["tenant", "key"].map(|column| format!("{table}.{column}"));
-        let sight = match scope {
+        let access = match scope {
             Scope::All => return "1".into(),
             Scope::Tenant(own) => return self.one_of(&tenant, Some([own])),
-            Scope::Person(sight) => sight,
+            Scope::ConsoleUser(access) => access,
         };
-        let mut ways = vec!["0".to_owned()];
-        for view in &sight.views {
-            ways.push(format!(
+        let mut alternatives = vec!["0".to_owned()];
+        for view in &access.views {
+            alternatives.push(format!(
                 "{} AND {}",
                 self.one_of(&tenant, view.tenants.as_ref()),
                 self.one_of(&key, view.keys.as_ref())
             ));
         }
-        for group in sight.groups.iter().filter(|_| table == "request") {
-            ways.push(format!("instr(groups, {})", self.bind(format!(",{group},"))));
+        for group in access.groups.iter().filter(|_| table == "request") {
+            alternatives.push(format!("instr(groups, {})", self.bind(format!(",{group},"))));
         }
-        format!("({})", ways.join(" OR "))
+        format!("({})", alternatives.join(" OR "))
     }
 
     fn of(scope: &Scope, filter: &Filter) -> Result<Self, ActivityError> {
         let mut this = Self::default();
-        let shown = this.shown(scope, "request");
-        this.all.push(shown);
+        let visibility = this.visibility(scope, "request");
+        this.all.push(visibility);
         if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
-            return Err(ActivityError::Filter { field: "until", want: "later than `since`" });
+            return Err(ActivityError::Filter { field: "until", expected: "later than `since`" });
         }
         for (sql, time) in [("time >= $", filter.since), ("time < $", filter.until)] {
             time.into_iter().for_each(|time| this.add(sql, i64::try_from(time).unwrap_or(i64::MAX)));
@@ -199,8 +199,8 @@ impl Conditions {
             "signed" => this.all.push("state IN ('signed', 'sent', 'final', 'unpaid')".into()),
             state if STATES.contains(&state) => this.add("state = $", state.to_owned()),
             _ => {
-                let want = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, sent, final or unpaid";
-                return Err(ActivityError::Filter { field: "state", want });
+                let expected = "asked, permitted, waiting, refused, failed, rejected, cancelled, expired, signed, sent, final or unpaid";
+                return Err(ActivityError::Filter { field: "state", expected });
             }
         }
         if !filter.key.is_empty() {
@@ -215,25 +215,25 @@ impl Conditions {
         ];
         for (field, sql, text) in texts.into_iter().filter(|(.., text)| !text.trim().is_empty()) {
             if text.len() > TEXT_MAX_BYTES {
-                return Err(ActivityError::Filter { field, want: "at most 256 bytes" });
+                return Err(ActivityError::Filter { field, expected: "at most 256 bytes" });
             }
-            this.add(sql, folded(text));
+            this.add(sql, normalised(text));
         }
         this.amounts(filter).map(|()| this)
     }
 
     fn amounts(&mut self, filter: &Filter) -> Result<(), ActivityError> {
-        let want = "a number such as 2500 or 0.05, with a decimal point and no thousands separators";
+        let expected = "a number such as 2500 or 0.05, with a decimal point and no thousands separators";
         let read = |field, text: &str, none: &str| match text.trim() {
             "" => Ok(none.to_owned()),
-            text => sortable(text).ok_or(ActivityError::Filter { field, want }),
+            text => sortable(text).ok_or(ActivityError::Filter { field, expected }),
         };
         if filter.least.trim().is_empty() && filter.most.trim().is_empty() {
             return Ok(());
         }
         let (least, most) = (read("amount", &filter.least, "")?, read("amount", &filter.most, "a")?);
         if least > most {
-            return Err(ActivityError::Filter { field: "amount", want: "a range with the smaller number first" });
+            return Err(ActivityError::Filter { field: "amount", expected: "a range with the smaller number first" });
         }
         let (least, most) = (self.bind(least), self.bind(most));
         self.all.push(format!(
@@ -245,7 +245,7 @@ impl Conditions {
 }
 
 /// Normalises a search text to match the index: lower case, and without spaces if it is an IBAN.
-fn folded(text: &str) -> String {
+fn normalised(text: &str) -> String {
     let iban = tally_domain::Account::iban(&text.split_whitespace().collect::<String>().to_uppercase());
     iban.map_or_else(|| text.trim().to_lowercase(), |iban| iban.as_str().to_lowercase())
 }
@@ -293,7 +293,7 @@ fn entry(row: &Row<'_>) -> rusqlite::Result<Entry> {
 }
 
 impl Index {
-    /// Returns the newest matching requests, each with up to `payments` payments. `after` is the [`Entry::token`] of
+    /// Returns the newest matching requests, each with up to `payments` payments. `after` is the [`Entry::page_token`] of
     /// the last entry of the previous page, or empty.
     ///
     /// # Errors
@@ -311,8 +311,8 @@ impl Index {
             let name =
                 after.split_once('/').and_then(|(tenant, id)| Tenant::parse(tenant).ok().zip(RequestId::from_hex(id)));
             let last = name.map(|(tenant, id)| self.find(scope, &tenant, id, 0)).transpose()?.flatten();
-            let want = "from this node's previous response; start again from the first page";
-            conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", want })?.place);
+            let expected = "from this node's previous response; start again from the first page";
+            conditions.add("seq < $", last.ok_or(ActivityError::Filter { field: "page_token", expected })?.place);
         }
         let found =
             format!("SELECT seq FROM request WHERE {} ORDER BY seq DESC LIMIT {limit}", conditions.all.join(" AND "));
@@ -362,14 +362,14 @@ impl Index {
     ///
     /// # Errors
     /// [`ActivityError`].
-    pub fn story(&self, entry: &Entry) -> Result<Vec<Happening>, ActivityError> {
+    pub fn history(&self, entry: &Entry) -> Result<Vec<HistoryEvent>, ActivityError> {
         let sql = "SELECT leaf, time, kind, who, detail FROM event WHERE seq = ?1 ORDER BY rowid DESC LIMIT ?2";
-        let step = |row: &Row<'_>| {
-            row.try_into().map(|(leaf, time, kind, who, detail)| Happening { leaf, time, kind, who, detail })
+        let to_event = |row: &Row<'_>| {
+            row.try_into().map(|(leaf, time, kind, who, detail)| HistoryEvent { leaf, time, kind, who, detail })
         };
         let mut query = self.connection.prepare_cached(sql)?;
-        let mut story = query.query_map(params![entry.place, STORY_MAX], step)?.collect::<Result<Vec<_>, _>>()?;
-        story.reverse();
-        Ok(story)
+        let mut history = query.query_map(params![entry.place, HISTORY_MAX], to_event)?.collect::<Result<Vec<_>, _>>()?;
+        history.reverse();
+        Ok(history)
     }
 }

@@ -2,75 +2,75 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use serde_json::{Value, json};
-use tally_activity::{Filter, Index, Language, Period, Root, Scope, Taken};
+use tally_activity::{Filter, Index, Language, Period, LogRoot, Scope, IndexEvent};
 use tally_domain::{Digest, RequestId, UnixMillis};
-use tally_events::{Kind, Particulars};
-use tally_policy::{Payout, Sight, View};
+use tally_events::{Kind, RequestDetails};
+use tally_policy::{Payout, UserAccess, View};
 
 const DAY_MS: u64 = 86_400_000;
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
 const IBAN: &str = "DE89370400440532013000";
 const NOTE: &str = "=HYPERLINK(\"x\");@a, <b>Müller</b>";
 
-struct Made(tempfile::TempDir, Index);
+struct Fixture(tempfile::TempDir, Index);
 
-fn paid(amount: &str, to: &str, payee: &str) -> Payout {
+fn payout(amount: &str, to: &str, payee: &str) -> Payout {
     let (asset, payee) = (Some("USDC".into()), Some(payee.into()));
     Payout { asset, amount: Some(amount.into()), contract: None, item: None, units: 0.into(), to: to.into(), payee }
 }
 
 /// Builds the test index. Request n is submitted on day n.
-fn made() -> Made {
+fn fixture() -> Fixture {
     let needs = |group: &str| json!({ "needs": [[{ "rule": "large", "groups": { group: 1 } }]] });
     let reported =
         |progress, at| (Kind::Reported, json!({ "progress": progress, "at": at, "transaction_id": "0xAbC" }));
     let signed = || (Kind::Signed, Value::Null);
     let requests = [
-        ("acme", "hot", NOTE, vec![paid("0.1", VENDOR, "Paper")], vec![signed(), (Kind::Expired, Value::Null)]),
+        ("acme", "hot", NOTE, vec![payout("0.1", VENDOR, "Paper")], vec![signed(), (Kind::Expired, Value::Null)]),
         (
             "acme",
             "hot",
             "00123",
-            vec![paid("999.95", VENDOR, "Paper")],
+            vec![payout("999.95", VENDOR, "Paper")],
             vec![signed(), reported("final", "2"), reported("sent", "1")],
         ),
         (
             "acme",
             "bank",
             "June",
-            vec![paid("10", IBAN, "Ann"), paid("3000", "GB29NWBK60161331926819", "Ben")],
-            vec![(Kind::Waiting, needs("hr"))],
+            vec![payout("10", IBAN, "Ann"), payout("3000", "GB29NWBK60161331926819", "Ben")],
+            vec![(Kind::PendingApproval, needs("hr"))],
         ),
         (
             "other",
             "cold",
             "",
-            vec![paid("1000", VENDOR, "")],
-            vec![(Kind::Waiting, needs("hr-2")), (Kind::Approved, json!({ "person": "<i>" }))],
+            vec![payout("1000", VENDOR, "")],
+            vec![(Kind::PendingApproval, needs("hr-2")), (Kind::Approved, json!({ "person": "<i>" }))],
         ),
         ("acme", "hot", "", vec![], vec![(Kind::Refused, json!({ "reason": "POLICY_DENIED", "rule": "small" }))]),
-        ("acme", "hot", "", vec![paid("0.95", VENDOR, "Paper")], vec![signed()]),
+        ("acme", "hot", "", vec![payout("0.95", VENDOR, "Paper")], vec![signed()]),
     ];
     let mut all = Vec::new();
     for (n, (tenant, key, note, payouts, events)) in (1_u8..).zip(requests) {
-        for (kind, more) in [(Kind::Asked, Value::Null)].into_iter().chain(events) {
+        for (kind, more) in [(Kind::Submitted, Value::Null)].into_iter().chain(events) {
             let mut data =
                 json!({ "tenant": tenant, "key": key, "request": RequestId([n; 16]).to_string(), "action": "sign" });
             data.as_object_mut().unwrap().extend(more.as_object().cloned().unwrap_or_default());
-            let taken =
-                Taken { kind, leaf: n.into(), time: UnixMillis(u64::from(n) * DAY_MS), data, reason: String::new() };
-            all.push((taken, Particulars { note: note.into(), summary: String::new(), payouts: payouts.clone() }));
+            let event =
+                IndexEvent { kind, entry: n.into(), time: UnixMillis(u64::from(n) * DAY_MS), data, reason: String::new() };
+            all.push((event, RequestDetails { note: note.into(), summary: String::new(), payouts: payouts.clone() }));
         }
     }
     let data = json!({ "tenant": "other", "key": "cold" });
     all.push((
-        Taken { kind: Kind::KeyCreated, leaf: 7, time: UnixMillis(DAY_MS), data, reason: String::new() },
-        Particulars::default(),
+        IndexEvent { kind: Kind::KeyCreated, entry: 7, time: UnixMillis(DAY_MS), data, reason: String::new() },
+        RequestDetails::default(),
     ));
     let folder = tempfile::tempdir().unwrap();
     let mut index = Index::open(&folder.path().join("index")).unwrap();
     index.fill(all.into_iter()).unwrap();
-    Made(folder, index)
+    Fixture(folder, index)
 }
 
 fn found(index: &Index, scope: &Scope, filter: Value) -> Vec<u8> {
@@ -78,24 +78,24 @@ fn found(index: &Index, scope: &Scope, filter: Value) -> Vec<u8> {
     entries.iter().map(|entry| RequestId::from_hex(&entry.id).unwrap().0[0]).collect()
 }
 
-fn person(group: &str, key: Option<&str>) -> Scope {
+fn console_user(group: &str, key: Option<&str>) -> Scope {
     let view = |key: &str| View {
         group: group.into(),
         tenants: Some(["acme".parse().unwrap()].into()),
         keys: Some([key.parse().unwrap()].into()),
         screens: [].into(),
     };
-    Scope::Person(Sight {
+    Scope::ConsoleUser(UserAccess {
         groups: [group.into()].into(),
         views: key.map(view).into_iter().collect(),
-        ..Sight::default()
+        ..UserAccess::default()
     })
 }
 
 #[test]
 fn requests_are_found_by_amount_payee_note_date_and_state() {
-    let Made(_folder, index) = made();
-    for (filter, wanted) in [
+    let Fixture(_folder, index) = fixture();
+    for (filter, expected) in [
         (json!({}), &[6, 5, 4, 3, 2, 1][..]),
         (json!({ "least": "0999.950", "most": "999.95" }), &[2]),
         (json!({ "least": "1000" }), &[4, 3]),
@@ -112,7 +112,7 @@ fn requests_are_found_by_amount_payee_note_date_and_state() {
         (json!({ "state": "final" }), &[2]),
         (json!({ "state": "waiting", "key": "bank" }), &[3]),
     ] {
-        assert_eq!(found(&index, &Scope::All, filter.clone()), wanted, "{filter}");
+        assert_eq!(found(&index, &Scope::All, filter.clone()), expected, "{filter}");
     }
     for wrong in
         [Filter { least: "1,000".into(), ..Filter::default() }, Filter { state: "paid".into(), ..Filter::default() }]
@@ -120,26 +120,26 @@ fn requests_are_found_by_amount_payee_note_date_and_state() {
         assert!(index.search(&Scope::All, &wrong, "", 1, 0).unwrap_err().to_string().contains("must be"));
     }
     let page = |after: &str| index.search(&Scope::All, &Filter::default(), after, 4, 0).unwrap();
-    assert_eq!(page(&page("")[3].token()).len(), 2);
+    assert_eq!(page(&page("")[3].page_token()).len(), 2);
 }
 
 #[test]
 fn console_user_sees_requests_sent_to_their_groups_or_covered_by_a_view() {
-    let Made(_folder, index) = made();
+    let Fixture(_folder, index) = fixture();
     let sees = |scope| found(&index, &scope, json!({}));
-    assert_eq!(sees(person("hr", None)), [3]);
-    assert_eq!(sees(person("hr-2", Some("hot"))), [6, 5, 4, 2, 1]);
-    assert_eq!(sees(person("h", Some("cold"))), [0; 0]);
+    assert_eq!(sees(console_user("hr", None)), [3]);
+    assert_eq!(sees(console_user("hr-2", Some("hot"))), [6, 5, 4, 2, 1]);
+    assert_eq!(sees(console_user("h", Some("cold"))), [0; 0]);
     assert_eq!(sees(Scope::Tenant("other".parse().unwrap())), [4]);
     assert_eq!(
-        index.find(&person("treasury", Some("hot")), &"acme".parse().unwrap(), RequestId([3; 16]), 1).unwrap(),
+        index.find(&console_user("treasury", Some("hot")), &"acme".parse().unwrap(), RequestId([3; 16]), 1).unwrap(),
         None
     );
 }
 
 #[test]
 fn csv_has_a_row_for_each_payment_and_text_stays_text() {
-    let Made(_folder, index) = made();
+    let Fixture(_folder, index) = fixture();
     let (csv, next) = index.csv(&Scope::All, &Filter::default(), "", Language::English).unwrap();
     assert!(csv.starts_with("\u{feff}\"Time (UTC)\",") && csv.split_terminator("\r\n").count() == 1 + 7, "{csv}");
     for part in [
@@ -155,8 +155,8 @@ fn csv_has_a_row_for_each_payment_and_text_stays_text() {
 
 #[test]
 fn a_report_adds_exactly_and_shows_only_its_scope() {
-    let Made(_folder, index) = made();
-    let root = Root { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
+    let Fixture(_folder, index) = fixture();
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
     let report = |scope, days, language| {
         index
             .report(&scope, Period { since: UnixMillis(0), until: UnixMillis(days * DAY_MS) }, &root, language)
@@ -179,7 +179,7 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
     assert!(rows(&all, "refusals")[0].starts_with("POLICY_DENIED small") && rows(&all, "keys").len() == 1);
     assert!(all.html().contains("&lt;i&gt;") && !all.html().contains("<i>") && all.html().contains("<svg"));
     assert_eq!(rows(&report(Scope::All, 2, Language::English), "signatures"), ["1970-01-02 1"]);
-    let own = report(person("hr", None), 9, Language::Chinese);
+    let own = report(console_user("hr", None), 9, Language::Chinese);
     assert_eq!(
         (rows(&own, "summary")[0].as_str(), rows(&own, "payments").len(), rows(&own, "keys").len()),
         ("请求 1", 0, 0)
@@ -188,7 +188,7 @@ fn a_report_adds_exactly_and_shows_only_its_scope() {
 
 #[test]
 fn damaged_index_file_is_recreated() {
-    let Made(folder, index) = made();
+    let Fixture(folder, index) = fixture();
     drop(index);
     assert_eq!(found(&Index::open(&folder.path().join("index")).unwrap(), &Scope::All, json!({})).len(), 6);
     std::fs::write(folder.path().join("index"), [7; 8192]).unwrap();
@@ -197,10 +197,10 @@ fn damaged_index_file_is_recreated() {
 
 #[test]
 fn a_report_fails_instead_of_leaving_an_invalid_amount_out_of_a_total() {
-    let Made(folder, index) = made();
+    let Fixture(folder, index) = fixture();
     let file = rusqlite::Connection::open(folder.path().join("index")).unwrap();
     assert_eq!(file.execute("UPDATE payment SET amount = '0,95' WHERE amount = '0.95'", []).unwrap(), 1);
-    let root = Root { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
+    let root = LogRoot { node: "node-1".parse().unwrap(), size: 8, root: Digest([1; 32]), checkpoint: String::new() };
     let period = Period { since: UnixMillis(0), until: UnixMillis(9 * DAY_MS) };
     let report = index.report(&Scope::All, period, &root, Language::English);
     assert!(matches!(report, Err(tally_activity::ActivityError::InvalidAmount)));

@@ -23,7 +23,7 @@ impl JournalKey {
     ///
     /// # Errors
     /// When there is no randomness.
-    pub fn draw() -> Result<SecretBytes, ReplicaError> {
+    pub fn generate() -> Result<SecretBytes, ReplicaError> {
         let mut bytes = vec![0; KEY_BYTES];
         fill(&mut bytes).map(|()| SecretBytes::new(bytes))
     }

@@ -4,7 +4,7 @@
 //! success for a transaction that has failed (rust-postgres issue 1334).
 
 use crate::ReplicaError;
-use crate::durability::{self, Durability, Server};
+use crate::durability::{self, Durability, ServerSettings};
 use futures_util::future::poll_fn;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -21,17 +21,17 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// The timeout for a connection or a small statement. Both fit within a lease, so one hung server does not cost the
 /// lease.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Longest wait for one of several hosts to accept.
-const ACCEPT_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A large statement's timeout grows by one second for each this many bytes.
-const SLOWEST_BYTES_A_SECOND: usize = 1 << 20;
+const BYTES_PER_SECOND_MIN: usize = 1 << 20;
 
-/// `lock_timeout` is below [`ANSWER_MAX`]: behind a commit that waits for a standby, each try would otherwise leave a
+/// `lock_timeout` is below [`RESPONSE_TIMEOUT`]: behind a commit that waits for a standby, each try would otherwise leave a
 /// connection that waits too. The keepalives end the session of a machine that is gone.
-const SESSION: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
+const SESSION_SETUP: &str = "SET lock_timeout = '2s'; SET default_transaction_isolation = 'read committed';
     SET client_min_messages = warning; SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 1; SET tcp_keepalives_count = 3";
 
 /// The parameters of a statement.
@@ -65,7 +65,7 @@ impl Database {
             .target_session_attrs(TargetSessionAttrs::ReadWrite)
             // With a fixed order, a first host that accepts and then hangs would use up the timeout of every attempt.
             .load_balance_hosts(LoadBalanceHosts::Random)
-            .connect_timeout(ACCEPT_MAX);
+            .connect_timeout(CONNECT_TIMEOUT);
         Ok(Self { config, tls: tls.map(MakeRustlsConnect::new), durability })
     }
 
@@ -112,14 +112,14 @@ struct Driver(Option<Runtime>);
 impl Driver {
     fn wait<T>(
         &self,
-        most: Duration,
-        answer: impl Future<Output = Result<T, tokio_postgres::Error>>,
-    ) -> Result<T, Fault> {
-        let runtime = self.0.as_ref().ok_or(Fault::Late)?;
+        timeout: Duration,
+        response: impl Future<Output = Result<T, tokio_postgres::Error>>,
+    ) -> Result<T, QueryError> {
+        let runtime = self.0.as_ref().ok_or(QueryError::Timeout)?;
         runtime
-            .block_on(async { tokio::time::timeout(most, answer).await })
-            .map_err(|_| Fault::Late)?
-            .map_err(Fault::Said)
+            .block_on(async { tokio::time::timeout(timeout, response).await })
+            .map_err(|_| QueryError::Timeout)?
+            .map_err(QueryError::Postgres)
     }
 }
 
@@ -130,36 +130,36 @@ impl Drop for Driver {
     }
 }
 
-enum Fault {
-    Late,
-    Said(tokio_postgres::Error),
+enum QueryError {
+    Timeout,
+    Postgres(tokio_postgres::Error),
 }
 
-impl From<Fault> for ReplicaError {
-    fn from(fault: Fault) -> Self {
+impl From<QueryError> for ReplicaError {
+    fn from(fault: QueryError) -> Self {
         match fault {
-            Fault::Late => Self::Unreachable { cause: "it hangs, or waits for a synchronous standby".into() },
-            Fault::Said(error) => error.into(),
+            QueryError::Timeout => Self::Unreachable { cause: "it hangs, or waits for a synchronous standby".into() },
+            QueryError::Postgres(error) => error.into(),
         }
     }
 }
 
 impl From<tokio_postgres::Error> for ReplicaError {
     fn from(error: tokio_postgres::Error) -> Self {
-        let Some(said) = error.as_db_error() else {
+        let Some(db_error) = error.as_db_error() else {
             let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| cause.source());
             let cause = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
             // The client crate distinguishes these errors only by their message.
-            let lasts = ["error performing TLS handshake", "invalid configuration", "authentication error"];
-            return if lasts.iter().any(|kind| cause.starts_with(kind)) {
+            let permanent = ["error performing TLS handshake", "invalid configuration", "authentication error"];
+            return if permanent.iter().any(|kind| cause.starts_with(kind)) {
                 Self::Refused { cause }
             } else {
                 Self::Unreachable { cause }
             };
         };
-        let cause = said.message().to_owned();
+        let cause = db_error.message().to_owned();
         // Classes of "PostgreSQL Error Codes": connection, resources, a lock, a shutdown or start.
-        match said.code() {
+        match db_error.code() {
             &SqlState::UNDEFINED_TABLE => Self::NoJournal,
             code if ["08", "53", "55", "57"].iter().any(|class| code.code().starts_with(class)) => {
                 Self::Unreachable { cause }
@@ -178,19 +178,19 @@ impl Session {
 
     /// Runs a statement, and returns its rows once it is committed.
     pub fn rows(&mut self, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
-        self.carry(0, sql, values)
+        self.rows_sized(0, sql, values)
     }
 
     /// Whether a statement that ends with `RETURNING` has changed a row.
-    pub fn changes(&mut self, sql: &'static str, values: Values<'_>) -> Result<bool, ReplicaError> {
+    pub fn changes_rows(&mut self, sql: &'static str, values: Values<'_>) -> Result<bool, ReplicaError> {
         self.rows(sql, values).map(|rows| !rows.is_empty())
     }
 
     /// Like [`Self::rows`], for a statement that sends or fetches about `bytes` bytes.
-    pub fn carry(&mut self, bytes: usize, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
-        let most = ANSWER_MAX + Duration::from_secs((bytes / SLOWEST_BYTES_A_SECOND) as u64);
+    pub fn rows_sized(&mut self, bytes: usize, sql: &'static str, values: Values<'_>) -> Result<Vec<Row>, ReplicaError> {
+        let timeout = RESPONSE_TIMEOUT + Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64);
         self.with_link(|Link { client, prepared, runtime, .. }| {
-            runtime.wait(most, async {
+            runtime.wait(timeout, async {
                 let statement = match prepared.get(sql) {
                     Some(statement) => statement.clone(),
                     None => client.prepare(sql).await?,
@@ -203,15 +203,15 @@ impl Session {
 
     /// Runs statements without parameters, as one transaction.
     pub fn script(&mut self, sql: &str) -> Result<(), ReplicaError> {
-        self.with_link(|link| link.runtime.wait(ANSWER_MAX, link.client.batch_execute(sql)))
+        self.with_link(|link| link.runtime.wait(RESPONSE_TIMEOUT, link.client.batch_execute(sql)))
     }
 
     /// The server's settings.
-    pub fn server(&mut self) -> Result<Server, ReplicaError> {
-        self.with_link(|link| link.server())
+    pub fn server_settings(&mut self) -> Result<ServerSettings, ReplicaError> {
+        self.with_link(|link| link.server_settings())
     }
 
-    fn with_link<T>(&mut self, work: impl FnOnce(&mut Link) -> Result<T, Fault>) -> Result<T, ReplicaError> {
+    fn with_link<T>(&mut self, work: impl FnOnce(&mut Link) -> Result<T, QueryError>) -> Result<T, ReplicaError> {
         let mut link = match self.link.take() {
             Some(link) => link,
             None => self.connect()?,
@@ -220,13 +220,13 @@ impl Session {
         // When a wait for the standby is cancelled, the statement succeeds with a warning, and its commit may be on the
         // primary alone (`SyncRepWaitForLSN` in PostgreSQL's syncrep.c).
         let warned = link.warned.swap(false, Ordering::Relaxed);
-        let waited = |fault: &Fault| matches!(fault, Fault::Said(e) if e.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
-        if outcome.as_ref().err().is_none_or(waited) {
+        let is_lock_timeout = |fault: &QueryError| matches!(fault, QueryError::Postgres(e) if e.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
+        if outcome.as_ref().err().is_none_or(is_lock_timeout) {
             self.link = Some(link);
         }
         match outcome? {
             _ if warned => Err(ReplicaError::Unreachable { cause: "a commit may not have reached the standby".into() }),
-            done => Ok(done),
+            value => Ok(value),
         }
     }
 
@@ -236,17 +236,17 @@ impl Session {
         let runtime = Driver(Some(runtime.map_err(|_| ReplicaError::System { what: "descriptors" })?));
         let warned = Arc::new(AtomicBool::new(false));
         let client = match tls {
-            Some(tls) => runtime.wait(ANSWER_MAX, connect(config, tls.clone(), warned.clone()))?,
-            None => runtime.wait(ANSWER_MAX, connect(config, NoTls, warned.clone()))?,
+            Some(tls) => runtime.wait(RESPONSE_TIMEOUT, connect(config, tls.clone(), warned.clone()))?,
+            None => runtime.wait(RESPONSE_TIMEOUT, connect(config, NoTls, warned.clone()))?,
         };
         let link = Link { client, prepared: HashMap::new(), warned, runtime };
-        let server = link.server()?;
-        if let Some(weakness) = server.weakness(*durability) {
-            return Err(ReplicaError::Weak(weakness));
+        let server_settings = link.server_settings()?;
+        if let Some(weakness) = server_settings.durability_risk(*durability) {
+            return Err(ReplicaError::NotDurable(weakness));
         }
-        let pinned = self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server.commit.as_str()));
+        let pinned = self.pins_commit.then(|| format!("; SET synchronous_commit = '{}'", server_settings.commit.as_str()));
         link.runtime
-            .wait(ANSWER_MAX, link.client.batch_execute(&(SESSION.to_owned() + &pinned.unwrap_or_default())))?;
+            .wait(RESPONSE_TIMEOUT, link.client.batch_execute(&(SESSION_SETUP.to_owned() + &pinned.unwrap_or_default())))?;
         // Ignore warnings from the login, such as one about a collation's version.
         link.warned.store(false, Ordering::Relaxed);
         Ok(link)
@@ -254,8 +254,8 @@ impl Session {
 }
 
 impl Link {
-    fn server(&self) -> Result<Server, Fault> {
-        self.runtime.wait(ANSWER_MAX, async { Server::of(&self.client.query_typed_one(durability::ASK, &[]).await?) })
+    fn server_settings(&self) -> Result<ServerSettings, QueryError> {
+        self.runtime.wait(RESPONSE_TIMEOUT, async { ServerSettings::of(&self.client.query_typed_one(durability::SETTINGS_QUERY, &[]).await?) })
     }
 }
 
@@ -268,7 +268,7 @@ where
     // This runs on the caller's thread and in message order, so a warning is recorded before its statement completes.
     tokio::spawn(async move {
         while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
-            if matches!(message, AsyncMessage::Notice(said) if said.parsed_severity() == Some(Severity::Warning)) {
+            if matches!(message, AsyncMessage::Notice(db_error) if db_error.parsed_severity() == Some(Severity::Warning)) {
                 warned.store(true, Ordering::Relaxed);
             }
         }

@@ -33,8 +33,8 @@ impl SynchronousCommit {
     }
 
     /// Parses PostgreSQL's spelling of the value.
-    pub fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|value| value.as_str() == word)
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|value| value.as_str() == text)
     }
 }
 
@@ -49,26 +49,26 @@ pub struct Durability {
 
 /// A setting by which the server may lose a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Weakness {
+pub enum DurabilityRisk {
     /// `fsync` or `full_page_writes` is off.
     Off(&'static str),
     /// `synchronous_commit` is weaker than configured.
     Commit {
         /// The server's value.
-        is: SynchronousCommit,
+        actual: SynchronousCommit,
         /// The required value.
-        wanted: SynchronousCommit,
+        required: SynchronousCommit,
     },
     /// No standby is synchronous.
     NoStandby,
 }
 
-impl fmt::Display for Weakness {
+impl fmt::Display for DurabilityRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Off(setting) => write!(f, "`{setting}` is off; set it to on"),
-            Self::Commit { is, wanted } => {
-                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] requires", is.as_str(), wanted.as_str())
+            Self::Commit { actual, required } => {
+                write!(f, "`synchronous_commit` is {}; set it to {}, as [store] requires", actual.as_str(), required.as_str())
             }
             Self::NoStandby => f.write_str(
                 "`synchronous_standby_names` is empty; name a standby there. If the database has none that could take over, \
@@ -78,12 +78,12 @@ impl fmt::Display for Weakness {
     }
 }
 
-/// Queries the fields of [`Server`].
-pub(crate) const ASK: &str = "SELECT current_setting('fsync') = 'on', current_setting('full_page_writes') = 'on',
+/// Queries the fields of [`ServerSettings`].
+pub(crate) const SETTINGS_QUERY: &str = "SELECT current_setting('fsync') = 'on', current_setting('full_page_writes') = 'on',
     current_setting('synchronous_commit'), current_setting('synchronous_standby_names'), current_setting('server_version')";
 
 /// A server's settings.
-pub(crate) struct Server {
+pub(crate) struct ServerSettings {
     pub fsync: bool,
     pub full_page_writes: bool,
     pub commit: SynchronousCommit,
@@ -91,7 +91,7 @@ pub(crate) struct Server {
     pub version: String,
 }
 
-impl Server {
+impl ServerSettings {
     pub fn of(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
             fsync: row.try_get(0)?,
@@ -102,15 +102,15 @@ impl Server {
         })
     }
 
-    pub fn weakness(&self, wanted: Durability) -> Option<Weakness> {
+    pub fn durability_risk(&self, required: Durability) -> Option<DurabilityRisk> {
         if !self.fsync {
-            Some(Weakness::Off("fsync"))
+            Some(DurabilityRisk::Off("fsync"))
         } else if !self.full_page_writes {
-            Some(Weakness::Off("full_page_writes"))
-        } else if self.commit < wanted.commit.max(SynchronousCommit::Local) {
-            Some(Weakness::Commit { is: self.commit, wanted: wanted.commit })
+            Some(DurabilityRisk::Off("full_page_writes"))
+        } else if self.commit < required.commit.max(SynchronousCommit::Local) {
+            Some(DurabilityRisk::Commit { actual: self.commit, required: required.commit })
         } else {
-            (wanted.standby && self.standbys.trim().is_empty()).then_some(Weakness::NoStandby)
+            (required.standby && self.standbys.trim().is_empty()).then_some(DurabilityRisk::NoStandby)
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Errors that stop a replica, with messages for its operator.
 
-use crate::{Loss, Weakness};
+use crate::{LeaseLoss, DurabilityRisk};
 use std::path::PathBuf;
 use tally_domain::ports::store::StoreError;
 
@@ -24,7 +24,7 @@ pub enum ReplicaError {
     #[error("PostgreSQL cannot be used: {cause}; check the database, and `url_file` and `ca` under [store]")]
     Refused { cause: String },
     #[error("PostgreSQL could lose data that this node has signed: {0}")]
-    Weak(Weakness),
+    NotDurable(DurabilityRisk),
     #[error("the database has no store; at one replica run: tallyd --config node.toml --store-to postgres")]
     NoJournal,
     #[error("the move of the store to this database was interrupted; run `tallyd --store-to postgres` again on {by}")]
@@ -53,24 +53,24 @@ pub enum ReplicaError {
         "`data_dir` contains a standalone store. Move it with `tallyd --store-to postgres`; if the node's store is \
          already in the database, give this replica an empty `data_dir`"
     )]
-    OwnStore,
+    StandaloneStore,
     #[error("`data_dir` contains a standalone store that is not in PostgreSQL; remove [store] from the configuration")]
     NotMoved,
     #[error(
         "this replica and the database have diverged: the replica has journal entry {seq}, but the database has \
          gone ahead without it. Keep this data directory, and read \"Two histories\" in docs/operate/replicas.md"
     )]
-    TwoHistories { seq: u64 },
+    Diverged { seq: u64 },
     #[error("replica {holder} is currently the node's owner; stop all replicas first")]
-    Held { holder: String },
+    LeaseHeld { holder: String },
     #[error("the database has lost journal entries that {replica} still has; start that replica to restore them")]
-    Longer { replica: String },
+    ReplicaAhead { replica: String },
     #[error("the database is damaged: {what} is missing or was modified")]
     Damaged { what: String },
     #[error("table {table} is not the same after the move; the store stays where it was")]
-    Differs { table: String },
+    TableMismatch { table: String },
     #[error("this replica is no longer the owner: {0}")]
-    Lost(Loss),
+    LeaseLost(LeaseLoss),
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     #[error("a system resource is unavailable: {what}")]
@@ -81,10 +81,10 @@ pub enum ReplicaError {
 
 impl ReplicaError {
     /// Whether the cause is in the database, where it may be fixed while this replica waits.
-    pub fn is_of_database(&self) -> bool {
+    pub fn is_database_error(&self) -> bool {
         matches!(
             self,
-            Self::Unreachable { .. } | Self::Refused { .. } | Self::Weak(_) | Self::NoJournal | Self::Moving { .. }
+            Self::Unreachable { .. } | Self::Refused { .. } | Self::NotDurable(_) | Self::NoJournal | Self::Moving { .. }
         )
     }
 }

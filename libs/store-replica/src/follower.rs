@@ -3,68 +3,68 @@
 use crate::cipher::fresh_id;
 use crate::database::Session;
 use crate::lease::{self, LEASE, Lease};
-use crate::snapshot::{self, Scratch};
-use crate::status::{self, REPORT_EVERY};
+use crate::snapshot::{self, ScratchDir};
+use crate::status::{self, REPORT_INTERVAL};
 use crate::{Ownership, Replica, ReplicaError, journal, owner};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::ports::store::tokens::Vault as _;
 use tally_store::SqliteStore;
-use tally_store::replica::{Position, SCHEMA, Standing, Term};
+use tally_store::replica::{Position, SCHEMA, ReplicationStatus, Term};
 
 /// The polling interval of a command that waits for the lease.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a card that was shredded may stay in the write-ahead log of a follower's file.
-const EMPTY_LOG_EVERY: Duration = Duration::from_secs(10);
+const WAL_TRUNCATE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A follower replica.
 pub struct Follower {
     replica: Arc<Replica>,
     session: Session,
     listeners: Vec<u8>,
-    reported: Option<Instant>,
-    emptied: Instant,
+    reported_at: Option<Instant>,
+    truncated_at: Instant,
 }
 
 /// The outcome of one round.
-pub enum Turn {
+pub enum PollOutcome {
     /// Another replica is the owner, or none is.
-    Follows(Following),
+    Follows(FollowerState),
     /// This replica is the owner, and its store accepts write batches.
     Owns(Ownership),
 }
 
 /// A follower's state after a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Following {
+pub enum FollowerState {
     /// Its copy lacks entries, so the next round should start immediately.
-    Behind(Option<Holder>),
+    Behind(Option<LeaseHolder>),
     /// Its copy has all that was written before this round.
-    Level(Holder),
+    CaughtUp(LeaseHolder),
     /// Nobody is the owner just now.
     Vacant,
     /// There is no owner, and this replica must not take over. The named replica has entries that the database has
     /// lost.
-    Shorter(String),
+    OtherReplicaAhead(String),
     /// Nobody is the owner, and this program is older than the store's schema.
     TooOld,
 }
 
-impl Following {
+impl FollowerState {
     /// The owner, if there is one.
-    pub fn holder(&self) -> Option<&Holder> {
+    pub fn holder(&self) -> Option<&LeaseHolder> {
         match self {
             Self::Behind(holder) => holder.as_ref(),
-            Self::Level(holder) => Some(holder),
-            Self::Vacant | Self::Shorter(_) | Self::TooOld => None,
+            Self::CaughtUp(holder) => Some(holder),
+            Self::Vacant | Self::OtherReplicaAhead(_) | Self::TooOld => None,
         }
     }
 }
 
 /// The replica that holds the lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holder {
+pub struct LeaseHolder {
     /// Its term.
     pub term: Term,
     /// Its address, as the database says.
@@ -80,8 +80,8 @@ impl Follower {
             session: replica.settings.database.session(),
             replica,
             listeners,
-            reported: None,
-            emptied: Instant::now(),
+            reported_at: None,
+            truncated_at: Instant::now(),
         }
     }
 
@@ -89,80 +89,80 @@ impl Follower {
     ///
     /// # Errors
     /// [`ReplicaError`]; after one [of the database](ReplicaError::is_of_database) the next round may succeed.
-    pub fn round(&mut self) -> Result<Turn, ReplicaError> {
+    pub fn poll(&mut self) -> Result<PollOutcome, ReplicaError> {
         let (session, replica) = (&mut self.session, &*self.replica);
         let lease = lease::read(session)?;
         lease.check(replica)?;
-        let is_level = catch_up(session, replica, &replica.store, lease.head)?;
+        let is_caught_up = catch_up(session, replica, &replica.store, lease.head)?;
         let own = snapshot::position(&replica.store)?;
-        if lease.is_new_server || lease.is_over || self.reported.is_none_or(|at| at.elapsed() >= REPORT_EVERY) {
+        if lease.is_new_server || lease.is_expired || self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             status::report(session, replica, own)?;
-            self.reported = Some(Instant::now());
+            self.reported_at = Some(Instant::now());
         }
-        if self.emptied.elapsed() >= EMPTY_LOG_EVERY {
+        if self.truncated_at.elapsed() >= WAL_TRUNCATE_INTERVAL {
             // The error can be ignored. A blocking reader will be gone next time, and a failing disk will fail the next
             // round.
-            let _in_use = replica.store.forget();
-            self.emptied = Instant::now();
+            let _in_use = replica.store.purge_wal();
+            self.truncated_at = Instant::now();
         }
         if lease.is_new_server {
-            lease::note_server(session)?;
+            lease::record_server(session)?;
         }
-        Ok(Turn::Follows(match holder(replica, &lease) {
-            holder if !is_level => Following::Behind(holder),
-            Some(holder) => Following::Level(holder),
-            None if !lease.is_over || lease.is_new_server => Following::Vacant,
-            None if replica.store.schema()? > SCHEMA => Following::TooOld,
-            None => return self.take(lease.head, own),
+        Ok(PollOutcome::Follows(match holder(replica, &lease) {
+            holder if !is_caught_up => FollowerState::Behind(holder),
+            Some(holder) => FollowerState::CaughtUp(holder),
+            None if !lease.is_expired || lease.is_new_server => FollowerState::Vacant,
+            None if replica.store.schema()? > SCHEMA => FollowerState::TooOld,
+            None => return self.take_lease(lease.head, own),
         }))
     }
 
-    fn take(&mut self, head: Position, own: Position) -> Result<Turn, ReplicaError> {
+    fn take_lease(&mut self, head: Position, own: Position) -> Result<PollOutcome, ReplicaError> {
         let (session, replica, term) = (&mut self.session, &self.replica, Term(fresh_id()?));
-        let (listeners, asked) =
+        let (listeners, sent_at) =
             (replica.key.seal(&lease::listeners_context(term), self.listeners.clone())?, owner::now());
         if !lease::take(session, (term, &replica.settings.address, &listeners), head, own)? {
-            return Ok(Turn::Follows(status::longer(session, own)?.map_or(Following::Vacant, Following::Shorter)));
+            return Ok(PollOutcome::Follows(status::replica_ahead(session, own)?.map_or(FollowerState::Vacant, FollowerState::OtherReplicaAhead)));
         }
-        let ownership = Ownership::begin(replica.clone(), term, asked)?;
+        let ownership = Ownership::begin(replica.clone(), term, sent_at)?;
         if own != head {
             tracing::error!(
                 from = head.seq + 1,
                 to = own.seq,
                 "the database has lost entries; this replica is restoring them"
             );
-            snapshot::make(session, replica, term, &|| ownership.check())?;
+            snapshot::create(session, replica, term, &|| ownership.check())?;
         }
-        replica.store.own(term, ownership.journal())?;
-        Ok(Turn::Owns(ownership))
+        replica.store.become_owner(term, ownership.journal())?;
+        Ok(PollOutcome::Owns(ownership))
     }
 
     /// Becomes the owner for a command, while no replica is running. Waits for a dead owner's lease to expire.
     ///
     /// # Errors
-    /// [`ReplicaError::Held`] while a replica is the owner; as [`Self::round`].
+    /// [`ReplicaError::LeaseHeld`] while a replica is the owner; as [`Self::poll`].
     pub fn take_over(mut self) -> Result<Ownership, ReplicaError> {
-        let mut until = Instant::now() + LEASE + REPORT_EVERY;
+        let mut until = Instant::now() + LEASE + REPORT_INTERVAL;
         loop {
-            match self.round()? {
-                Turn::Owns(ownership) => return Ok(ownership),
-                Turn::Follows(Following::Behind(None)) => until = Instant::now() + LEASE + REPORT_EVERY,
-                Turn::Follows(Following::Shorter(replica)) => return Err(ReplicaError::Longer { replica }),
-                Turn::Follows(Following::TooOld) => return Err(ReplicaError::TooOld),
-                Turn::Follows(following) if Instant::now() > until => {
-                    let holder = following.holder().map_or("another replica", |holder| &holder.address);
-                    return Err(ReplicaError::Held { holder: holder.into() });
+            match self.poll()? {
+                PollOutcome::Owns(ownership) => return Ok(ownership),
+                PollOutcome::Follows(FollowerState::Behind(None)) => until = Instant::now() + LEASE + REPORT_INTERVAL,
+                PollOutcome::Follows(FollowerState::OtherReplicaAhead(replica)) => return Err(ReplicaError::ReplicaAhead { replica }),
+                PollOutcome::Follows(FollowerState::TooOld) => return Err(ReplicaError::TooOld),
+                PollOutcome::Follows(state) if Instant::now() > until => {
+                    let holder = state.holder().map_or("another replica", |holder| &holder.address);
+                    return Err(ReplicaError::LeaseHeld { holder: holder.into() });
                 }
-                Turn::Follows(_) => std::thread::sleep(ASK_EVERY),
+                PollOutcome::Follows(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
 }
 
-fn holder(replica: &Replica, lease: &Lease) -> Option<Holder> {
-    let term = lease.term.filter(|_| !lease.is_over)?;
+fn holder(replica: &Replica, lease: &Lease) -> Option<LeaseHolder> {
+    let term = lease.term.filter(|_| !lease.is_expired)?;
     let listeners = replica.key.open(&lease::listeners_context(term), lease.listeners.clone())?;
-    Some(Holder { term, address: lease.holder.clone(), listeners })
+    Some(LeaseHolder { term, address: lease.holder.clone(), listeners })
 }
 
 /// Advances `store` towards `head`. Returns whether it has reached or passed it.
@@ -172,40 +172,40 @@ pub fn catch_up(
     store: &SqliteStore,
     head: Position,
 ) -> Result<bool, ReplicaError> {
-    let own = match store.standing()? {
-        Standing::Alone => return Err(ReplicaError::OwnStore),
-        Standing::Empty => return take_snapshot(session, replica, store, None).map(|()| false),
-        Standing::Replica(_) if store.has(head)? => return Ok(true),
-        Standing::Replica(own) if own.seq >= head.seq => return Err(ReplicaError::TwoHistories { seq: own.seq }),
-        Standing::Replica(own) => own,
+    let own = match store.replication_status()? {
+        ReplicationStatus::Standalone => return Err(ReplicaError::StandaloneStore),
+        ReplicationStatus::Empty => return restore_snapshot(session, replica, store, None).map(|()| false),
+        ReplicationStatus::Replica(_) if store.has_reached(head)? => return Ok(true),
+        ReplicationStatus::Replica(own) if own.seq >= head.seq => return Err(ReplicaError::Diverged { seq: own.seq }),
+        ReplicationStatus::Replica(own) => own,
     };
     let entries = journal::read(session, &replica.key, own.seq, head.seq)?;
     match entries.first() {
-        None => take_snapshot(session, replica, store, Some(own))?,
-        Some(next) if next.after != own => return Err(ReplicaError::TwoHistories { seq: own.seq }),
-        Some(_) => store.follow(&entries)?,
+        None => restore_snapshot(session, replica, store, Some(own))?,
+        Some(next) if next.after != own => return Err(ReplicaError::Diverged { seq: own.seq }),
+        Some(_) => store.apply_entries(&entries)?,
     }
-    Ok(store.has(head)?)
+    Ok(store.has_reached(head)?)
 }
 
 /// Replaces a copy at position `own` with the newest snapshot, provided that the snapshot contains everything in the
 /// copy.
-fn take_snapshot(
+fn restore_snapshot(
     session: &mut Session,
     replica: &Replica,
     store: &SqliteStore,
     own: Option<Position>,
 ) -> Result<(), ReplicaError> {
     let newest = snapshot::newest(session)?.filter(|newest| own.is_none_or(|own| newest.seq > own.seq));
-    let lacks = || own.map_or_else(|| "its snapshot".into(), |own| format!("entry {}", own.seq + 1));
-    let newest = newest.ok_or_else(|| ReplicaError::Damaged { what: lacks() })?;
+    let missing = || own.map_or_else(|| "its snapshot".into(), |own| format!("entry {}", own.seq + 1));
+    let newest = newest.ok_or_else(|| ReplicaError::Damaged { what: missing() })?;
     tracing::info!(entry = newest.seq, "fetching a snapshot of the store");
-    let scratch = Scratch::new(replica, "snapshot-in")?;
+    let scratch = ScratchDir::new(replica, "snapshot-in")?;
     snapshot::fetch(session, replica, &newest, &scratch)?;
     if let Some(own) = own
-        && !scratch.open()?.has(own)?
+        && !scratch.open()?.has_reached(own)?
     {
-        return Err(ReplicaError::TwoHistories { seq: own.seq });
+        return Err(ReplicaError::Diverged { seq: own.seq });
     }
-    Ok(store.take_copy(&scratch.file())?)
+    Ok(store.restore_copy(&scratch.file())?)
 }

@@ -33,7 +33,7 @@ pub fn append(session: &mut Session, at: Position, sealed: &[u8]) -> Result<bool
         " WHERE term = $1 AND head = $2::bigint - 1 RETURNING head)
          INSERT INTO tally_journal (seq, term, sealed) SELECT head, $1, $3 FROM owner RETURNING seq"
     );
-    let added = session.carry(sealed.len(), sql, &[&&at.term.0[..], &at.seq.cast_signed(), &sealed])?;
+    let added = session.rows_sized(sealed.len(), sql, &[&&at.term.0[..], &at.seq.cast_signed(), &sealed])?;
     Ok(!added.is_empty())
 }
 
@@ -44,7 +44,7 @@ pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> R
                    FROM tally_journal WHERE seq > $1 AND seq <= $2
                ) AS entries WHERE before < $3 ORDER BY seq";
     let last = head.min(after + READ_ENTRIES_MAX).cast_signed();
-    let rows = session.carry(2 * READ_BYTES_MAX, sql, &[&after.cast_signed(), &last, &(READ_BYTES_MAX as i64)])?;
+    let rows = session.rows_sized(2 * READ_BYTES_MAX, sql, &[&after.cast_signed(), &last, &(READ_BYTES_MAX as i64)])?;
     let mut entries = Vec::with_capacity(rows.len());
     for (before, row) in (after..).zip(rows) {
         let at = Position { seq: lease::number(&row, 0)?, term: lease::term(row.try_get(1)?)? };
@@ -67,5 +67,5 @@ pub fn read(session: &mut Session, key: &JournalKey, after: u64, head: u64) -> R
 pub fn delete(session: &mut Session, term: Term, last: u64) -> Result<bool, ReplicaError> {
     let sql = "DELETE FROM tally_journal WHERE seq <= least($2, (SELECT min(seq) FROM tally_journal) + $3)
                AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING seq";
-    session.changes(sql, &[&&term.0[..], &last.cast_signed(), &DELETE_ENTRIES_MAX])
+    session.changes_rows(sql, &[&&term.0[..], &last.cast_signed(), &DELETE_ENTRIES_MAX])
 }

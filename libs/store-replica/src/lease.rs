@@ -3,7 +3,7 @@
 use crate::database::Session;
 use crate::{Replica, ReplicaError};
 use std::time::Duration;
-use tally_store::replica::{Position, Standing, Term};
+use tally_store::replica::{Position, ReplicationStatus, Term};
 use tokio_postgres::Row;
 
 /// How long the lease lasts after the owner's last write. Including node startup, a takeover fits within 15 s.
@@ -47,8 +47,8 @@ pub struct Lease {
     pub term: Option<Term>,
     pub holder: String,
     pub listeners: Vec<u8>,
-    pub is_over: bool,
-    /// The server has changed or restarted since [`note_server`].
+    pub is_expired: bool,
+    /// The server has changed or restarted since [`record_server`].
     pub is_new_server: bool,
     pub head: Position,
 }
@@ -63,7 +63,7 @@ impl Lease {
         self.check_node(&replica.settings.node)?;
         match self.state {
             State::Moving => Err(ReplicaError::Moving { by: self.holder.clone() }),
-            State::Moved if self.holder == replica.settings.address || replica.store.standing()? == Standing::Alone => {
+            State::Moved if self.holder == replica.settings.address || replica.store.replication_status()? == ReplicationStatus::Standalone => {
                 Err(ReplicaError::MovedHere)
             }
             State::Moved => Err(ReplicaError::MovedOut { to: self.holder.clone() }),
@@ -95,7 +95,7 @@ pub fn read(session: &mut Session) -> Result<Lease, ReplicaError> {
         term: row.try_get::<_, Option<&[u8]>>(4)?.map(term).transpose()?,
         holder: row.try_get(5)?,
         listeners: row.try_get(6)?,
-        is_over: row.try_get(7)?,
+        is_expired: row.try_get(7)?,
         is_new_server: row.try_get(8)?,
         head: Position { seq: number(&row, 9)?, term: term(row.try_get(10)?)? },
     })
@@ -112,7 +112,7 @@ pub fn number(row: &Row, at: usize) -> Result<u64, ReplicaError> {
 
 /// Records a new server instance, which may have lost commits. Blocks takeover for one lease period, so that every live
 /// replica can report the position of its copy.
-pub fn note_server(session: &mut Session) -> Result<(), ReplicaError> {
+pub fn record_server(session: &mut Session) -> Result<(), ReplicaError> {
     let sql = concat!(
         "UPDATE tally_owner SET server = ",
         server!(),
@@ -139,7 +139,7 @@ pub fn take(
         " AND head = $4 AND head_term = $5 AND NOT EXISTS (SELECT FROM tally_replica WHERE seq > $6) RETURNING one"
     );
     let (head_seq, own) = (head.seq.cast_signed(), own.seq.cast_signed());
-    session.changes(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &own])
+    session.changes_rows(sql, &[&&term.0[..], &holder, &listeners, &head_seq, &&head.term.0[..], &own])
 }
 
 /// Renews the lease. If `head` is given, the journal must end there. A commit is confirmed only after all earlier ones,
@@ -150,7 +150,7 @@ pub fn renew(session: &mut Session, term: Term, head: Option<u64>) -> Result<boo
         lease_end!(),
         " WHERE term = $1 AND head = coalesce($2, head) RETURNING one"
     );
-    session.changes(sql, &[&&term.0[..], &head.map(u64::cast_signed)])
+    session.changes_rows(sql, &[&&term.0[..], &head.map(u64::cast_signed)])
 }
 
 /// Releases the lease, so that another replica can take over immediately.

@@ -24,12 +24,12 @@ pub mod testing;
 
 pub use cipher::JournalKey;
 pub use database::Database;
-pub use durability::{Durability, SynchronousCommit, Weakness};
+pub use durability::{Durability, SynchronousCommit, DurabilityRisk};
 pub use error::ReplicaError;
-pub use follower::{Follower, Following, Holder, Turn};
+pub use follower::{Follower, FollowerState, LeaseHolder, PollOutcome};
 pub use lease::LEASE;
-pub use moving::{Proof, check_move_in, move_in, move_out};
-pub use owner::{Loss, Ownership};
+pub use moving::{MoveProof, check_move_in, move_in, move_out};
+pub use owner::{LeaseLoss, Ownership};
 pub use snapshot::SNAPSHOT_AFTER_BYTES;
 pub use status::{ReplicaStatus, Status};
 

@@ -5,14 +5,14 @@ use crate::cipher::fresh_id;
 use crate::database::Session;
 use crate::follower::catch_up;
 use crate::lease::{self, LAYOUT, State, server};
-use crate::snapshot::{self, Scratch};
+use crate::snapshot::{self, ScratchDir};
 use crate::{Follower, Replica, ReplicaError, Settings};
 use std::sync::Arc;
 use tally_store::SqliteStore;
-use tally_store::replica::{Position, Standing, TableDigest, Term};
+use tally_store::replica::{Position, ReplicationStatus, TableDigest, Term};
 
 /// Evidence that the replica's file and the database hold the same data.
-pub struct Proof<T> {
+pub struct MoveProof<T> {
     /// Rows and digest of each table.
     pub tables: Vec<TableDigest>,
     /// The result of the caller's check on the copy rebuilt from the database.
@@ -39,27 +39,27 @@ pub fn check_move_in(settings: &Settings) -> Result<(), ReplicaError> {
 /// `check` receives the store as rebuilt from the database.
 ///
 /// # Errors
-/// As [`check_move_in`]; [`ReplicaError::Differs`]; those of `check`.
+/// As [`check_move_in`]; [`ReplicaError::TableMismatch`]; those of `check`.
 pub fn move_in<T, E: From<ReplicaError>>(
     replica: &Replica,
     check: impl FnOnce(&SqliteStore) -> Result<T, E>,
-) -> Result<Proof<T>, E> {
+) -> Result<MoveProof<T>, E> {
     let Replica { settings, store, .. } = replica;
     check_move_in(settings)?;
     check_not_outdated(replica)?;
     let (mut session, term) = (settings.database.session(), Term(fresh_id()?));
     session.script(include_str!("tables.sql"))?;
-    let was_alone = !matches!(store.standing().map_err(ReplicaError::from)?, Standing::Replica(_));
+    let was_standalone = !matches!(store.replication_status().map_err(ReplicaError::from)?, ReplicationStatus::Replica(_));
     // Do this first, so that the file can never run standalone while a replica may start from the database.
-    let head = store.join(term).map_err(ReplicaError::from)?;
+    let head = store.start_journal(term).map_err(ReplicaError::from)?;
     let proof =
-        upload(&mut session, replica, head).map_err(E::from).and_then(|()| prove(&mut session, replica, head, check));
-    if proof.is_err() && was_alone {
-        store.leave().map_err(ReplicaError::from)?;
+        upload(&mut session, replica, head).map_err(E::from).and_then(|()| verify_rebuilt(&mut session, replica, head, check));
+    if proof.is_err() && was_standalone {
+        store.make_standalone().map_err(ReplicaError::from)?;
     }
     let proof = proof?;
     let sql = "UPDATE tally_owner SET state = 'ready', term = NULL WHERE term = $1 RETURNING one";
-    match session.changes(sql, &[&&term.0[..]])? {
+    match session.changes_rows(sql, &[&&term.0[..]])? {
         true => Ok(proof),
         false => Err(ReplicaError::MovedIn.into()),
     }
@@ -72,10 +72,10 @@ fn check_not_outdated(replica: &Replica) -> Result<(), ReplicaError> {
         Err(ReplicaError::NoJournal) => return Ok(()),
         lease => lease?,
     };
-    match replica.store.standing()? {
-        Standing::Alone => Ok(()),
+    match replica.store.replication_status()? {
+        ReplicationStatus::Standalone => Ok(()),
         // An interrupted move into the database.
-        Standing::Replica(own) if own.seq > lease.head.seq => Ok(()),
+        ReplicationStatus::Replica(own) if own.seq > lease.head.seq => Ok(()),
         _ if lease.state == State::Moved && lease.holder != replica.settings.address => {
             Err(ReplicaError::MovedOut { to: lease.holder })
         }
@@ -95,14 +95,14 @@ fn upload(session: &mut Session, replica: &Replica, head: Position) -> Result<()
          ), replicas AS (DELETE FROM tally_replica WHERE EXISTS (SELECT FROM owner)) SELECT one FROM owner"
     );
     let (Settings { node, address, .. }, term) = (&replica.settings, &head.term.0[..]);
-    if !session.changes(sql, &[&LAYOUT, node, &replica.key.sealed, &term, address, &head.seq.cast_signed()])? {
+    if !session.changes_rows(sql, &[&LAYOUT, node, &replica.key.sealed, &term, address, &head.seq.cast_signed()])? {
         return Err(ReplicaError::MovedIn);
     }
-    session.script(EMPTY)?;
-    snapshot::make(session, replica, head.term, &|| Ok(()))
+    session.script(TRUNCATE_ALL)?;
+    snapshot::create(session, replica, head.term, &|| Ok(()))
 }
 
-const EMPTY: &str = "TRUNCATE tally_journal, tally_snapshot, tally_piece";
+const TRUNCATE_ALL: &str = "TRUNCATE tally_journal, tally_snapshot, tally_piece";
 
 /// Brings the replica's file up to date, makes it a standalone store, and empties the database. No other replica can
 /// start from the database afterwards. `check` receives the store as rebuilt from the database.
@@ -110,55 +110,55 @@ const EMPTY: &str = "TRUNCATE tally_journal, tally_snapshot, tally_piece";
 /// Returns no proof if it only completes an interrupted move. With `dry_run`, it returns the proof and moves nothing.
 ///
 /// # Errors
-/// As [`Follower::take_over`]; [`ReplicaError::Differs`]; those of `check`.
+/// As [`Follower::take_over`]; [`ReplicaError::TableMismatch`]; those of `check`.
 pub fn move_out<T, E: From<ReplicaError>>(
     replica: &Arc<Replica>,
     dry_run: bool,
     check: impl FnOnce(&SqliteStore) -> Result<T, E>,
-) -> Result<Option<Proof<T>>, E> {
+) -> Result<Option<MoveProof<T>>, E> {
     let mut session = replica.settings.database.session();
-    let (lease, standing) = (lease::read(&mut session)?, replica.store.standing().map_err(ReplicaError::from)?);
-    if standing == Standing::Alone {
+    let (lease, status) = (lease::read(&mut session)?, replica.store.replication_status().map_err(ReplicaError::from)?);
+    if status == ReplicationStatus::Standalone {
         return Err(ReplicaError::NotMoved.into());
     }
-    let is_cut_off = lease.state != State::Ready
+    let was_interrupted = lease.state != State::Ready
         && lease.holder == replica.settings.address
-        && standing == Standing::Replica(lease.head);
+        && status == ReplicationStatus::Replica(lease.head);
     let mut proof = None;
-    if !is_cut_off {
+    if !was_interrupted {
         let ownership = Follower::new(replica.clone(), Vec::new()).take_over()?;
-        proof = Some(prove(&mut session, replica, snapshot::position(&replica.store)?, check)?);
+        proof = Some(verify_rebuilt(&mut session, replica, snapshot::position(&replica.store)?, check)?);
         let sql = "UPDATE tally_owner SET state = 'moved' WHERE term = $1 RETURNING one";
-        if !dry_run && !session.changes(sql, &[&&ownership.term().0[..]])? {
-            return Err(ReplicaError::Lost(crate::Loss::Replaced).into());
+        if !dry_run && !session.changes_rows(sql, &[&&ownership.term().0[..]])? {
+            return Err(ReplicaError::LeaseLost(crate::LeaseLoss::Replaced).into());
         }
     }
     if !dry_run {
-        replica.store.leave().map_err(ReplicaError::from)?;
+        replica.store.make_standalone().map_err(ReplicaError::from)?;
         // Do this last. Until the file is a standalone store on disk, the database is the durable copy.
-        session.script(EMPTY)?;
+        session.script(TRUNCATE_ALL)?;
     }
     Ok(proof)
 }
 
 /// Builds the store anew from the database, as a replica with an empty disk would, and compares.
-fn prove<T, E: From<ReplicaError>>(
+fn verify_rebuilt<T, E: From<ReplicaError>>(
     session: &mut Session,
     replica: &Replica,
     head: Position,
     check: impl FnOnce(&SqliteStore) -> Result<T, E>,
-) -> Result<Proof<T>, E> {
-    let scratch = Scratch::new(replica, "proof")?;
+) -> Result<MoveProof<T>, E> {
+    let scratch = ScratchDir::new(replica, "proof")?;
     let rebuilt = scratch.open()?;
     while !catch_up(session, replica, &rebuilt, head)? {}
     let tables = same_tables(&replica.store, &rebuilt)?;
-    Ok(Proof { tables, checked: check(&rebuilt)? })
+    Ok(MoveProof { tables, checked: check(&rebuilt)? })
 }
 
 fn same_tables(one: &SqliteStore, other: &SqliteStore) -> Result<Vec<TableDigest>, ReplicaError> {
     let (one, other) = (one.table_digests()?, other.table_digests()?);
     match one.iter().chain(&other).find(|table| !one.contains(table) || !other.contains(table)) {
-        Some(differs) => Err(ReplicaError::Differs { table: differs.table.clone() }),
+        Some(differs) => Err(ReplicaError::TableMismatch { table: differs.table.clone() }),
         None => Ok(one),
     }
 }

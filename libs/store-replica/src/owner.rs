@@ -2,7 +2,7 @@
 
 use crate::database::Session;
 use crate::lease::{self, LEASE};
-use crate::status::{self, REPORT_EVERY};
+use crate::status::{self, REPORT_INTERVAL};
 use crate::{JournalKey, Replica, ReplicaError, Status, journal, snapshot};
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,14 +16,14 @@ use tally_store::replica::{Entry, Journal, Position, Term};
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An append that takes longer is logged, because the disk is slow or the standby is unreachable.
-const SLOW: Duration = Duration::from_secs(1);
+const SLOW_APPEND: Duration = Duration::from_secs(1);
 
 /// Pause after a snapshot that has failed: each try copies the whole store.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(60);
 
 /// Why a replica is no longer the owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Loss {
+pub enum LeaseLoss {
     /// Another replica holds the lease.
     #[error("another replica has taken over")]
     Replaced,
@@ -45,11 +45,11 @@ pub(crate) fn now() -> u64 {
 }
 
 /// The state shared by the writer, the keeper thread and the node.
-struct Held {
+struct LeaseState {
     term: Term,
     /// When the last statement that renewed the lease was sent.
     renewed: AtomicU64,
-    lost: OnceLock<Loss>,
+    lost: OnceLock<LeaseLoss>,
     /// True during startup, while the keeper thread renews the lease. Afterwards only write batches renew it, so that a
     /// hung node loses it.
     starting: AtomicBool,
@@ -57,43 +57,43 @@ struct Held {
     status: Mutex<Status>,
 }
 
-impl Held {
+impl LeaseState {
     fn check(&self) -> Result<(), ReplicaError> {
         if u128::from(now().saturating_sub(self.renewed.load(Ordering::Relaxed))) >= LEASE.as_millis() {
-            self.lose(Loss::Expired);
+            self.lose(LeaseLoss::Expired);
         }
-        self.lost.get().map_or(Ok(()), |loss| Err(ReplicaError::Lost(*loss)))
+        self.lost.get().map_or(Ok(()), |loss| Err(ReplicaError::LeaseLost(*loss)))
     }
 
-    fn lose(&self, loss: Loss) -> ReplicaError {
-        ReplicaError::Lost(*self.lost.get_or_init(|| loss))
+    fn lose(&self, loss: LeaseLoss) -> ReplicaError {
+        ReplicaError::LeaseLost(*self.lost.get_or_init(|| loss))
     }
 }
 
 /// The lease, while this replica holds it. Dropping it stops the store's writes and lets another replica take over
 /// immediately.
 pub struct Ownership {
-    held: Arc<Held>,
+    state: Arc<LeaseState>,
     replica: Arc<Replica>,
     keeper: Option<JoinHandle<()>>,
 }
 
 impl Ownership {
-    pub(crate) fn begin(replica: Arc<Replica>, term: Term, asked: u64) -> Result<Self, ReplicaError> {
+    pub(crate) fn begin(replica: Arc<Replica>, term: Term, sent_at: u64) -> Result<Self, ReplicaError> {
         let (lost, appends, status) = Default::default();
-        let held = Arc::new(Held { term, renewed: asked.into(), lost, starting: true.into(), appends, status });
-        let (shared, kept) = (held.clone(), replica.clone());
-        let keeper = std::thread::Builder::new().name("tally-lease".into()).spawn(move || keep(&shared, &kept));
-        Ok(Self { held, replica, keeper: Some(keeper.map_err(|_| ReplicaError::System { what: "thread" })?) })
+        let state = Arc::new(LeaseState { term, renewed: sent_at.into(), lost, starting: true.into(), appends, status });
+        let (shared, thread_replica) = (state.clone(), replica.clone());
+        let keeper = std::thread::Builder::new().name("tally-lease".into()).spawn(move || run_keeper(&shared, &thread_replica));
+        Ok(Self { state, replica, keeper: Some(keeper.map_err(|_| ReplicaError::System { what: "thread" })?) })
     }
 
     pub(crate) fn term(&self) -> Term {
-        self.held.term
+        self.state.term
     }
 
     pub(crate) fn journal(&self) -> Box<dyn Journal> {
         let session = self.replica.settings.database.session();
-        Box::new(Appender { held: self.held.clone(), key: self.replica.key.clone(), session })
+        Box::new(Appender { state: self.state.clone(), key: self.replica.key.clone(), session })
     }
 
     /// The replica.
@@ -103,34 +103,34 @@ impl Ownership {
 
     /// Ends startup. From now on only write batches renew the lease, so the node commits one, even if empty, several
     /// times per [`LEASE`].
-    pub fn serves(&self) {
-        self.held.starting.store(false, Ordering::Relaxed);
+    pub fn end_startup(&self) {
+        self.state.starting.store(false, Ordering::Relaxed);
     }
 
     /// Checks that this replica is still the owner, as far as it knows. Safety does not rest on this, but on the term in
     /// each append.
     ///
     /// # Errors
-    /// [`ReplicaError::Lost`], from then on.
+    /// [`ReplicaError::LeaseLost`], from then on.
     pub fn check(&self) -> Result<(), ReplicaError> {
-        self.held.check()
+        self.state.check()
     }
 
     /// Entries that this replica has appended in this term.
     pub fn appends(&self) -> u64 {
-        self.held.appends.load(Ordering::Relaxed)
+        self.state.appends.load(Ordering::Relaxed)
     }
 
     /// The status of the replicas and the database, refreshed every second.
     pub fn status(&self) -> Status {
-        self.held.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Ends the ownership for everything that shares it. Blocks until the database confirms or times out.
     pub fn release(&self) {
-        if self.held.lost.set(Loss::Released).is_ok() {
+        if self.state.lost.set(LeaseLoss::Released).is_ok() {
             // Use a separate thread, because the caller's may belong to an asynchronous runtime.
-            let release = || lease::release(&mut self.replica.settings.database.session(), self.held.term);
+            let release = || lease::release(&mut self.replica.settings.database.session(), self.state.term);
             if let Ok(Err(error)) = std::thread::scope(|scope| scope.spawn(release).join()) {
                 tracing::warn!(%error, "cannot release the lease; another replica takes over when it expires");
             }
@@ -151,48 +151,48 @@ impl Drop for Ownership {
 }
 
 /// Reports, reads the status, and starts snapshots, until the ownership ends.
-fn keep(held: &Held, replica: &Replica) {
+fn run_keeper(state: &LeaseState, replica: &Replica) {
     let (mut session, mut failing) = (replica.settings.database.session().observing(), false);
     std::thread::scope(|scope| {
         let mut snapshots = None;
-        while held.check().is_ok() {
-            let outcome = look_after(&mut session, held, replica);
-            if let (Err(error), false, None) = (&outcome, failing, held.lost.get()) {
+        while state.check().is_ok() {
+            let outcome = renew_and_report(&mut session, state, replica);
+            if let (Err(error), false, None) = (&outcome, failing, state.lost.get()) {
                 tracing::warn!(%error, "cannot read the status of the replicas");
             }
             failing = outcome.is_err();
-            if !held.starting.load(Ordering::Relaxed) {
-                snapshots.get_or_insert_with(|| scope.spawn(|| make_snapshots(held, replica)));
+            if !state.starting.load(Ordering::Relaxed) {
+                snapshots.get_or_insert_with(|| scope.spawn(|| make_snapshots(state, replica)));
             }
-            std::thread::park_timeout(REPORT_EVERY);
+            std::thread::park_timeout(REPORT_INTERVAL);
         }
         snapshots.iter().for_each(|thread| thread.thread().unpark());
     });
 }
 
-fn look_after(session: &mut Session, held: &Held, replica: &Replica) -> Result<(), ReplicaError> {
-    if held.starting.load(Ordering::Relaxed) {
-        let asked = now();
-        if !lease::renew(session, held.term, None)? {
-            return Err(held.lose(Loss::Replaced));
+fn renew_and_report(session: &mut Session, state: &LeaseState, replica: &Replica) -> Result<(), ReplicaError> {
+    if state.starting.load(Ordering::Relaxed) {
+        let sent_at = now();
+        if !lease::renew(session, state.term, None)? {
+            return Err(state.lose(LeaseLoss::Replaced));
         }
-        held.renewed.fetch_max(asked, Ordering::Relaxed);
+        state.renewed.fetch_max(sent_at, Ordering::Relaxed);
     }
     status::report(session, replica, snapshot::position(&replica.store)?)?;
-    lease::note_server(session)?;
+    lease::record_server(session)?;
     let status = status::read(session, replica)?;
-    *held.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+    *state.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     Ok(())
 }
 
-fn make_snapshots(held: &Held, replica: &Replica) {
+fn make_snapshots(state: &LeaseState, replica: &Replica) {
     let mut session = replica.settings.database.session();
-    while held.check().is_ok() {
-        let mut pause = REPORT_EVERY;
+    while state.check().is_ok() {
+        let mut pause = REPORT_INTERVAL;
         // The keeper thread reports an unreachable database, so that error is ignored here.
         if snapshot::is_due(&mut session, replica).unwrap_or(false)
-            && let Err(error) = snapshot::make(&mut session, replica, held.term, &|| held.check())
-            && held.check().is_ok()
+            && let Err(error) = snapshot::create(&mut session, replica, state.term, &|| state.check())
+            && state.check().is_ok()
         {
             tracing::warn!(%error, "cannot create a snapshot; the journal grows until a snapshot succeeds");
             pause = SNAPSHOT_RETRY;
@@ -203,7 +203,7 @@ fn make_snapshots(held: &Held, replica: &Replica) {
 
 /// The journal handle of the store's writer thread.
 struct Appender {
-    held: Arc<Held>,
+    state: Arc<LeaseState>,
     key: Arc<JournalKey>,
     session: Session,
 }
@@ -212,18 +212,18 @@ impl Appender {
     /// Retries until the journal is known to end at `head`, or the ownership is lost. The caller's deadline is ignored,
     /// because giving up would leave it unknown whether the entry was written. `sealed` is the encrypted entry, if it
     /// is new.
-    fn settle(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<(), ReplicaError> {
+    fn append_with_retry(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<(), ReplicaError> {
         let (began, mut tries) = (Instant::now(), 0_u32);
         loop {
-            self.held.check()?;
-            let asked = now();
+            self.state.check()?;
+            let sent_at = now();
             match self.try_once(head, sealed) {
                 Ok(true) => {
-                    self.held.renewed.fetch_max(asked, Ordering::Relaxed);
+                    self.state.renewed.fetch_max(sent_at, Ordering::Relaxed);
                     break;
                 }
                 Ok(false) => {}
-                Err(error @ ReplicaError::Lost(_)) => return Err(error),
+                Err(error @ ReplicaError::LeaseLost(_)) => return Err(error),
                 Err(error) if tries == 1 => tracing::warn!(%error, "retrying a journal append"),
                 Err(_) => {}
             }
@@ -232,14 +232,14 @@ impl Appender {
                 std::thread::sleep(RETRY_PAUSE);
             }
         }
-        if began.elapsed() > SLOW {
+        if began.elapsed() > SLOW_APPEND {
             tracing::warn!(ms = began.elapsed().as_millis(), "a journal append was slow");
         }
         Ok(())
     }
 
     fn try_once(&mut self, head: Position, sealed: Option<&[u8]>) -> Result<bool, ReplicaError> {
-        let (session, term) = (&mut self.session, self.held.term);
+        let (session, term) = (&mut self.session, self.state.term);
         // If the append adds nothing, an earlier try may have.
         if sealed.map_or(Ok(false), |sealed| journal::append(session, head, sealed))?
             || lease::renew(session, term, Some(head.seq))?
@@ -248,28 +248,28 @@ impl Appender {
         }
         let lease = lease::read(session)?;
         if lease.head.seq + u64::from(sealed.is_some()) < head.seq {
-            return Err(self.held.lose(Loss::CommitsLost));
+            return Err(self.state.lose(LeaseLoss::CommitsLost));
         }
         if lease.term != Some(term) {
-            return Err(self.held.lose(Loss::Replaced));
+            return Err(self.state.lose(LeaseLoss::Replaced));
         }
         Ok(false)
     }
 }
 
 fn unavailable(error: ReplicaError) -> StoreError {
-    StoreError::Unavailable { what: error.to_string() }
+    StoreError::Unavailable { detail: error.to_string() }
 }
 
 impl Journal for Appender {
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
         let sealed = journal::seal(&self.key, entry).map_err(unavailable)?;
-        self.settle(entry.position(), Some(&sealed)).map_err(unavailable)?;
-        self.held.appends.fetch_add(1, Ordering::Relaxed);
+        self.append_with_retry(entry.position(), Some(&sealed)).map_err(unavailable)?;
+        self.state.appends.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     fn confirm(&mut self, head: Position) -> Result<(), StoreError> {
-        self.settle(head, None).map_err(unavailable)
+        self.append_with_retry(head, None).map_err(unavailable)
     }
 }

@@ -8,7 +8,7 @@ use std::fs::{DirBuilder, File};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use tally_store::replica::{Position, Standing, Term};
+use tally_store::replica::{Position, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
 
 /// The minimum journal size in bytes between two snapshots. A larger store waits until the journal reaches the store's
@@ -16,10 +16,10 @@ use tally_store::{Options, SqliteStore};
 pub const SNAPSHOT_AFTER_BYTES: u64 = 256 << 20;
 
 /// The size of one snapshot chunk, stored as one row. It is small enough not to delay appends for long.
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// A callback that checks whether long-running work may continue.
-pub type GoOn<'a> = &'a dyn Fn() -> Result<(), ReplicaError>;
+pub type ContinueCheck<'a> = &'a dyn Fn() -> Result<(), ReplicaError>;
 
 /// A row of `tally_snapshot`.
 pub struct Snapshot {
@@ -29,25 +29,25 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    fn pieces(&self) -> u64 {
-        self.bytes.div_ceil(PIECE_BYTES)
+    fn chunks(&self) -> u64 {
+        self.bytes.div_ceil(CHUNK_BYTES)
     }
 
-    fn context(&self, piece: u64) -> Vec<u8> {
-        [b"tally/v1/snapshot", &self.id[..], &self.seq.to_be_bytes(), &self.bytes.to_be_bytes(), &piece.to_be_bytes()]
+    fn context(&self, chunk: u64) -> Vec<u8> {
+        [b"tally/v1/snapshot", &self.id[..], &self.seq.to_be_bytes(), &self.bytes.to_be_bytes(), &chunk.to_be_bytes()]
             .concat()
     }
 }
 
 /// A private directory for one copy of the store. It is deleted on drop. Leftovers from a crash are deleted on
 /// creation.
-pub struct Scratch(PathBuf);
+pub struct ScratchDir(PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     pub fn new(replica: &Replica, name: &str) -> Result<Self, ReplicaError> {
         let dir = replica.settings.dir.join(name);
         let _nothing_there = std::fs::remove_dir_all(&dir);
-        DirBuilder::new().mode(0o700).create(&dir).map_err(at(&dir))?;
+        DirBuilder::new().mode(0o700).create(&dir).map_err(file_error(&dir))?;
         Ok(Self(dir))
     }
 
@@ -60,7 +60,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
             tracing::warn!(%error, dir = %self.0.display(), "cannot remove a temporary copy of the store; delete it manually");
@@ -68,15 +68,15 @@ impl Drop for Scratch {
     }
 }
 
-fn at(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
+fn file_error(path: &Path) -> impl Fn(std::io::Error) -> ReplicaError {
     |source| ReplicaError::File { path: path.to_owned(), source }
 }
 
 /// The journal position of a replica's copy.
 pub fn position(store: &SqliteStore) -> Result<Position, ReplicaError> {
-    match store.standing()? {
-        Standing::Replica(position) => Ok(position),
-        Standing::Empty | Standing::Alone => Err(ReplicaError::OwnStore),
+    match store.replication_status()? {
+        ReplicationStatus::Replica(position) => Ok(position),
+        ReplicationStatus::Empty | ReplicationStatus::Standalone => Err(ReplicaError::StandaloneStore),
     }
 }
 
@@ -97,42 +97,42 @@ pub fn is_due(session: &mut Session, replica: &Replica) -> Result<bool, ReplicaE
 
 /// Stores the replica's copy as the newest snapshot, and deletes the data that this makes obsolete. If the copy is
 /// ahead of the journal, the journal's head advances to it.
-pub fn make(session: &mut Session, replica: &Replica, term: Term, go_on: GoOn<'_>) -> Result<(), ReplicaError> {
-    let scratch = Scratch::new(replica, "snapshot-out")?;
+pub fn create(session: &mut Session, replica: &Replica, term: Term, may_continue: ContinueCheck<'_>) -> Result<(), ReplicaError> {
+    let scratch = ScratchDir::new(replica, "snapshot-out")?;
     let path = scratch.file();
     replica.store.save_copy(&path)?;
     let position = position(&scratch.open()?)?;
-    let mut file = File::open(&path).map_err(at(&path))?;
-    let bytes = file.metadata().map_err(at(&path))?.len();
+    let mut file = File::open(&path).map_err(file_error(&path))?;
+    let bytes = file.metadata().map_err(file_error(&path))?.len();
     let (new, before) = (Snapshot { id: fresh_id()?.to_vec(), seq: position.seq, bytes }, newest(session)?);
     delete_unlisted(session, term)?;
-    for number in 0..new.pieces() {
-        go_on()?;
-        let mut piece = Vec::new();
-        (&mut file).take(PIECE_BYTES).read_to_end(&mut piece).map_err(at(&path))?;
-        let sealed = replica.key.seal(&new.context(number), piece)?;
+    for number in 0..new.chunks() {
+        may_continue()?;
+        let mut chunk = Vec::new();
+        (&mut file).take(CHUNK_BYTES).read_to_end(&mut chunk).map_err(file_error(&path))?;
+        let sealed = replica.key.seal(&new.context(number), chunk)?;
         let sql = "INSERT INTO tally_piece (snapshot, number, sealed) VALUES ($1, $2, $3)";
-        session.carry(sealed.len(), sql, &[&new.id, &number.cast_signed(), &sealed])?;
+        session.rows_sized(sealed.len(), sql, &[&new.id, &number.cast_signed(), &sealed])?;
     }
     // Read the snapshot back before deleting anything that it replaces.
-    (0..new.pieces()).try_for_each(|number| go_on().and_then(|()| piece(session, replica, &new, number).map(drop)))?;
+    (0..new.chunks()).try_for_each(|number| may_continue().and_then(|()| read_chunk(session, replica, &new, number).map(drop)))?;
     publish(session, &new, position, term)?;
     tracing::info!(entry = new.seq, bytes, "a snapshot of the store is in the database");
     // Keep the entries since the previous snapshot, for followers that are slightly behind.
     while journal::delete(session, term, before.as_ref().map_or(0, |before| before.seq))? {
-        go_on()?;
+        may_continue()?;
     }
     delete_unlisted(session, term)
 }
 
-fn publish(session: &mut Session, new: &Snapshot, at: Position, term: Term) -> Result<(), ReplicaError> {
+fn publish(session: &mut Session, new: &Snapshot, position: Position, term: Term) -> Result<(), ReplicaError> {
     let sql = "WITH owner AS (
                    UPDATE tally_owner SET head = greatest(head, $3), head_term = CASE WHEN head < $3 THEN $4 ELSE head_term END
                    WHERE term = $1 AND (SELECT count(*) FROM tally_piece WHERE snapshot = $2) = $6 RETURNING written
                ), older AS (DELETE FROM tally_snapshot WHERE EXISTS (SELECT FROM owner))
                INSERT INTO tally_snapshot SELECT $2, $3, $5, written, clock_timestamp() FROM owner RETURNING seq";
-    let (seq, bytes, pieces) = (new.seq.cast_signed(), new.bytes.cast_signed(), new.pieces().cast_signed());
-    match session.changes(sql, &[&&term.0[..], &new.id, &seq, &&at.term.0[..], &bytes, &pieces])? {
+    let (seq, bytes, chunks) = (new.seq.cast_signed(), new.bytes.cast_signed(), new.chunks().cast_signed());
+    match session.changes_rows(sql, &[&&term.0[..], &new.id, &seq, &&position.term.0[..], &bytes, &chunks])? {
         true => Ok(()),
         false => {
             Err(ReplicaError::Unreachable { cause: "the lease or a part of the snapshot was lost meanwhile".into() })
@@ -145,20 +145,20 @@ fn delete_unlisted(session: &mut Session, term: Term) -> Result<(), ReplicaError
     let sql = "DELETE FROM tally_piece WHERE (snapshot, number) IN (
                    SELECT snapshot, number FROM tally_piece WHERE snapshot NOT IN (SELECT id FROM tally_snapshot) LIMIT 16
                ) AND EXISTS (SELECT FROM tally_owner WHERE term = $1) RETURNING number";
-    while session.changes(sql, &[&&term.0[..]])? {}
+    while session.changes_rows(sql, &[&&term.0[..]])? {}
     Ok(())
 }
 
 /// Writes a snapshot to the scratch folder's file.
-pub fn fetch(session: &mut Session, replica: &Replica, snapshot: &Snapshot, to: &Scratch) -> Result<(), ReplicaError> {
+pub fn fetch(session: &mut Session, replica: &Replica, snapshot: &Snapshot, to: &ScratchDir) -> Result<(), ReplicaError> {
     let path = to.file();
-    let mut file = File::create(&path).map_err(at(&path))?;
-    (0..snapshot.pieces()).try_for_each(|n| file.write_all(&piece(session, replica, snapshot, n)?).map_err(at(&path)))
+    let mut file = File::create(&path).map_err(file_error(&path))?;
+    (0..snapshot.chunks()).try_for_each(|n| file.write_all(&read_chunk(session, replica, snapshot, n)?).map_err(file_error(&path)))
 }
 
-fn piece(session: &mut Session, replica: &Replica, snapshot: &Snapshot, number: u64) -> Result<Vec<u8>, ReplicaError> {
+fn read_chunk(session: &mut Session, replica: &Replica, snapshot: &Snapshot, number: u64) -> Result<Vec<u8>, ReplicaError> {
     let sql = "SELECT sealed FROM tally_piece WHERE snapshot = $1 AND number = $2";
-    let row = session.carry(PIECE_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop();
+    let row = session.rows_sized(CHUNK_BYTES as usize, sql, &[&snapshot.id, &number.cast_signed()])?.pop();
     let row =
         row.ok_or_else(|| ReplicaError::Unreachable { cause: "a snapshot was replaced while it was read".into() })?;
     let plain = replica.key.open(&snapshot.context(number), row.try_get(0)?);

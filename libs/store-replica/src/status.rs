@@ -2,12 +2,12 @@
 
 use crate::database::Session;
 use crate::lease::number;
-use crate::{Replica, ReplicaError, Weakness};
+use crate::{Replica, ReplicaError, DurabilityRisk};
 use std::time::Duration;
 use tally_store::replica::{Position, SCHEMA};
 
 /// How often a replica reports its position.
-pub const REPORT_EVERY: Duration = Duration::from_secs(1);
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The replicas and their database, as the owner last saw them.
 #[derive(Debug, Clone, Default)]
@@ -23,7 +23,7 @@ pub struct Status {
     /// Its `synchronous_standby_names`.
     pub standbys: String,
     /// A setting that has changed since the start, and that the next start would refuse.
-    pub weakness: Option<Weakness>,
+    pub durability_risk: Option<DurabilityRisk>,
 }
 
 /// One replica.
@@ -34,7 +34,7 @@ pub struct ReplicaStatus {
     /// Entries that its copy lacks.
     pub behind: u64,
     /// The time since its last report.
-    pub silent: Duration,
+    pub since_report: Duration,
     /// Its program's version.
     pub version: String,
     /// The newest schema that its program knows.
@@ -51,7 +51,7 @@ pub fn report(session: &mut Session, replica: &Replica, own: Position) -> Result
 }
 
 /// Returns a replica that has reported a position ahead of `own`.
-pub fn longer(session: &mut Session, own: Position) -> Result<Option<String>, ReplicaError> {
+pub fn replica_ahead(session: &mut Session, own: Position) -> Result<Option<String>, ReplicaError> {
     let sql = "SELECT address FROM tally_replica WHERE seq > greatest($1, (SELECT head FROM tally_owner)) ORDER BY seq DESC LIMIT 1";
     Ok(session.rows(sql, &[&own.seq.cast_signed()])?.pop().map(|row| row.try_get(0)).transpose()?)
 }
@@ -65,9 +65,9 @@ pub fn read(session: &mut Session, replica: &Replica) -> Result<Status, ReplicaE
                SELECT address, CASE WHEN seen > now() - interval '3 s' THEN behind ELSE greatest(head - seq, 0) END,
                       greatest(extract(epoch FROM now() - seen) * 1000, 0)::bigint, version, schema, head
                FROM tally_replica, tally_owner ORDER BY address";
-    let server = session.server()?;
+    let server = session.server_settings()?;
     let mut status = Status {
-        weakness: server.weakness(replica.settings.database.durability),
+        durability_risk: server.durability_risk(replica.settings.database.durability),
         synchronous_commit: server.commit.as_str(),
         server_version: server.version,
         standbys: server.standbys,
@@ -78,7 +78,7 @@ pub fn read(session: &mut Session, replica: &Replica) -> Result<Status, ReplicaE
         status.replicas.push(ReplicaStatus {
             address: row.try_get(0)?,
             behind: number(&row, 1)?,
-            silent: Duration::from_millis(number(&row, 2)?),
+            since_report: Duration::from_millis(number(&row, 2)?),
             version: row.try_get(3)?,
             schema: number(&row, 4)?,
         });

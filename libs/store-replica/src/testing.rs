@@ -45,12 +45,12 @@ fn output(command: &mut Command) -> Output {
 }
 
 fn run(command: &mut Command) -> String {
-    let done = output(command);
-    assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
-    String::from_utf8_lossy(&done.stdout).trim().to_owned()
+    let result = output(command);
+    assert!(result.status.success(), "{command:?}: {}", String::from_utf8_lossy(&result.stderr));
+    String::from_utf8_lossy(&result.stdout).trim().to_owned()
 }
 
-fn give(path: &Path) {
+fn chown_to_server(path: &Path) {
     if geteuid().is_root() {
         std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).unwrap();
     }
@@ -59,7 +59,7 @@ fn give(path: &Path) {
 impl Postgres {
     /// Creates and starts a server.
     pub fn start(port: u16) -> Self {
-        let mut server = Self::folder(port);
+        let mut server = Self::in_temp_dir(port);
         run(program("initdb").arg(server.data()).args([
             "-U",
             "tally",
@@ -80,7 +80,7 @@ impl Postgres {
 
     /// Creates and starts a standby of this server.
     pub fn standby(&self, port: u16) -> Self {
-        let mut standby = Self::folder(port);
+        let mut standby = Self::in_temp_dir(port);
         run(self
             .client("pg_basebackup")
             .args(["-R", "-X", "stream", "-c", "fast", "--no-sync", "-D"])
@@ -89,9 +89,9 @@ impl Postgres {
         standby
     }
 
-    fn folder(port: u16) -> Self {
+    fn in_temp_dir(port: u16) -> Self {
         let dir = TempDir::new().unwrap();
-        give(dir.path());
+        chown_to_server(dir.path());
         Self { dir, port, process: None }
     }
 
@@ -116,7 +116,7 @@ impl Postgres {
         let path = self.data().join(name);
         std::fs::write(&path, content).unwrap();
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
-        give(&path);
+        chown_to_server(&path);
     }
 
     /// Starts it, and waits until it takes connections.
@@ -170,7 +170,7 @@ impl Postgres {
     }
 
     /// Waits until a query returns true.
-    pub fn until(&self, database: &str, sql: &str) {
+    pub fn wait_until(&self, database: &str, sql: &str) {
         let end = Instant::now() + WAIT_MAX;
         while self.sql(database, sql) != "t" {
             assert!(Instant::now() < end, "timed out waiting for: {sql}");
@@ -182,7 +182,7 @@ impl Postgres {
     pub fn set(&self, setting: &str, value: &str) {
         self.sql("postgres", &format!("ALTER SYSTEM SET {setting} = '{value}'"));
         self.sql("postgres", "SELECT pg_reload_conf()");
-        self.until("postgres", &format!("SELECT current_setting('{setting}') = '{value}'"));
+        self.wait_until("postgres", &format!("SELECT current_setting('{setting}') = '{value}'"));
     }
 }
 

@@ -28,23 +28,23 @@ use rusqlite::{Connection, OptionalExtension as _, params};
 use std::hint::black_box;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tally_audit::{Event, What};
+use tally_audit::{Event, EventBody};
 use tally_domain::ports::store::tokens::Vault as _;
-use tally_domain::ports::store::{AttemptId, ReserveId, Step, Store as _, Write};
+use tally_domain::ports::store::{AttemptId, ReserveId, WriteBatch, Store as _, Write};
 use tally_domain::{Action, Attempt, ClientId, Digest, Incarnation, NodeName, RequestId, UnixMillis};
 use tally_store::SqliteStore;
 
 const SIZES: [u64; 3] = [10_000, 1_000_000, 10_000_000];
 
 /// Requests of one transaction while filling: each one writes nearly every page of an index once.
-const BATCH: u64 = 1_000_000;
+const FILL_BATCH: u64 = 1_000_000;
 
 /// The number of audit log entries that a node writes for a request, in four to five write batches.
-const LEAVES: u64 = 4;
+const LOG_ENTRIES: u64 = 4;
 
 /// The number of interleaved rounds, and the repetitions of each operation per round.
 const ROUNDS: u64 = 40;
-const EACH: u64 = 25;
+const REPETITIONS: u64 = 25;
 
 /// The number of concurrent callers.
 const CALLERS: u64 = 16;
@@ -52,8 +52,8 @@ const CALLERS: u64 = 16;
 const AT: UnixMillis = UnixMillis(1_795_298_460_000);
 
 /// The audit log entry sizes of each write batch: intent and decision, vote, release, result.
-const LEAF_BYTES: [&[usize]; 4] = [&[330, 240], &[750], &[1_450], &[280]];
-const STEPS: [&str; 4] = ["claim", "vote", "release", "completion"];
+const ENTRY_BYTES: [&[usize]; 4] = [&[330, 240], &[750], &[1_450], &[280]];
+const BATCH_NAMES: [&str; 4] = ["claim", "vote", "release", "completion"];
 
 /// A pseudorandom request ID, the same for every store.
 fn id(n: u64) -> RequestId {
@@ -68,7 +68,7 @@ fn id(n: u64) -> RequestId {
 }
 
 /// Write batch `nth` of request `n`.
-fn step(n: u64, nth: usize) -> Step {
+fn batch(n: u64, nth: usize) -> WriteBatch {
     let blob = |bytes: usize| vec![0x5a; bytes];
     let (tenant, request) = (tenant(), id(n));
     let attempt = AttemptId { tenant: tenant.clone(), request, attempt: Attempt(1) };
@@ -82,11 +82,11 @@ fn step(n: u64, nth: usize) -> Step {
             action: Action::Sign,
             at: AT,
         }),
-        1 => Write::Vote { attempt, statement: blob(690), body: blob(220) },
+        1 => Write::Vote { attempt, message: blob(690), body: blob(220) },
         2 => Write::Release { attempt, partial: blob(185), certificate: blob(1_380) },
         _ => Write::Complete { tenant, request, result: blob(1_550), at: AT },
     };
-    Step { writes: vec![write], leaves: LEAF_BYTES[nth].iter().map(|bytes| blob(*bytes)).collect() }
+    WriteBatch { writes: vec![write], log_entries: ENTRY_BYTES[nth].iter().map(|bytes| blob(*bytes)).collect() }
 }
 
 /// Adds requests to a file that nobody has open.
@@ -98,17 +98,17 @@ fn fill(path: &Path, count: u64) {
     c.execute_batch("PRAGMA synchronous = OFF; PRAGMA cache_size = -3000000; PRAGMA locking_mode = EXCLUSIVE").unwrap();
     let number = |sql| -> u64 { c.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap().cast_unsigned() };
     let first = number("SELECT COALESCE(MAX(seq), 0) FROM request");
-    let mut leaf = number("SELECT COALESCE(MAX(idx) + 1, 0) FROM log");
+    let mut entry = number("SELECT COALESCE(MAX(idx) + 1, 0) FROM log");
     let last: Option<Vec<u8>> =
         c.query_row("SELECT leaf FROM log ORDER BY idx DESC LIMIT 1", [], |row| row.get(0)).optional().unwrap();
     let mut event = match last {
-        Some(leaf) => Event::from_leaf(&leaf).unwrap(),
+        Some(entry) => Event::from_entry(&entry).unwrap(),
         None => {
-            Event { node: NodeName::parse("node-1").unwrap(), incarnation: Incarnation(1), time: AT, what: failed(0) }
+            Event { node: NodeName::parse("node-1").unwrap(), incarnation: Incarnation(1), time: AT, body: failed(0) }
         }
     };
     let began = Instant::now();
-    for from in (0..count).step_by(usize::try_from(BATCH).unwrap()) {
+    for from in (0..count).step_by(usize::try_from(FILL_BATCH).unwrap()) {
         let tx = c.transaction().unwrap();
         {
             let mut request = tx.prepare(
@@ -118,17 +118,17 @@ fn fill(path: &Path, count: u64) {
                 "INSERT INTO attempt (tenant, request, attempt, statement, body, partial, certificate)
                  VALUES ('acme', ?1, 1, x'0001020304050607', x'0001020304050607', x'0001020304050607', x'0001020304050607')").unwrap();
             let mut log = tx.prepare("INSERT INTO log (idx, leaf) VALUES (?1, ?2)").unwrap();
-            for n in from..count.min(from + BATCH) {
+            for n in from..count.min(from + FILL_BATCH) {
                 let id = id(first + n);
                 let digest = Digest::of(&id.0);
                 request.execute(params![id.0, digest.0, event.time.0.cast_signed()]).unwrap();
                 attempt.execute([id.0]).unwrap();
-                event.what = failed(first + n);
-                let bytes = event.to_leaf();
-                for index in leaf..leaf + LEAVES {
+                event.body = failed(first + n);
+                let bytes = event.to_entry();
+                for index in entry..entry + LOG_ENTRIES {
                     log.execute(params![index.cast_signed(), bytes]).unwrap();
                 }
-                leaf += LEAVES;
+                entry += LOG_ENTRIES;
             }
         }
         tx.commit().unwrap();
@@ -137,51 +137,51 @@ fn fill(path: &Path, count: u64) {
     println!("{count} requests in {:.0?}; the file has {bytes} bytes", began.elapsed());
 }
 
-fn failed(n: u64) -> What {
-    What::SessionFailed { request_id: Some(id(n)), what: "EXPIRED".into(), culprit: None, missing: Vec::new() }
+fn failed(n: u64) -> EventBody {
+    EventBody::SessionFailed { request_id: Some(id(n)), reason: "EXPIRED".into(), culprit: None, missing: Vec::new() }
 }
 
 /// A prefilled store and its measurements.
-struct Filled {
+struct FilledStore {
     _dir: tempfile::TempDir,
     path: PathBuf,
     store: SqliteStore,
     requests: u64,
     next: u64,
-    alone: [Vec<Duration>; 4],
-    at_once: Vec<Duration>,
+    sequential: [Vec<Duration>; 4],
+    concurrent: Vec<Duration>,
     reads: [Vec<Duration>; 3],
 }
 
 const READS: [&str; 3] = ["a request", "its attempts", "a page of 50 anywhere"];
 
-impl Filled {
+impl FilledStore {
     fn with(requests: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.db");
         fill(&path, requests);
         let store = SqliteStore::open(&path).unwrap();
-        let (alone, reads) = <([_; 4], [_; 3])>::default();
-        Self { _dir: dir, path, store, requests, next: requests, alone, at_once: Vec::new(), reads }
+        let (sequential, reads) = <([_; 4], [_; 3])>::default();
+        Self { _dir: dir, path, store, requests, next: requests, sequential, concurrent: Vec::new(), reads }
     }
 
-    fn turn(&mut self) {
-        for _ in 0..EACH {
-            for (nth, times) in self.alone.iter_mut().enumerate() {
-                let step = step(self.next, nth);
+    fn run_round(&mut self) {
+        for _ in 0..REPETITIONS {
+            for (nth, times) in self.sequential.iter_mut().enumerate() {
+                let batch = batch(self.next, nth);
                 let began = Instant::now();
-                wait(self.store.commit(step)).unwrap();
+                wait(self.store.commit(batch)).unwrap();
                 times.push(began.elapsed());
             }
             self.next += 1;
             self.read();
         }
         let began = Instant::now();
-        for nth in 0..STEPS.len() {
-            let steps: Vec<_> = (self.next..self.next + CALLERS).map(|n| self.store.commit(step(n, nth))).collect();
-            steps.into_iter().for_each(|step| assert!(wait(step).is_ok()));
+        for nth in 0..BATCH_NAMES.len() {
+            let batches: Vec<_> = (self.next..self.next + CALLERS).map(|n| self.store.commit(batch(n, nth))).collect();
+            batches.into_iter().for_each(|batch| assert!(wait(batch).is_ok()));
         }
-        self.at_once.push(began.elapsed());
+        self.concurrent.push(began.elapsed());
         self.next += CALLERS;
     }
 
@@ -198,23 +198,23 @@ impl Filled {
         self.reads[2].push(began.elapsed());
     }
 
-    fn show(&self, few: &Self, fsync: f64) {
-        let all: f64 = self.alone.iter().map(|times| ms(times)).sum();
-        let of_few: f64 = few.alone.iter().map(|times| ms(times)).sum();
-        let steps: Vec<_> = STEPS.iter().zip(&self.alone).map(|(step, t)| format!("{step} {:.3}", ms(t))).collect();
+    fn print(&self, smallest: &Self, fsync: f64) {
+        let all: f64 = self.sequential.iter().map(|times| ms(times)).sum();
+        let smallest_total: f64 = smallest.sequential.iter().map(|times| ms(times)).sum();
+        let batches: Vec<_> = BATCH_NAMES.iter().zip(&self.sequential).map(|(batch, t)| format!("{batch} {:.3}", ms(t))).collect();
         println!(
             "{} requests, p50 ms: {}; all four {all:.3}, {:.2} times that of {}, {:.2} times four fsyncs",
             self.requests,
-            steps.join(", "),
-            all / of_few,
-            few.requests,
+            batches.join(", "),
+            all / smallest_total,
+            smallest.requests,
             all / (4.0 * fsync)
         );
-        let group = ms(&self.at_once);
-        println!("  {CALLERS} at once {group:.3}, {:.2} times", group / ms(&few.at_once));
+        let group = ms(&self.concurrent);
+        println!("  {CALLERS} at once {group:.3}, {:.2} times", group / ms(&smallest.concurrent));
         let reads: Vec<_> = READS.iter().zip(&self.reads).map(|(read, t)| format!("{read} {:.3}", ms(t))).collect();
         println!("  reads, p50 ms: {}", reads.join(", "));
-        self.store.forget().unwrap();
+        self.store.purge_wal().unwrap();
         let bytes = std::fs::metadata(&self.path).unwrap().len();
         println!("  {} bytes a request in the file", bytes / self.next);
     }
@@ -235,18 +235,18 @@ fn main() {
         return fill(Path::new(file), count.unwrap());
     }
     let sizes = SIZES.into_iter().filter(|size| count.is_none_or(|count| *size <= count));
-    let mut stores: Vec<_> = sizes.map(Filled::with).collect();
+    let mut stores: Vec<_> = sizes.map(FilledStore::with).collect();
     let dir = tempfile::tempdir().unwrap();
-    let floor = SqliteStore::open(&dir.path().join("floor.db")).unwrap();
+    let baseline = SqliteStore::open(&dir.path().join("floor.db")).unwrap();
     let mut fsyncs = Vec::new();
     for _ in 0..ROUNDS {
-        for _ in 0..EACH {
+        for _ in 0..REPETITIONS {
             let began = Instant::now();
-            wait(floor.commit(Step { writes: Vec::new(), leaves: vec![vec![0; 900]] })).unwrap();
+            wait(baseline.commit(WriteBatch { writes: Vec::new(), log_entries: vec![vec![0; 900]] })).unwrap();
             fsyncs.push(began.elapsed());
         }
-        stores.iter_mut().for_each(Filled::turn);
+        stores.iter_mut().for_each(FilledStore::run_round);
     }
     println!("one grouped fsync, p50: {:.3} ms", ms(&fsyncs));
-    stores.iter().for_each(|store| store.show(&stores[0], ms(&fsyncs)));
+    stores.iter().for_each(|store| store.print(&stores[0], ms(&fsyncs)));
 }

@@ -34,33 +34,33 @@ const GROUP: usize = 256;
 const ROUNDS: u64 = 40;
 const LOOKUPS: u64 = 250;
 
-struct Filled {
+struct FilledStore {
     _dir: tempfile::TempDir,
     path: PathBuf,
     store: SqliteStore,
     tokens: u64,
-    found: [Vec<Duration>; 2],
+    lookup_times: [Vec<Duration>; 2],
 }
 
-fn filled(tokens: u64) -> Filled {
+fn filled(tokens: u64) -> FilledStore {
     let (dir, path) = database();
     let store = SqliteStore::open(&path).unwrap();
     fits(&store, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));
-    let mut steps = Vec::new();
+    let mut batch_times = Vec::new();
     for batch in (0..tokens).collect::<Vec<_>>().chunks(GROUP) {
         let rows = batch.iter().map(|n| new_token(*n, *n)).collect();
         let began = Instant::now();
         fits(&store, put(&reusing(), rows));
-        steps.push(began.elapsed());
+        batch_times.push(began.elapsed());
     }
-    let last = steps.split_off(steps.len() - steps.len().min(200));
-    let step = p50(last);
+    let last = batch_times.split_off(batch_times.len() - batch_times.len().min(200));
+    let median = p50(last);
     println!(
         "{tokens} tokens; a write batch of {GROUP} at its end, p50: {:.2} ms, {:.0} tokens/s",
-        step.as_secs_f64() * 1e3,
-        GROUP as f64 / step.as_secs_f64()
+        median.as_secs_f64() * 1e3,
+        GROUP as f64 / median.as_secs_f64()
     );
-    Filled { _dir: dir, path, store, tokens, found: [Vec::new(), Vec::new()] }
+    FilledStore { _dir: dir, path, store, tokens, lookup_times: [Vec::new(), Vec::new()] }
 }
 
 fn p50(mut times: Vec<Duration>) -> Duration {
@@ -68,18 +68,18 @@ fn p50(mut times: Vec<Duration>) -> Duration {
     times[times.len() / 2]
 }
 
-impl Filled {
-    fn look(&mut self, round: u64) {
+impl FilledStore {
+    fn time_lookups(&mut self, round: u64) {
         for at in 0..LOOKUPS {
             // Pick pseudorandomly among all card tokens.
             let n = (round * LOOKUPS + at).wrapping_mul(0x9e37_79b9_7f4a_7c15) % self.tokens;
             let (token, key) = (token(n), (IndexKeyNumber(1), fingerprint(n)));
             let began = Instant::now();
             assert!(black_box(self.store.token(&reusing(), &token).unwrap()).is_some());
-            self.found[0].push(began.elapsed());
+            self.lookup_times[0].push(began.elapsed());
             let began = Instant::now();
             assert_eq!(black_box(self.store.tokens_of_card(&reusing(), key, None, 100).unwrap()).len(), 1);
-            self.found[1].push(began.elapsed());
+            self.lookup_times[1].push(began.elapsed());
         }
     }
 }
@@ -87,15 +87,15 @@ impl Filled {
 fn main() {
     let (mut few, mut many) = (filled(FEW), filled(MANY));
     for round in 0..ROUNDS {
-        few.look(round);
-        many.look(round);
+        few.time_lookups(round);
+        many.time_lookups(round);
     }
-    for (kind, what) in ["by its token", "by its card"].iter().enumerate() {
-        let [few, many] = [&few, &many].map(|filled| p50(filled.found[kind].clone()).as_secs_f64() * 1e6);
-        println!("a lookup {what}, p50: {few:.1} us of {FEW}, {many:.1} us of {MANY}: {:.2} times", many / few);
+    for (kind, label) in ["by its token", "by its card"].iter().enumerate() {
+        let [few, many] = [&few, &many].map(|filled| p50(filled.lookup_times[kind].clone()).as_secs_f64() * 1e6);
+        println!("a lookup {label}, p50: {few:.1} us of {FEW}, {many:.1} us of {MANY}: {:.2} times", many / few);
     }
     for filled in [&few, &many] {
-        filled.store.forget().unwrap();
+        filled.store.purge_wal().unwrap();
         let bytes = std::fs::metadata(&filled.path).unwrap().len() / filled.tokens;
         println!("{bytes} bytes a token of {}", filled.tokens);
     }

@@ -20,34 +20,34 @@ use crate::vault;
 use rusqlite::{Connection, params};
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::rules::{self, Edit, FRONTIER_EVERY};
-use tally_domain::ports::store::{AttemptId, Committed, ReserveId, Step, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, ReserveId, WriteBatch, StoreError, Write};
 use tally_domain::{Digest, Incarnation, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 /// Applies a write batch, stopping at the first error.
-pub fn apply(c: &Connection, step: &Step) -> Result<Committed, StoreError> {
-    for write in &step.writes {
+pub fn apply(c: &Connection, batch: &WriteBatch) -> Result<Committed, StoreError> {
+    for write in &batch.writes {
         for edit in rules::edits(&SqlTables(c), write)? {
-            make(c, write, edit)?;
+            apply_edit(c, write, edit)?;
         }
     }
-    let first_leaf = log_size(c)?;
-    for (index, leaf) in (first_leaf..).zip(&step.leaves) {
-        run(c, "INSERT INTO log (idx, leaf) VALUES (?1, ?2)", params![index.cast_signed(), leaf])?;
+    let first_entry = log_size(c)?;
+    for (index, entry) in (first_entry..).zip(&batch.log_entries) {
+        run(c, "INSERT INTO log (idx, leaf) VALUES (?1, ?2)", params![index.cast_signed(), entry])?;
     }
-    Ok(Committed { first_leaf })
+    Ok(Committed { first_entry })
 }
 
-fn make(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), StoreError> {
+fn apply_edit(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), StoreError> {
     match edit {
-        Edit::Store => store(c, write).and_then(|()| track::note(c, write)),
-        Edit::ReplaceIntent(claim) => replace_intent(c, claim),
+        Edit::Store => store(c, write).and_then(|()| track::record_write(c, write)),
+        Edit::ReplaceIntent(reserve) => replace_intent(c, reserve),
         Edit::SetRefusal { request: (tenant, request), reason, at } => {
             let sql = "UPDATE request SET refused = ?3, updated_at = ?4 WHERE tenant = ?1 AND request = ?2";
             run(c, sql, params![tenant.as_str(), request.0, reason, at.0.cast_signed()]).map(|_| ())
         }
-        Edit::StopWaiting((tenant, request)) => approvals::forget(c, tenant, request),
-        Edit::Bind(bound) => hand_over::bind(c, &bound),
-        Edit::CountInterrupted(row) => checks::interrupted(c, &row),
+        Edit::ClearPending((tenant, request)) => approvals::delete_pending(c, tenant, request),
+        Edit::PutInherited(bound) => hand_over::bind(c, &bound),
+        Edit::CountInterrupted(row) => checks::put_interrupted(c, &row),
         Edit::ResetInterrupted(key) => checks::reset_interrupted(c, key),
         Edit::PutKey(name, row) => epoch::put_key(c, name, &row),
         Edit::PutEpoch(row) => epoch::put(c, &row),
@@ -57,28 +57,28 @@ fn make(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), StoreError>
 
 fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
     match write {
-        Write::ReserveId(claim) => reserve_id(c, claim),
-        Write::Unclaim { tenant, request } => unclaim(c, tenant, request),
+        Write::ReserveId(reserve) => reserve_id(c, reserve),
+        Write::FreeId { tenant, request } => release_id(c, tenant, request),
         // The rules turn these into other edits.
         Write::Refuse { .. } | Write::CheckInterrupted { .. } | Write::PutKey { .. } | Write::Epoch(..) => Ok(()),
-        Write::Vote { attempt, statement, body } => vote(c, attempt, statement, body),
-        Write::Claim { tenant, by, claims } => {
-            claims::claim(c, by, claims)?;
+        Write::Vote { attempt, message: statement, body } => vote(c, attempt, statement, body),
+        Write::ReserveBudget { tenant, claimant: by, reservations } => {
+            claims::reserve(c, by, reservations)?;
             // A vote outside an attempt has no row, and its reservations are eventually pruned, so record it on the
             // request.
             let sql = "UPDATE request SET voted = 1 WHERE tenant = ?1 AND request = ?2 AND voted IS NOT 1";
             run(c, sql, params![tenant.as_str(), by.request.0]).map(|_| ())
         }
-        Write::Spend(presignature) => {
+        Write::SpendPresignature(presignature) => {
             run(c, "INSERT INTO spent (presignature) VALUES (?1)", params![presignature.0]).map(|_| ())
         }
-        Write::NameLine(named) => lines::name(c, named),
+        Write::NameBucket(named) => lines::put_name(c, named),
         Write::IndexContent(id) => {
             let sql = "INSERT INTO content (id, first_leaf) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
             run(c, sql, params![id.0.0, log_size(c)?.cast_signed()]).map(|_| ())
         }
         Write::Release { attempt, partial, certificate } => release(c, attempt, partial, certificate),
-        Write::Abandon { attempt, statement } => abandon(c, attempt, statement),
+        Write::Abandon { attempt, message: statement } => abandon(c, attempt, statement),
         Write::Complete { tenant, request, result, at } => complete(c, tenant, request, result, *at),
         Write::PutPendingKey { name, request, record, sealed_share, at } => {
             put_pending_key(c, name, request, &Share { record, sealed_share }, *at)
@@ -86,23 +86,23 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::ActivateKey { name, certificate, at, .. } => activate_key(c, name, certificate, *at),
         Write::PutHsmKey { name, record, intent, at } => put_hsm_key(c, name, record, intent, *at),
         Write::ActivateHsmKey { name, certificate, at, .. } => activate_hsm_key(c, name, certificate, *at),
-        Write::KeyEnd(key, write) => key_end::store(c, key, write),
+        Write::Retirement(key, write) => key_end::store(c, key, write),
         Write::Kek(write) => kek::store(c, write),
         Write::Vault(write) => vault::apply(c, write),
         Write::Freeze(write) => freeze::store(c, write),
-        Write::HandOver(write) => hand_over::store(c, write),
+        Write::StateSync(write) => hand_over::store(c, write),
         Write::Approval(write) => approvals::store(c, write),
         Write::Bundle(write) => bundle::store(c, write),
-        Write::Ban { key, epoch, peer, what } => checks::ban(c, key, *epoch, peer, what),
-        Write::CheckPending { session, key, epoch, peers } => checks::pending(c, session, key, *epoch, peers),
-        Write::LiftBan { key, peer } => checks::lift(c, key, peer),
+        Write::Ban { key, epoch, peer, check: what } => checks::ban(c, key, *epoch, peer, what),
+        Write::CheckPending { session, key, epoch, peers } => checks::put_pending(c, session, key, *epoch, peers),
+        Write::LiftBan { key, peer } => checks::lift_ban(c, key, peer),
         Write::CheckDone { session } => {
             run(c, "DELETE FROM pending_check WHERE session = ?1", params![session.0]).map(|_| ())
         }
         Write::Incarnation(next) => set_incarnation(c, "", *next),
         Write::PeerIncarnation { node, incarnation } => set_incarnation(c, node.as_str(), *incarnation),
         Write::PeerHead { node, size, root } => peer_head(c, node, *size, root),
-        Write::PeerKept { node, kept } => peer_kept(c, node, kept),
+        Write::PeerState { node, state: record } => put_peer_record(c, node, record),
         Write::Sink(row) => outbox::put(c, row),
         Write::FencePeer { node } => fence_peer(c, node),
         Write::AcceptPeer { node } => accept_peer(c, node),
@@ -127,7 +127,7 @@ fn replace_intent(c: &Connection, w: &ReserveId) -> Result<(), StoreError> {
     run(c, sql, params![tenant, w.request.0, w.intent_digest.0, key, w.action.number(), at]).map(|_| ())
 }
 
-fn unclaim(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
+fn release_id(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
     let sql = "DELETE FROM request WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
@@ -215,9 +215,9 @@ fn peer_head(c: &Connection, node: &NodeName, size: u64, root: &Digest) -> Resul
     run(c, sql, params![node.as_str(), size.cast_signed(), root.0]).map(|_| ())
 }
 
-fn peer_kept(c: &Connection, node: &NodeName, kept: &[u8]) -> Result<(), StoreError> {
+fn put_peer_record(c: &Connection, node: &NodeName, record: &[u8]) -> Result<(), StoreError> {
     let sql = "INSERT INTO peer_kept (node, kept) VALUES (?1, ?2) ON CONFLICT (node) DO UPDATE SET kept = ?2";
-    run(c, sql, params![node.as_str(), kept]).map(|_| ())
+    run(c, sql, params![node.as_str(), record]).map(|_| ())
 }
 
 fn fence_peer(c: &Connection, node: &NodeName) -> Result<(), StoreError> {

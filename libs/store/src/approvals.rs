@@ -5,7 +5,7 @@ use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, Row, params};
 use tally_domain::approval::Verdict;
 use tally_domain::ports::store::rules::Objections;
-use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, StoreError, WaitingRow};
+use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, ENDED_MAX, StoreError, PendingApprovalRow};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Digest, RequestId, Tenant, UnixMillis};
 
@@ -20,7 +20,7 @@ const _: () = assert!(CLOCK_TOLERANCE_MS == 1_000, "as in ENDED");
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &ApprovalWrite) -> Result<(), StoreError> {
     match write {
-        ApprovalWrite::Await(row) => wait(c, row),
+        ApprovalWrite::MarkPending(row) => put_pending(c, row),
         ApprovalWrite::Put(row) => put(c, row),
         ApprovalWrite::End { tenant, request, at } => end(c, tenant, request, *at),
         ApprovalWrite::Cancel(row) => cancel(c, row),
@@ -28,7 +28,7 @@ pub fn store(c: &Connection, write: &ApprovalWrite) -> Result<(), StoreError> {
     }
 }
 
-fn wait(c: &Connection, w: &WaitingRow) -> Result<(), StoreError> {
+fn put_pending(c: &Connection, w: &PendingApprovalRow) -> Result<(), StoreError> {
     let at = w.at.0.cast_signed();
     run(
         c,
@@ -53,7 +53,7 @@ fn put(c: &Connection, w: &ApprovalRow) -> Result<(), StoreError> {
     let sql =
         "INSERT INTO approval (tenant, request, person, verdict, envelope, updated_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                ON CONFLICT DO UPDATE SET envelope = excluded.envelope, updated_at = excluded.updated_at";
-    run(c, sql, params![w.tenant.as_str(), w.request.0, w.person.as_str(), w.verdict.number(), w.envelope, at])
+    run(c, sql, params![w.tenant.as_str(), w.request.0, w.approver.as_str(), w.verdict.number(), w.envelope, at])
         .map(|_| ())
 }
 
@@ -75,7 +75,7 @@ fn cancel(c: &Connection, w: &CancellationRow) -> Result<(), StoreError> {
 }
 
 /// Deletes a pending request, but keeps the approvers' verdicts.
-pub fn forget(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
+pub fn delete_pending(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<(), StoreError> {
     let sql = "DELETE FROM waiting WHERE tenant = ?1 AND request = ?2";
     run(c, sql, params![tenant.as_str(), request.0]).map(|_| ())
 }
@@ -85,8 +85,8 @@ pub fn objections(c: &Connection, tenant: &Tenant, request: &RequestId) -> Resul
     let sql = "SELECT (SELECT MIN(person) FROM approval WHERE tenant = ?1 AND request = ?2 AND verdict = 2),
                       EXISTS (SELECT 1 FROM cancellation WHERE tenant = ?1 AND request = ?2)";
     let found = first(c, sql, params![tenant.as_str(), request.0], |row| {
-        let person: Option<String> = column(row, 0)?;
-        Ok(Objections { rejected_by: person.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
+        let approver: Option<String> = column(row, 0)?;
+        Ok(Objections { rejected_by: approver.as_deref().map(parse).transpose()?, cancelled: column(row, 1)? })
     })?;
     found.ok_or_else(|| damaged("table approval: the query returned no row"))
 }
@@ -109,19 +109,19 @@ pub fn cancellation(
 }
 
 /// One request that is pending approval.
-pub fn waiting(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError> {
+pub fn waiting(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND request = ?2 AND NOT ({ENDED})");
     first(c, &sql, params![tenant.as_str(), request.0], waiting_row)
 }
 
 /// All requests that are pending approval, earliest expiry first.
-pub fn all_waiting(c: &Connection) -> Result<Vec<WaitingRow>, StoreError> {
+pub fn all_waiting(c: &Connection) -> Result<Vec<PendingApprovalRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE NOT ({ENDED}) ORDER BY expires_at, tenant, request");
     all(c, &sql, [], waiting_row)
 }
 
 /// A tenant's requests that expired while pending approval, most recent first.
-pub fn ended(c: &Connection, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError> {
+pub fn ended(c: &Connection, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
     let sql = format!("{WAITING_COLUMNS} WHERE tenant = ?1 AND {ENDED} ORDER BY updated_at DESC, request");
     all(c, &sql, params![tenant.as_str()], waiting_row)
 }
@@ -135,7 +135,7 @@ pub fn approvals(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result
         Ok(ApprovalRow {
             tenant: name(row, 0)?,
             request: RequestId(column(row, 1)?),
-            person: name(row, 2)?,
+            approver: name(row, 2)?,
             verdict: Verdict::from_number(verdict)
                 .ok_or_else(|| damaged(format!("table approval: verdict {verdict}")))?,
             envelope: column(row, 4)?,
@@ -144,8 +144,8 @@ pub fn approvals(c: &Connection, tenant: &Tenant, request: &RequestId) -> Result
     })
 }
 
-fn waiting_row(row: &Row<'_>) -> Result<WaitingRow, StoreError> {
-    Ok(WaitingRow {
+fn waiting_row(row: &Row<'_>) -> Result<PendingApprovalRow, StoreError> {
+    Ok(PendingApprovalRow {
         tenant: name(row, 0)?,
         request: RequestId(column(row, 1)?),
         intent: column(row, 2)?,

@@ -12,14 +12,14 @@ use tally_domain::{Digest, NodeName, UnixMillis};
 pub fn store(c: &Connection, write: &BundleWrite) -> Result<(), StoreError> {
     match write {
         BundleWrite::Begin { bundle, envelope, at } => begin(c, *bundle, envelope.as_deref(), *at),
-        BundleWrite::Propose { bundle, previous, envelope, tightens, at, due } => {
+        BundleWrite::Propose { bundle, previous, envelope, restrictive: is_restrictive, at, due } => {
             let sql = "INSERT INTO bundle (version, digest, previous, envelope, tightens, first_seen, due)
                        VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)";
             let (version, at, due) = (bundle.version.cast_signed(), at.0.cast_signed(), due.0.cast_signed());
-            run(c, sql, params![version, bundle.digest.0, previous.0, envelope, tightens, at, due]).map(|_| ())
+            run(c, sql, params![version, bundle.digest.0, previous.0, envelope, is_restrictive, at, due]).map(|_| ())
         }
-        BundleWrite::Vote { previous, bundle, statement, .. } => vote(c, *previous, *bundle, statement),
-        BundleWrite::Veto { bundle, by, statement, at } => {
+        BundleWrite::Vote { previous, bundle, message: statement, .. } => vote(c, *previous, *bundle, statement),
+        BundleWrite::Veto { bundle, by, message: statement, at } => {
             let sql = "INSERT INTO bundle_veto (digest, node, version, statement, updated_at)
                        VALUES (?1, ?2, ?3, ?4, ?5) ON CONFLICT DO NOTHING";
             let (version, at) = (bundle.version.cast_signed(), at.0.cast_signed());
@@ -86,7 +86,7 @@ pub fn bundles(c: &Connection) -> Result<Vec<BundleRow>, StoreError> {
             previous: column::<Option<[u8; 32]>>(row, 2)?.map(Digest),
             first_seen: UnixMillis(column::<i64>(row, 3)?.cast_unsigned()),
             due: UnixMillis(column::<i64>(row, 4)?.cast_unsigned()),
-            tightens: column(row, 5)?,
+            restrictive: column(row, 5)?,
             vote: column(row, 6)?,
             activated: certificate.zip(at.map(|at| UnixMillis(at.cast_unsigned()))),
         })
@@ -106,7 +106,7 @@ pub fn vetoed_by(c: &Connection, bundle: &Digest) -> Result<Vec<NodeName>, Store
 /// All vetoes, by bundle and node.
 pub fn vetoes(c: &Connection) -> Result<Vec<VetoRow>, StoreError> {
     all(c, "SELECT version, digest, node, statement FROM bundle_veto ORDER BY digest, node", [], |row| {
-        Ok(VetoRow { bundle: bundle_name(row, 0)?, by: name(row, 2)?, statement: column(row, 3)? })
+        Ok(VetoRow { bundle: bundle_name(row, 0)?, by: name(row, 2)?, message: column(row, 3)? })
     })
 }
 

@@ -8,7 +8,7 @@
 //! SQLite's `wal.c`). This thread therefore syncs the file itself. After a failed fsync, the log is the only good copy
 //! of those pages, and must stay unchanged until the store is reopened.
 
-use crate::sql::{copy_log, empty_log, engine, is_failed_fsync};
+use crate::sql::{checkpoint_wal, truncate_wal, sqlite_error, is_failed_fsync};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rusqlite::hooks::Wal;
@@ -49,12 +49,12 @@ impl Checkpointer {
     /// Takes checkpoints over from `writer`. `file` is the database.
     pub fn new(writer: &mut Connection, connection: Connection, file: File) -> Result<Self, StoreError> {
         let pages = Arc::new(AtomicI32::new(0));
-        let noted = pages.clone();
-        let note = move |_: &mut Wal, length: c_int| {
-            noted.store(length, Ordering::Relaxed);
+        let hook_pages = pages.clone();
+        let hook = move |_: &mut Wal, length: c_int| {
+            hook_pages.store(length, Ordering::Relaxed);
             Ok(())
         };
-        writer.wal_hook(Some(note)).map_err(engine)?;
+        writer.wal_hook(Some(hook)).map_err(sqlite_error)?;
         let (copied, failing, stopped) = Default::default();
         Ok(Self { connection: Mutex::new(connection), file, pages, copied, failing, stopped })
     }
@@ -65,24 +65,24 @@ impl Checkpointer {
     }
 
     /// Stops all writing after a failed fsync, and keeps the log from being copied and removed when the file closes.
-    pub fn stop(&self, why: StoreError) {
-        self.stop_with(&self.lock(), why);
+    pub fn stop(&self, cause: StoreError) {
+        self.stop_with(&self.lock(), cause);
     }
 
     /// Checkpoints the whole log and truncates it.
-    pub fn empty(&self) -> Result<(), StoreError> {
+    pub fn truncate_wal(&self) -> Result<(), StoreError> {
         let connection = self.lock();
         self.stopped().cloned().map_or(Ok(()), Err)?;
-        empty_log(&connection).map_err(|e| self.failure(&connection, e))?
+        truncate_wal(&connection).map_err(|e| self.failure(&connection, e))?
     }
 
     fn lock(&self) -> MutexGuard<'_, Connection> {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn stop_with(&self, connection: &Connection, why: StoreError) {
-        tracing::error!(error = %why, "the store has stopped accepting writes");
-        self.stopped.get_or_init(|| why);
+    fn stop_with(&self, connection: &Connection, cause: StoreError) {
+        tracing::error!(error = %cause, "the store has stopped accepting writes");
+        self.stopped.get_or_init(|| cause);
         if let Err(error) = connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true) {
             tracing::error!(%error, "cannot preserve the write-ahead log; do not trust this disk");
         }
@@ -92,7 +92,7 @@ impl Checkpointer {
         if is_failed_fsync(&error) {
             self.stop_with(connection, failed_fsync(&error));
         }
-        engine(error)
+        sqlite_error(error)
     }
 
     /// Checkpoints as much of the log as readers allow. A failure loses nothing, but the log grows.
@@ -100,7 +100,7 @@ impl Checkpointer {
         if self.stopped().is_some() {
             return;
         }
-        match copy_log(connection) {
+        match checkpoint_wal(connection) {
             Ok(()) => self.failing.store(false, Ordering::Relaxed),
             Err(error) if is_failed_fsync(&error) => self.stop_with(connection, failed_fsync(&error)),
             Err(error) if !self.failing.swap(true, Ordering::Relaxed) => {
@@ -135,17 +135,17 @@ impl Checkpointer {
 /// The error of every write after a failed fsync.
 pub fn failed_fsync(error: &impl std::fmt::Display) -> StoreError {
     let what = format!("fsync failed ({error}); restart the node to learn which of its last write batches are on the disk");
-    StoreError::Unavailable { what }
+    StoreError::Unavailable { detail: what }
 }
 
 /// The writer's handle to the background checkpoint thread. Dropping it waits for any copy in progress.
-pub struct Background {
+pub struct CheckpointThread {
     checkpointer: Arc<Checkpointer>,
     wake: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Background {
+impl CheckpointThread {
     /// Starts the thread.
     pub fn start(checkpointer: Arc<Checkpointer>) -> std::io::Result<Self> {
         let (wake, woken) = sync_channel(1);
@@ -167,7 +167,7 @@ impl Background {
     }
 }
 
-impl Drop for Background {
+impl Drop for CheckpointThread {
     fn drop(&mut self) {
         drop(self.wake.take());
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {

@@ -6,21 +6,21 @@ use rusqlite::{Connection, params};
 use tally_domain::ports::store::{BanRow, InterruptedCheck, PendingCheck, StoreError};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, UnixMillis};
 
-pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, what: &str) -> Result<(), StoreError> {
+pub fn ban(c: &Connection, key: &KeyName, epoch: Epoch, peer: &NodeName, reason: &str) -> Result<(), StoreError> {
     run(
         c,
         "INSERT INTO ban (key, epoch, peer, what) VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO NOTHING",
-        params![key.as_str(), epoch.0, peer.as_str(), what],
+        params![key.as_str(), epoch.0, peer.as_str(), reason],
     )
     .map(|_| ())
 }
 
 /// Lifts a ban at an operator's request. Rows of earlier epochs still count as bans, so they are deleted too.
-pub fn lift(c: &Connection, key: &KeyName, peer: &NodeName) -> Result<(), StoreError> {
+pub fn lift_ban(c: &Connection, key: &KeyName, peer: &NodeName) -> Result<(), StoreError> {
     run(c, "DELETE FROM ban WHERE key = ?1 AND peer = ?2", params![key.as_str(), peer.as_str()]).map(|_| ())
 }
 
-pub fn pending(
+pub fn put_pending(
     c: &Connection,
     session: &Digest,
     key: &KeyName,
@@ -36,7 +36,7 @@ pub fn pending(
     .map(|_| ())
 }
 
-pub fn interrupted(c: &Connection, row: &InterruptedCheck) -> Result<(), StoreError> {
+pub fn put_interrupted(c: &Connection, row: &InterruptedCheck) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO interrupted_check (key, peer, times, last_at) VALUES (?1, ?2, ?3, ?4)";
     run(c, sql, params![row.key.as_str(), row.peer.as_str(), row.times, row.last_at.0.cast_signed()]).map(|_| ())
 }
@@ -48,7 +48,7 @@ pub fn reset_interrupted(c: &Connection, key: &KeyName) -> Result<(), StoreError
 /// All bans.
 pub fn bans(c: &Connection) -> Result<Vec<BanRow>, StoreError> {
     all(c, "SELECT key, epoch, peer, what FROM ban ORDER BY key, epoch, peer", [], |row| {
-        Ok(BanRow { key: name(row, 0)?, epoch: Epoch(column(row, 1)?), peer: name(row, 2)?, what: column(row, 3)? })
+        Ok(BanRow { key: name(row, 0)?, epoch: Epoch(column(row, 1)?), peer: name(row, 2)?, check: column(row, 3)? })
     })
 }
 

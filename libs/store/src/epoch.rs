@@ -22,14 +22,14 @@ pub fn put(c: &Connection, row: &EpochRow) -> Result<(), StoreError> {
         EpochState::Voted { .. } => ("voted", None, None, None),
         EpochState::Active { certificate } => ("active", None, None, Some(certificate)),
         EpochState::Discarded => ("discarded", None, None, None),
-        EpochState::Replaced { erased: false, ask_until } => ("replaced", None, *ask_until, None),
-        EpochState::Replaced { erased: true, ask_until } => ("erased", None, *ask_until, None),
+        EpochState::Replaced { erased: false, query_until: ask_until } => ("replaced", None, *ask_until, None),
+        EpochState::Replaced { erased: true, query_until: ask_until } => ("erased", None, *ask_until, None),
     };
     let sql = "INSERT OR REPLACE INTO key_epoch (name, epoch, record, state, request, until, sealed_share, certificate)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";
     let (name, epoch, record) = (row.record.name.as_str(), row.record.epoch.0, row.record.to_bytes());
     let until = until.map(|until| until.0.cast_signed());
-    run(c, sql, params![name, epoch, record, state, request, until, row.open_share(), certificate]).map(|_| ())
+    run(c, sql, params![name, epoch, record, state, request, until, row.pending_share(), certificate]).map(|_| ())
 }
 
 /// Deletes an epoch's row.
@@ -55,7 +55,7 @@ pub fn rows(c: &Connection, name: &KeyName) -> Result<Vec<EpochRow>, StoreError>
             "voted" => EpochState::Voted { sealed_share: column(row, 4)? },
             "active" => EpochState::Active { certificate: column(row, 5)? },
             "discarded" => EpochState::Discarded,
-            "replaced" | "erased" => EpochState::Replaced { erased: state == "erased", ask_until: until },
+            "replaced" | "erased" => EpochState::Replaced { erased: state == "erased", query_until: until },
             _ => return Err(bad()),
         };
         Ok(EpochRow { record: KeyRecord::from_bytes(&record).map_err(|_| bad())?, state })

@@ -3,14 +3,14 @@
 use crate::read::name;
 use crate::sql::{all, column, run};
 use rusqlite::{Connection, Row, params};
-use tally_domain::ports::store::rules::Stops;
+use tally_domain::ports::store::rules::KeyBlockers;
 use tally_domain::ports::store::{FreezeRow, FreezeState, FreezeWrite, StoreError, UnfreezeRow};
 use tally_domain::{Digest, FreezeId, FreezeName, KeyName, Scope};
 
 /// Stores the rows of a write that the rules have allowed.
 pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
     match write {
-        FreezeWrite::Put { name, scope, statement, at } => {
+        FreezeWrite::Put { name, scope, message: statement, at } => {
             let sql = "INSERT INTO freeze (node, id, key, statement, updated_at, scope)
                        VALUES (?1, ?2, ?3, ?4, ?5, COALESCE(?3, ''))";
             let key = scope.key().map(KeyName::as_str);
@@ -29,27 +29,27 @@ pub fn store(c: &Connection, write: &FreezeWrite) -> Result<(), StoreError> {
                        ON CONFLICT DO NOTHING";
             run(c, sql, params![intent.0, certificate, at]).map(|_| ())
         }
-        FreezeWrite::Unfrozen { .. } => Ok(()),
+        FreezeWrite::NotFrozen { .. } => Ok(()),
     }
 }
 
 /// Reads the key's active freezes, the cluster's active freezes and the key's retirement in one query, because every
 /// use of a key needs them all.
-pub fn stops(c: &Connection, key: &KeyName) -> Result<Stops, StoreError> {
+pub fn stops(c: &Connection, key: &KeyName) -> Result<KeyBlockers, StoreError> {
     let sql = "SELECT node, id, key, 1 FROM freeze WHERE lifted_by IS NULL AND (key IS NULL OR key = ?1)
                UNION ALL SELECT NULL, NULL, name, 0 FROM key_end WHERE name = ?1";
     let rows = all(c, sql, [key.as_str()], |row| {
         let is_freeze: bool = column(row, 3)?;
         Ok(if is_freeze { Some((freeze_name(row)?, scope(row, 2)?)) } else { None })
     })?;
-    Ok(Stops { retired: rows.contains(&None), freezes: rows.into_iter().flatten().collect() })
+    Ok(KeyBlockers { retired: rows.contains(&None), freezes: rows.into_iter().flatten().collect() })
 }
 
 /// All freezes, ordered by imposing node and ID.
 pub fn freezes(c: &Connection) -> Result<Vec<FreezeRow>, StoreError> {
     all(c, "SELECT node, id, key, statement FROM freeze ORDER BY node, id", [], |row| {
         let state = match column(row, 3)? {
-            Some(statement) => FreezeState::InForce { scope: scope(row, 2)?, statement },
+            Some(statement) => FreezeState::InForce { scope: scope(row, 2)?, message: statement },
             None => FreezeState::Lifted,
         };
         Ok(FreezeRow { name: freeze_name(row)?, state })

@@ -7,12 +7,12 @@ pub mod track;
 
 use crate::SqliteStore;
 use crate::read::{name, number};
-use crate::sql::{all, column, engine, first, run};
+use crate::sql::{all, column, sqlite_error, first, run};
 use rusqlite::{Connection, params};
 use std::sync::PoisonError;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::home_backup::{
-    BackupWrite, HomeBackupStore, KeyCopy, KeyImage, RestoreRow, SavedFile, TrackedKey, Unsaved,
+    BackupWrite, HsmBackupStore, KeyCopy, KeyImage, RestoreRow, SavedFile, TrackedKey, UnsavedChanges,
 };
 use tally_domain::{Digest, KeyName, UnixMillis};
 
@@ -20,8 +20,8 @@ use tally_domain::{Digest, KeyName, UnixMillis};
 pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
     match write {
         BackupWrite::PutCopy(copy) => put_copy(c, copy),
-        BackupWrite::Tend(name) => track::tend(c, name),
-        BackupWrite::Saved { name, pages, key } => saved(c, name, pages, *key),
+        BackupWrite::Maintain(name) => track::maintain(c, name),
+        BackupWrite::Saved { name, pages, key } => mark_saved(c, name, pages, *key),
         BackupWrite::Lost { name, pages } => {
             let sql = "UPDATE backup_page SET changes = changes + 1
                        WHERE domain = (SELECT domain FROM backup_key WHERE name = ?1) AND page = ?2";
@@ -32,11 +32,11 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
             let sql = "INSERT INTO backup_generation VALUES (1, ?1) ON CONFLICT DO UPDATE SET generation = ?1";
             run(c, sql, params![generation.cast_signed()]).map(|_| ())
         }
-        BackupWrite::Proven(objects) => {
+        BackupWrite::Verified(objects) => {
             let sql = "UPDATE key_copy SET proven = 1 WHERE object = ?1";
             objects.iter().try_for_each(|object| run(c, sql, params![object]).map(|_| ()))
         }
-        BackupWrite::Restore { name, file, seen, image, transfers } => {
+        BackupWrite::Restore { name, file, newest_manifest_at: seen, image, transfers } => {
             let sql = "INSERT INTO restored_key (name, file, seen) VALUES (?1, ?2, ?3)";
             run(c, sql, params![name.as_str(), file.0, seen.0.cast_signed()])?;
             image.copies.iter().try_for_each(|copy| put_copy(c, copy))?;
@@ -45,7 +45,7 @@ pub fn apply(c: &Connection, write: &BackupWrite) -> Result<(), StoreError> {
         BackupWrite::RestorePage(name, page) => import::page(c, name, page),
         BackupWrite::Restored(name) => {
             run(c, "UPDATE restored_key SET done = 1 WHERE name = ?1", params![name.as_str()])?;
-            track::tend(c, name)
+            track::maintain(c, name)
         }
     }
 }
@@ -56,7 +56,7 @@ fn put_copy(c: &Connection, copy: &KeyCopy) -> Result<(), StoreError> {
     run(c, sql, params![copy.object, copy.recovery_key, copy.carrier, copy.wrapped, copy.public_key]).map(|_| ())
 }
 
-fn saved(c: &Connection, name: &KeyName, pages: &[(u32, SavedFile)], key: Option<SavedFile>) -> Result<(), StoreError> {
+fn mark_saved(c: &Connection, name: &KeyName, pages: &[(u32, SavedFile)], key: Option<SavedFile>) -> Result<(), StoreError> {
     for (page, file) in pages {
         let sql = "UPDATE backup_page SET saved = ?3, file = ?4
                    WHERE domain = (SELECT domain FROM backup_key WHERE name = ?1) AND page = ?2";
@@ -67,7 +67,7 @@ fn saved(c: &Connection, name: &KeyName, pages: &[(u32, SavedFile)], key: Option
     run(c, sql, params![name.as_str(), file.changes.cast_signed(), file.digest.0]).map(|_| ())
 }
 
-impl HomeBackupStore for SqliteStore {
+impl HsmBackupStore for SqliteStore {
     fn tracked_keys(&self) -> Result<Vec<TrackedKey>, StoreError> {
         let sql = "SELECT name, file, changes <> saved, older_kind IS NOT NULL
                        OR EXISTS (SELECT 1 FROM backup_page p WHERE p.domain = k.domain AND outdated = 1)
@@ -78,13 +78,13 @@ impl HomeBackupStore for SqliteStore {
                    ORDER BY 1";
         all(&self.exporter.lock().unwrap_or_else(PoisonError::into_inner), sql, [], |row| {
             let file = column::<Option<[u8; 32]>>(row, 1)?.map(Digest);
-            Ok(TrackedKey { name: name(row, 0)?, file, changed: column(row, 2)?, untended: column(row, 3)? })
+            Ok(TrackedKey { name: name(row, 0)?, file, changed: column(row, 2)?, needs_maintenance: column(row, 3)? })
         })
     }
 
-    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<Unsaved, StoreError> {
+    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
         let mut connection = self.exporter.lock().unwrap_or_else(PoisonError::into_inner);
-        let snapshot = connection.transaction().map_err(engine)?;
+        let snapshot = connection.transaction().map_err(sqlite_error)?;
         export::unsaved(&snapshot, name, pages_max)
     }
 
@@ -108,7 +108,7 @@ impl HomeBackupStore for SqliteStore {
                 name: name(row, 0)?,
                 file: Digest(column(row, 1)?),
                 done: column(row, 2)?,
-                seen: UnixMillis(number(row, 3)?),
+                newest_manifest_at: UnixMillis(number(row, 3)?),
             })
         })
     }

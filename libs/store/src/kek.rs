@@ -45,7 +45,7 @@ fn put(c: &Connection, kek: &KeyName, v: &KekVersion, transfer: Option<&[u8]>) -
         transfer,
         v.state.as_str(),
         destroy_at(v.state),
-        v.made_at.0.cast_signed(),
+        v.created_at.0.cast_signed(),
     ];
     run(c, sql, row).map(|_| ())
 }
@@ -62,7 +62,7 @@ fn version_row(row: &Row<'_>) -> Result<KekVersionRow, StoreError> {
             id: KekId(column(row, 2)?),
             check_value: KeyCheckValue(column(row, 3)?),
             state: state(row, 5)?,
-            made_at: UnixMillis(number(row, 7)?),
+            created_at: UnixMillis(number(row, 7)?),
         },
         transfer: column(row, 4)?,
         wraps: number(row, 8)?,
@@ -71,7 +71,7 @@ fn version_row(row: &Row<'_>) -> Result<KekVersionRow, StoreError> {
 
 /// A state out of the columns (state, destroy_at).
 pub fn state(row: &Row<'_>, index: usize) -> Result<KekState, StoreError> {
-    let (word, at): (String, Option<i64>) = (column(row, index)?, column(row, index + 1)?);
-    KekState::parse(&word, at.map(|at| UnixMillis(at.cast_unsigned())))
-        .ok_or_else(|| damaged(format!("table kek_version: state `{word}`")))
+    let (text, at): (String, Option<i64>) = (column(row, index)?, column(row, index + 1)?);
+    KekState::parse(&text, at.map(|at| UnixMillis(at.cast_unsigned())))
+        .ok_or_else(|| damaged(format!("table kek_version: state `{text}`")))
 }

@@ -37,21 +37,21 @@ mod vault;
 mod writer;
 
 use checkpointer::Checkpointer;
-use open::Opened;
+use open::StoreParts;
 use rusqlite::Connection;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::LineMemory;
+use tally_domain::claim::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead,
-    PendingCheck, RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
+    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead,
+    PendingCheck, RequestRow, WriteBatch, Store, StoreError, UnfreezeRow, VetoRow, PendingApprovalRow,
 };
-use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
+use tally_domain::{Digest, Incarnation, KeyName, BucketId, NodeName, RequestId, Tenant};
 use writer::{Role, Writer};
 
 /// Options for opening a store.
@@ -59,7 +59,7 @@ use writer::{Role, Writer};
 pub struct Options {
     /// Quota of the database file in pages of 4 KiB; none means the disk is the limit.
     pub max_pages: Option<u32>,
-    /// Open the store as one of a node's [replicas](replica). It accepts no write batch before [`SqliteStore::own`].
+    /// Open the store as one of a node's [replicas](replica). It accepts no write batch before [`SqliteStore::become_owner`].
     pub replica: bool,
 }
 
@@ -74,7 +74,7 @@ pub struct SqliteStore {
     /// For event sinks, which may read a million audit log entries in a row.
     outbox: Mutex<Connection>,
     /// Held while the whole file is copied.
-    copying: Mutex<()>,
+    copy_lock: Mutex<()>,
     path: PathBuf,
     checkpointer: Arc<Checkpointer>,
     _lock: File,
@@ -95,18 +95,18 @@ impl SqliteStore {
     /// # Errors
     /// As [`SqliteStore::open`].
     pub fn open_with(path: &Path, options: &Options) -> Result<Self, StoreError> {
-        let Opened { path, writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
+        let StoreParts { path, writer, reader, exporter, outbox, checkpointer, lock } = open::open(path, options)?;
         let checkpointer = Arc::new(checkpointer);
         Ok(Self {
             writer: Writer::start(
                 writer,
-                if options.replica { Role::Follower } else { Role::Alone },
+                if options.replica { Role::Follower } else { Role::Standalone },
                 checkpointer.clone(),
             )?,
             reader: Mutex::new(reader),
             exporter: Mutex::new(exporter),
             outbox: Mutex::new(outbox),
-            copying: Mutex::default(),
+            copy_lock: Mutex::default(),
             path,
             checkpointer,
             _lock: lock,
@@ -120,8 +120,8 @@ impl SqliteStore {
 }
 
 impl Store for SqliteStore {
-    fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>> {
-        self.writer.commit(step)
+    fn commit(&self, batch: WriteBatch) -> Pending<Result<Committed, StoreError>> {
+        self.writer.commit(batch)
     }
 
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
@@ -136,11 +136,11 @@ impl Store for SqliteStore {
         read::attempts(&self.reader(), tenant, request)
     }
 
-    fn line(&self, line: &LineId) -> Result<LineMemory, StoreError> {
-        claims::line(&self.reader(), line)
+    fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
+        claims::bucket(&self.reader(), bucket)
     }
 
-    fn named_lines(&self, limit: u32) -> Result<Vec<NamedLine>, StoreError> {
+    fn named_buckets(&self, limit: u32) -> Result<Vec<NamedBucket>, StoreError> {
         lines::named(&self.reader(), limit)
     }
 
@@ -164,7 +164,7 @@ impl Store for SqliteStore {
         read::hsm_key(&self.reader(), name)
     }
 
-    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError> {
+    fn key_retirements(&self) -> Result<Vec<RetirementRow>, StoreError> {
         key_end::rows(&self.reader())
     }
 
@@ -196,20 +196,20 @@ impl Store for SqliteStore {
         read::peer_head(&self.reader(), node)
     }
 
-    fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
-        read::peer_kept(&self.reader(), node)
+    fn peer_state(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
+        read::peer_record(&self.reader(), node)
     }
 
-    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
-        read::content_leaf(&self.reader(), id)
+    fn content_entry(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
+        read::content_entry(&self.reader(), id)
     }
 
     fn log_size(&self) -> Result<u64, StoreError> {
         read::log_size(&self.reader())
     }
 
-    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
-        read::leaves(&self.reader(), from, limit)
+    fn log_entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
+        read::log_entries(&self.reader(), from, limit)
     }
 
     fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
@@ -222,15 +222,15 @@ impl Store for SqliteStore {
 }
 
 impl Approvals for SqliteStore {
-    fn waiting(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError> {
+    fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
         approvals::waiting(&self.reader(), tenant, request)
     }
 
-    fn all_waiting(&self) -> Result<Vec<WaitingRow>, StoreError> {
+    fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError> {
         approvals::all_waiting(&self.reader())
     }
 
-    fn ended_waiting(&self, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError> {
+    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
         approvals::ended(&self.reader(), tenant)
     }
 

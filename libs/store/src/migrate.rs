@@ -1,6 +1,6 @@
 //! The schema, as numbered files, and their runner. The number of the last one applied is SQLite's `user_version`.
 
-use crate::sql::engine;
+use crate::sql::sqlite_error;
 use rusqlite::{Connection, TransactionBehavior};
 use tally_domain::ports::store::StoreError;
 
@@ -42,14 +42,14 @@ pub fn migrate(c: &mut Connection) -> Result<(), StoreError> {
     let missing = missing(c, &MIGRATIONS)?;
     let tables = number(c, "SELECT COUNT(*) FROM sqlite_schema")?;
     let application = number(c, "SELECT application_id FROM pragma_application_id")?;
-    let ours = if tables == 0 && version(c)? == 0 { 0 } else { i64::from(APPLICATION_ID) };
-    if application != ours {
-        return Err(StoreError::Unavailable { what: "the file is another program's database".into() });
+    let expected = if tables == 0 && version(c)? == 0 { 0 } else { i64::from(APPLICATION_ID) };
+    if application != expected {
+        return Err(StoreError::Unavailable { detail: "the file is another program's database".into() });
     }
     for (schema, script) in missing {
-        let tx = c.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
-        step(&tx, schema, script)?;
-        tx.commit().map_err(engine)?;
+        let tx = c.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
+        run_migration(&tx, schema, script)?;
+        tx.commit().map_err(sqlite_error)?;
     }
     Ok(())
 }
@@ -64,18 +64,18 @@ pub fn missing<'a>(c: &Connection, scripts: &[&'a str]) -> Result<Vec<(u32, &'a 
     let (version, known) = (version(c)? as usize, scripts.len());
     if version > known {
         let what = format!("the file has schema {version} and this program knows up to {known}; run a newer program");
-        return Err(StoreError::Unavailable { what });
+        return Err(StoreError::Unavailable { detail: what });
     }
     Ok((1..).zip(scripts.iter().copied()).skip(version).collect())
 }
 
 /// Runs one migration, inside the caller's transaction.
-pub fn step(c: &Connection, schema: u32, script: &str) -> Result<(), StoreError> {
-    c.execute_batch(script).map_err(engine)?;
-    c.pragma_update(None, "application_id", APPLICATION_ID).map_err(engine)?;
-    c.pragma_update(None, "user_version", schema).map_err(engine)
+pub fn run_migration(c: &Connection, schema: u32, script: &str) -> Result<(), StoreError> {
+    c.execute_batch(script).map_err(sqlite_error)?;
+    c.pragma_update(None, "application_id", APPLICATION_ID).map_err(sqlite_error)?;
+    c.pragma_update(None, "user_version", schema).map_err(sqlite_error)
 }
 
 fn number(c: &Connection, sql: &str) -> Result<i64, StoreError> {
-    c.query_row(sql, [], |row| row.get(0)).map_err(engine)
+    c.query_row(sql, [], |row| row.get(0)).map_err(sqlite_error)
 }

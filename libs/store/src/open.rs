@@ -4,7 +4,7 @@ use crate::Options;
 use crate::checkpointer::Checkpointer;
 use crate::migrate::migrate;
 use crate::replica::history;
-use crate::sql::{empty_log, engine};
+use crate::sql::{truncate_wal, sqlite_error};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use std::ffi::OsString;
@@ -23,7 +23,7 @@ const SQLITE_VERSION_MIN: i32 = 3_051_003;
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Statements kept compiled by each connection: more than the crate has, so that none is compiled twice.
-const STATEMENTS_KEPT: usize = 256;
+const STATEMENT_CACHE_SIZE: usize = 256;
 
 /// Size of the writer's page cache. With SQLite's default of 2 MiB, a batch of cards overflows the cache, and pages are
 /// written and read back before the commit.
@@ -37,7 +37,7 @@ const MOVED: &str = "it is a replica's copy of a store that has moved to Postgre
                      move the store back with `tallyd --store-to sqlite`";
 
 /// The parts of an open store.
-pub struct Opened {
+pub struct StoreParts {
     pub path: PathBuf,
     pub writer: Connection,
     pub reader: Connection,
@@ -48,42 +48,42 @@ pub struct Opened {
 }
 
 /// Opens or makes the file at `path`.
-pub fn open(path: &Path, options: &Options) -> Result<Opened, StoreError> {
+pub fn open(path: &Path, options: &Options) -> Result<StoreParts, StoreError> {
     if rusqlite::version_number() < SQLITE_VERSION_MIN {
         let what = format!("SQLite {} can lose committed data; 3.51.3 or newer is needed", rusqlite::version());
-        return Err(StoreError::Unavailable { what });
+        return Err(StoreError::Unavailable { detail: what });
     }
-    let in_file = |e: StoreError| named(path, e);
-    let path = create(path).map_err(|e| io(path, &e))?;
+    let in_file = |e: StoreError| add_path(path, e);
+    let path = create(path).map_err(|e| io_error(path, &e))?;
     let lock = lock(&path, options.replica)?;
-    std::fs::set_permissions(&path, Permissions::from_mode(FILE_MODE)).map_err(|e| io(&path, &e))?;
+    std::fs::set_permissions(&path, Permissions::from_mode(FILE_MODE)).map_err(|e| io_error(&path, &e))?;
     let mut writer = connect(&path).map_err(in_file)?;
-    settle_writer(&writer).map_err(in_file)?;
-    settle_log(&writer).map_err(in_file)?;
+    configure_durability(&writer).map_err(in_file)?;
+    recover_wal(&writer).map_err(in_file)?;
     match (history::is_active(&writer).map_err(in_file)?, options.replica) {
         (false, _) => migrate(&mut writer).map_err(in_file)?,
         // A replica gets its migrations through the journal.
         (true, true) => {}
-        (true, false) => return Err(in_file(StoreError::Unavailable { what: MOVED.into() })),
+        (true, false) => return Err(in_file(StoreError::Unavailable { detail: MOVED.into() })),
     }
     if options.replica {
         // Each commit is durable in the journal before it reaches this file. Without an fsync per commit, a power loss
         // rolls the file back to an earlier commit, and it then catches up ("PRAGMA synchronous" in SQLite's manual).
-        writer.pragma_update(None, "synchronous", "NORMAL").map_err(engine)?;
+        writer.pragma_update(None, "synchronous", "NORMAL").map_err(sqlite_error)?;
     }
-    keep_in_memory(&writer).map_err(in_file)?;
+    configure_memory(&writer).map_err(in_file)?;
     if let Some(pages) = options.max_pages {
-        writer.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(())).map_err(engine)?;
+        writer.pragma_update_and_check(None, "max_page_count", pages, |_| Ok(())).map_err(sqlite_error)?;
     }
     let reader = || {
         let reader = connect(&path).map_err(in_file)?;
-        reader.pragma_update(None, "query_only", true).map_err(engine).map(|()| reader)
+        reader.pragma_update(None, "query_only", true).map_err(sqlite_error).map(|()| reader)
     };
-    let (reader, exporter, outbox, tidying) = (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
-    settle_writer(&tidying).map_err(in_file)?;
-    let file = File::open(&path).map_err(|e| io(&path, &e))?;
-    let checkpointer = Checkpointer::new(&mut writer, tidying, file).map_err(in_file)?;
-    Ok(Opened { path, writer, reader, exporter, outbox, checkpointer, lock })
+    let (reader, exporter, outbox, checkpoint_connection) = (reader()?, reader()?, reader()?, connect(&path).map_err(in_file)?);
+    configure_durability(&checkpoint_connection).map_err(in_file)?;
+    let file = File::open(&path).map_err(|e| io_error(&path, &e))?;
+    let checkpointer = Checkpointer::new(&mut writer, checkpoint_connection, file).map_err(in_file)?;
+    Ok(StoreParts { path, writer, reader, exporter, outbox, checkpointer, lock })
 }
 
 /// Creates the file with private permissions if it does not exist. Returns its canonical path.
@@ -115,47 +115,47 @@ fn lock(path: &Path, is_replica: bool) -> Result<File, StoreError> {
         .truncate(false)
         .mode(FILE_MODE)
         .open(&name)
-        .map_err(|e| io(path, &e))?;
+        .map_err(|e| io_error(path, &e))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) if is_replica => Err(StoreError::Unavailable {
-            what: format!(
+            detail: format!(
                 "`{}` is open in a running replica; to run this command, stop all replicas first",
                 path.display()
             ),
         }),
         Err(TryLockError::WouldBlock) => Err(StoreError::Unavailable {
-            what: format!("`{}` is open in another node; each node needs a file of its own", path.display()),
+            detail: format!("`{}` is open in another node; each node needs a file of its own", path.display()),
         }),
-        Err(TryLockError::Error(e)) => Err(io(path, &e)),
+        Err(TryLockError::Error(e)) => Err(io_error(path, &e)),
     }
 }
 
 pub fn connect(path: &Path) -> Result<Connection, StoreError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let c = Connection::open_with_flags(path, flags).map_err(engine)?;
-    c.busy_timeout(BUSY_TIMEOUT).map_err(engine)?;
-    c.set_prepared_statement_cache_capacity(STATEMENTS_KEPT);
-    c.pragma_update(None, "foreign_keys", true).map_err(engine)?;
+    let c = Connection::open_with_flags(path, flags).map_err(sqlite_error)?;
+    c.busy_timeout(BUSY_TIMEOUT).map_err(sqlite_error)?;
+    c.set_prepared_statement_cache_capacity(STATEMENT_CACHE_SIZE);
+    c.pragma_update(None, "foreign_keys", true).map_err(sqlite_error)?;
     // Otherwise SQLite prepares a statement anew for each value that is bound to a LIMIT or a range. The plan would be
     // the same, because there are no statistics here.
-    c.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map_err(engine)?;
+    c.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map_err(sqlite_error)?;
     Ok(c)
 }
 
 /// Enables WAL mode with an fsync at each commit. Reads the settings back, because SQLite silently ignores a pragma
 /// that it cannot apply.
-fn settle_writer(c: &Connection) -> Result<(), StoreError> {
-    let mode: String = c.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0)).map_err(engine)?;
-    c.pragma_update(None, "synchronous", "FULL").map_err(engine)?;
+fn configure_durability(c: &Connection) -> Result<(), StoreError> {
+    let mode: String = c.pragma_update_and_check(None, "journal_mode", "WAL", |row| row.get(0)).map_err(sqlite_error)?;
+    c.pragma_update(None, "synchronous", "FULL").map_err(sqlite_error)?;
     // Overwrite deleted data, because the keys that encrypted a deleted card number still exist.
-    let overwrites: i64 = c.pragma_update_and_check(None, "secure_delete", true, |row| row.get(0)).map_err(engine)?;
-    let synchronous: i64 = c.pragma_query_value(None, "synchronous", |row| row.get(0)).map_err(engine)?;
+    let overwrites: i64 = c.pragma_update_and_check(None, "secure_delete", true, |row| row.get(0)).map_err(sqlite_error)?;
+    let synchronous: i64 = c.pragma_query_value(None, "synchronous", |row| row.get(0)).map_err(sqlite_error)?;
     if mode == "wal" && synchronous == 2 && overwrites == 1 {
         Ok(())
     } else {
         Err(StoreError::Unavailable {
-            what: format!("SQLite cannot enable durable writes for this file (journal {mode}, sync {synchronous}, overwriting {overwrites})"),
+            detail: format!("SQLite cannot enable durable writes for this file (journal {mode}, sync {synchronous}, overwriting {overwrites})"),
         })
     }
 }
@@ -163,9 +163,9 @@ fn settle_writer(c: &Connection) -> Result<(), StoreError> {
 /// Keeps the writer's pages in memory, along with the statement journals that roll back a write batch. SQLite would
 /// spill those to a temporary file from 64 KiB on ("Temporary Files Used By SQLite"), but they play no part in
 /// durability. Write batches are bounded in size and migrations are not, so call this after migrating.
-fn keep_in_memory(c: &Connection) -> Result<(), StoreError> {
-    c.pragma_update(None, "temp_store", "MEMORY").map_err(engine)?;
-    c.pragma_update(None, "cache_size", -CACHE_KIB).map_err(engine)
+fn configure_memory(c: &Connection) -> Result<(), StoreError> {
+    c.pragma_update(None, "temp_store", "MEMORY").map_err(sqlite_error)?;
+    c.pragma_update(None, "cache_size", -CACHE_KIB).map_err(sqlite_error)
 }
 
 /// Moves the commits that the last process left in the write-ahead log into the database, on the disk.
@@ -173,10 +173,10 @@ fn keep_in_memory(c: &Connection) -> Result<(), StoreError> {
 /// After a failed fsync, the kernel marks the lost pages as clean, so the log appears intact until a power loss
 /// (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). Copying them into the database
 /// writes them again. If that fails, the store does not open.
-fn settle_log(c: &Connection) -> Result<(), StoreError> {
-    empty_log(c).unwrap_or_else(|e| Err(engine(e))).map_err(|e| match e {
-        StoreError::Unavailable { what } => StoreError::Unavailable {
-            what: format!(
+fn recover_wal(c: &Connection) -> Result<(), StoreError> {
+    truncate_wal(c).unwrap_or_else(|e| Err(sqlite_error(e))).map_err(|e| match e {
+        StoreError::Unavailable { detail: what } => StoreError::Unavailable {
+            detail: format!(
                 "the last writes cannot be made durable ({what}); stop other programs that read this file, check the disk for faults and start again"
             ),
         },
@@ -184,15 +184,15 @@ fn settle_log(c: &Connection) -> Result<(), StoreError> {
     })
 }
 
-pub fn io(path: &Path, e: &std::io::Error) -> StoreError {
-    StoreError::Unavailable { what: format!("`{}`: {e}", path.display()) }
+pub fn io_error(path: &Path, e: &std::io::Error) -> StoreError {
+    StoreError::Unavailable { detail: format!("`{}`: {e}", path.display()) }
 }
 
-fn named(path: &Path, e: StoreError) -> StoreError {
+fn add_path(path: &Path, e: StoreError) -> StoreError {
     let with_path = |what: String| format!("`{}`: {what}", path.display());
     match e {
-        StoreError::Unavailable { what } => StoreError::Unavailable { what: with_path(what) },
-        StoreError::Damaged { what } => StoreError::Damaged { what: with_path(what) },
+        StoreError::Unavailable { detail: what } => StoreError::Unavailable { detail: with_path(what) },
+        StoreError::Damaged { detail: what } => StoreError::Damaged { detail: with_path(what) },
         other => other,
     }
 }

@@ -12,7 +12,7 @@ use tally_domain::{Digest, FreezeName, RequestId, Scope, SinkName, Tenant, UnixM
 pub fn put(c: &Connection, row: &SinkRow) -> Result<(), StoreError> {
     let sql = "INSERT OR REPLACE INTO sink (name, leaf, slot, since, failing_since) VALUES (?1, ?2, ?3, ?4, ?5)";
     let failing_since = row.failing_since.map(|since| since.0.cast_signed());
-    run(c, sql, params![row.name.as_str(), row.leaf.cast_signed(), row.slot, row.since, failing_since]).map(|_| ())
+    run(c, sql, params![row.name.as_str(), row.entry_index.cast_signed(), row.slot, row.since, failing_since]).map(|_| ())
 }
 
 impl SqliteStore {
@@ -26,8 +26,8 @@ impl Outbox for SqliteStore {
         let sql = "SELECT leaf, slot, since, failing_since FROM sink WHERE name = ?1";
         first(&self.outbox(), sql, [name.as_str()], |row| {
             let failing_since = column::<Option<i64>>(row, 3)?.map(|since| UnixMillis(since.cast_unsigned()));
-            let (leaf, slot, since) = (number(row, 0)?, column(row, 1)?, column(row, 2)?);
-            Ok(SinkRow { name: name.clone(), leaf, slot, since, failing_since })
+            let (entry, slot, since) = (number(row, 0)?, column(row, 1)?, column(row, 2)?);
+            Ok(SinkRow { name: name.clone(), entry_index: entry, slot, since, failing_since })
         })
     }
 
@@ -36,7 +36,7 @@ impl Outbox for SqliteStore {
     }
 
     fn log_page(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
-        read::leaves(&self.outbox(), from, limit)
+        read::log_entries(&self.outbox(), from, limit)
     }
 
     fn origin(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestOrigin>, StoreError> {
@@ -48,7 +48,7 @@ impl Outbox for SqliteStore {
                 client: name(row, 1)?,
                 key: name(row, 2)?,
                 action: action(row, 3)?,
-                first_leaf: column::<Option<i64>>(row, 4)?.map(i64::cast_unsigned),
+                first_entry: column::<Option<i64>>(row, 4)?.map(i64::cast_unsigned),
             })
         })
     }

@@ -29,7 +29,7 @@ pub fn requests(
     before: Option<u64>,
     limit: u32,
 ) -> Result<Vec<RequestRow>, StoreError> {
-    let before = before.and_then(|place| i64::try_from(place).ok()).unwrap_or(i64::MAX);
+    let before = before.and_then(|seq| i64::try_from(seq).ok()).unwrap_or(i64::MAX);
     let sql = format!(
         "{REQUEST_COLUMNS} INDEXED BY request_by_tenant WHERE tenant = ?1 AND seq < ?2 ORDER BY seq DESC LIMIT ?3"
     );
@@ -78,7 +78,7 @@ pub fn peer_head(c: &Connection, node: &NodeName) -> Result<Option<PeerHead>, St
 }
 
 /// The encoded record that this node keeps of a peer besides the head of its log.
-pub fn peer_kept(c: &Connection, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
+pub fn peer_record(c: &Connection, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
     first(c, "SELECT kept FROM peer_kept WHERE node = ?1", [node.as_str()], |row| column(row, 0))
 }
 
@@ -90,7 +90,7 @@ pub fn old_frontier(c: &Connection, size: u64) -> Result<Option<Vec<u8>>, StoreE
 }
 
 /// The index of the first audit log entry that holds a detached content.
-pub fn content_leaf(c: &Connection, id: &ContentId) -> Result<Option<u64>, StoreError> {
+pub fn content_entry(c: &Connection, id: &ContentId) -> Result<Option<u64>, StoreError> {
     first(c, "SELECT first_leaf FROM content WHERE id = ?1", [id.0.0], |row| number(row, 0))
 }
 
@@ -101,14 +101,14 @@ pub fn log_size(c: &Connection) -> Result<u64, StoreError> {
 }
 
 /// Reads audit log entries starting at an index. A gap means that rows were deleted from the file manually.
-pub fn leaves(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
+pub fn log_entries(c: &Connection, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
     let Ok(start) = i64::try_from(from) else { return Ok(Vec::new()) };
     let rows =
         all(c, "SELECT idx, leaf FROM log WHERE idx >= ?1 ORDER BY idx LIMIT ?2", params![start, limit], |row| {
             Ok((number(row, 0)?, column::<Vec<u8>>(row, 1)?))
         })?;
-    let dense = (from..).zip(rows).map(|(expected, (index, leaf))| {
-        if index == expected { Ok(leaf) } else { Err(damaged(format!("table log lacks entry {expected}"))) }
+    let dense = (from..).zip(rows).map(|(expected, (index, entry))| {
+        if index == expected { Ok(entry) } else { Err(damaged(format!("table log lacks entry {expected}"))) }
     });
     dense.collect()
 }
@@ -127,7 +127,7 @@ fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
         (None, None) => RequestState::Received,
     };
     Ok(RequestRow {
-        claim: ReserveId {
+        reserved_id: ReserveId {
             tenant: name(row, 0)?,
             request: RequestId(column(row, 1)?),
             intent_digest: Digest(column(row, 2)?),
@@ -138,7 +138,7 @@ fn request_row(row: &Row<'_>) -> Result<RequestRow, StoreError> {
         },
         state,
         updated_at: UnixMillis(number(row, 9)?),
-        place: number(row, 10)?,
+        position: number(row, 10)?,
     })
 }
 
@@ -157,13 +157,13 @@ pub fn attempt_row(row: &Row<'_>) -> Result<AttemptRow, StoreError> {
 }
 
 fn key_row(row: &Row<'_>) -> Result<KeyRow, StoreError> {
-    let word: String = column(row, 3)?;
-    let state = [KeyState::Pending, KeyState::Active].into_iter().find(|s| s.as_str() == word);
+    let text: String = column(row, 3)?;
+    let state = [KeyState::Pending, KeyState::Active].into_iter().find(|s| s.as_str() == text);
     Ok(KeyRow {
         record: column(row, 0)?,
         request: RequestId(column(row, 1)?),
         sealed_share: column(row, 2)?,
-        state: state.ok_or_else(|| damaged(format!("table key: state `{word}`")))?,
+        state: state.ok_or_else(|| damaged(format!("table key: state `{text}`")))?,
         certificate: column(row, 4)?,
         updated_at: UnixMillis(number(row, 5)?),
     })

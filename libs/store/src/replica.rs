@@ -13,7 +13,7 @@ pub use copy::TableDigest;
 
 use crate::SqliteStore;
 use crate::migrate::{self, MIGRATIONS};
-use crate::sql::{damaged, engine};
+use crate::sql::{damaged, sqlite_error};
 use crate::writer::{Owner, Role};
 use changes::Changes;
 use rusqlite::TransactionBehavior;
@@ -71,11 +71,11 @@ pub trait Journal: Send {
 
 /// A database file's replication status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum ReplicationStatus {
     /// It has no log yet.
     Empty,
     /// It is a standalone store.
-    Alone,
+    Standalone,
     /// It is a replica's copy.
     Replica(Position),
 }
@@ -85,16 +85,16 @@ impl SqliteStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub fn standing(&self) -> Result<Standing, StoreError> {
-        history::standing(&self.reader())
+    pub fn replication_status(&self) -> Result<ReplicationStatus, StoreError> {
+        history::replication_status(&self.reader())
     }
 
     /// Whether this store is at `position`, or has passed it.
     ///
     /// # Errors
     /// [`StoreError`].
-    pub fn has(&self, position: Position) -> Result<bool, StoreError> {
-        history::has(&self.reader(), position)
+    pub fn has_reached(&self, position: Position) -> Result<bool, StoreError> {
+        history::has_reached(&self.reader(), position)
     }
 
     /// The file's schema version. A follower has its owner's schema, whichever version its own program supports.
@@ -118,37 +118,37 @@ impl SqliteStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub fn join(&self, term: Term) -> Result<Position, StoreError> {
-        let position = self.writer.pen().transact(|c| history::join(c, term))?;
-        self.checkpointer.empty().map(|()| position)
+    pub fn start_journal(&self, term: Term) -> Result<Position, StoreError> {
+        let position = self.writer.handle().transact(|c| history::start_journal(c, term))?;
+        self.checkpointer.truncate_wal().map(|()| position)
     }
 
     /// Turns a replica's copy into a standalone store.
     ///
     /// # Errors
     /// [`StoreError`].
-    pub fn leave(&self) -> Result<(), StoreError> {
-        self.writer.pen().transact(history::leave)?;
-        self.checkpointer.empty()
+    pub fn make_standalone(&self) -> Result<(), StoreError> {
+        self.writer.handle().transact(history::make_standalone)?;
+        self.checkpointer.truncate_wal()
     }
 
     /// Applies the next entries, all or none.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] when one is not the next, or changes other rows here than it did at the owner.
-    pub fn follow(&self, entries: &[Entry]) -> Result<(), StoreError> {
+    pub fn apply_entries(&self, entries: &[Entry]) -> Result<(), StoreError> {
         self.checkpointer.stopped().cloned().map_or(Ok(()), Err)?;
-        let mut pen = self.writer.pen();
-        pen.transact(|c| {
+        let mut handle = self.writer.handle();
+        handle.transact(|c| {
             entries.iter().try_for_each(|entry| {
-                if history::standing(c)? != Standing::Replica(entry.after) {
+                if history::replication_status(c)? != ReplicationStatus::Replica(entry.after) {
                     return Err(damaged(format!("entry {} does not follow this copy's last entry", entry.position().seq)));
                 }
                 Changes::read(&entry.changes)?.run(c)?;
                 history::advance(c, entry.position())
             })
         })?;
-        pen.background.after_commit();
+        handle.background.after_commit();
         Ok(())
     }
 
@@ -157,24 +157,24 @@ impl SqliteStore {
     ///
     /// # Errors
     /// If the file is not a replica's copy, its schema is newer than [`SCHEMA`], or the journal fails.
-    pub fn own(&self, term: Term, journal: Box<dyn Journal>) -> Result<(), StoreError> {
-        self.own_with(term, journal, &MIGRATIONS)
+    pub fn become_owner(&self, term: Term, journal: Box<dyn Journal>) -> Result<(), StoreError> {
+        self.become_owner_with(term, journal, &MIGRATIONS)
     }
 
-    pub(crate) fn own_with(&self, term: Term, journal: Box<dyn Journal>, scripts: &[&str]) -> Result<(), StoreError> {
-        let mut pen = self.writer.pen();
-        let Standing::Replica(head) = history::standing(&pen.connection)? else {
-            return Err(StoreError::Unavailable { what: "the file is not a replica's copy".into() });
+    pub(crate) fn become_owner_with(&self, term: Term, journal: Box<dyn Journal>, scripts: &[&str]) -> Result<(), StoreError> {
+        let mut handle = self.writer.handle();
+        let ReplicationStatus::Replica(head) = history::replication_status(&handle.connection)? else {
+            return Err(StoreError::Unavailable { detail: "the file is not a replica's copy".into() });
         };
         let mut owner = Owner { journal, term, head };
-        for (schema, script) in migrate::missing(&pen.connection, scripts)? {
-            let tx = pen.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
+        for (schema, script) in migrate::missing(&handle.connection, scripts)? {
+            let tx = handle.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
             let changes = Changes::migration(schema, script);
             changes.run(&tx)?;
             owner.publish(&tx, &changes)?;
-            tx.commit().map_err(engine)?;
+            tx.commit().map_err(sqlite_error)?;
         }
-        pen.role = Role::Owner(owner);
+        handle.role = Role::Owner(owner);
         Ok(())
     }
 }

@@ -9,10 +9,10 @@ use tally_domain::ports::store::StoreError;
 /// Every writing statement goes through here, and must produce the same rows when a replica replays it. Times and
 /// random values must be parameters, and a `LIMIT` needs an order without ties.
 pub fn run(c: &Connection, sql: &str, values: &[&dyn ToSql]) -> Result<usize, StoreError> {
-    let mut statement = c.prepare_cached(sql).map_err(engine)?;
-    let changed = statement.execute(values).map_err(engine)?;
+    let mut statement = c.prepare_cached(sql).map_err(sqlite_error)?;
+    let changed = statement.execute(values).map_err(sqlite_error)?;
     if changed > 0 {
-        changes::note(sql, values, changed)?;
+        changes::record_statement(sql, values, changed)?;
     }
     Ok(changed)
 }
@@ -24,10 +24,10 @@ pub fn all<T>(
     params: impl Params,
     decode: impl Fn(&Row<'_>) -> Result<T, StoreError>,
 ) -> Result<Vec<T>, StoreError> {
-    let mut statement = c.prepare_cached(sql).map_err(engine)?;
-    let mut rows = statement.query(params).map_err(engine)?;
+    let mut statement = c.prepare_cached(sql).map_err(sqlite_error)?;
+    let mut rows = statement.query(params).map_err(sqlite_error)?;
     let mut out = Vec::new();
-    while let Some(row) = rows.next().map_err(engine)? {
+    while let Some(row) = rows.next().map_err(sqlite_error)? {
         out.push(decode(row)?);
     }
     Ok(out)
@@ -40,34 +40,34 @@ pub fn first<T>(
     params: impl Params,
     decode: impl Fn(&Row<'_>) -> Result<T, StoreError>,
 ) -> Result<Option<T>, StoreError> {
-    let mut statement = c.prepare_cached(sql).map_err(engine)?;
-    let mut rows = statement.query(params).map_err(engine)?;
-    rows.next().map_err(engine)?.map(decode).transpose()
+    let mut statement = c.prepare_cached(sql).map_err(sqlite_error)?;
+    let mut rows = statement.query(params).map_err(sqlite_error)?;
+    rows.next().map_err(sqlite_error)?.map(decode).transpose()
 }
 
 /// A column of a row.
 pub fn column<T: rusqlite::types::FromSql>(row: &Row<'_>, index: usize) -> Result<T, StoreError> {
-    row.get(index).map_err(engine)
+    row.get(index).map_err(sqlite_error)
 }
 
 /// Rolls back the writer's open transaction and begins a new one.
-pub fn begin_anew(c: &Connection) -> Result<(), StoreError> {
-    c.execute_batch("ROLLBACK; BEGIN IMMEDIATE").map_err(engine)
+pub fn restart_transaction(c: &Connection) -> Result<(), StoreError> {
+    c.execute_batch("ROLLBACK; BEGIN IMMEDIATE").map_err(sqlite_error)
 }
 
 /// Checkpoints and truncates the write-ahead log. The outer error is SQLite's. The inner one means that another
 /// connection is using the log.
-pub fn empty_log(c: &Connection) -> Result<Result<(), StoreError>, Error> {
+pub fn truncate_wal(c: &Connection) -> Result<Result<(), StoreError>, Error> {
     let busy: i64 = c.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
     if busy == 0 {
         return Ok(Ok(()));
     }
     tracing::warn!("the write-ahead log is in use and cannot be truncated");
-    Ok(Err(StoreError::Unavailable { what: "the write-ahead log is in use; try again".into() }))
+    Ok(Err(StoreError::Unavailable { detail: "the write-ahead log is in use; try again".into() }))
 }
 
 /// Checkpoints as much of the write-ahead log as readers allow, without blocking.
-pub fn copy_log(c: &Connection) -> Result<(), Error> {
+pub fn checkpoint_wal(c: &Connection) -> Result<(), Error> {
     c.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(()))
 }
 
@@ -77,21 +77,21 @@ pub fn is_failed_fsync(e: &Error) -> bool {
 }
 
 /// Classifies an SQLite error as a full disk, a damaged file, or another disk or engine failure.
-pub fn engine(e: Error) -> StoreError {
+pub fn sqlite_error(e: Error) -> StoreError {
     // Callers get only an error code, so log the text for the operator.
     tracing::error!(error = %e, "a database operation failed");
     match &e {
         Error::SqliteFailure(f, _) if f.code == ErrorCode::DiskFull => {
-            StoreError::Unavailable { what: format!("full: {e}; make room on the disk or raise the quota") }
+            StoreError::Unavailable { detail: format!("full: {e}; make room on the disk or raise the quota") }
         }
         Error::SqliteFailure(f, _) if matches!(f.code, ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => {
-            StoreError::Damaged { what: e.to_string() }
+            StoreError::Damaged { detail: e.to_string() }
         }
         Error::FromSqlConversionFailure(..)
         | Error::InvalidColumnType(..)
         | Error::IntegralValueOutOfRange(..)
-        | Error::Utf8Error(..) => StoreError::Damaged { what: e.to_string() },
-        _ => StoreError::Unavailable { what: e.to_string() },
+        | Error::Utf8Error(..) => StoreError::Damaged { detail: e.to_string() },
+        _ => StoreError::Unavailable { detail: e.to_string() },
     }
 }
 
@@ -99,5 +99,5 @@ pub fn engine(e: Error) -> StoreError {
 pub fn damaged(what: impl Into<String>) -> StoreError {
     let what = what.into();
     tracing::error!(what, "stored data is damaged");
-    StoreError::Damaged { what }
+    StoreError::Damaged { detail: what }
 }

@@ -5,15 +5,15 @@ use crate::sql::{column, first};
 use crate::{approvals, bundle, checks, freeze, hand_over, kek, key_end};
 use rusqlite::{Connection, Params, params};
 use tally_domain::activation::BundleName;
-use tally_domain::bound::BoundRequest;
-use tally_domain::key::end::EndState;
+use tally_domain::bound::InheritedRequest;
+use tally_domain::key::end::RetirementState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, Stops, StoredAttempt, Tables,
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, KeyBlockers, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{
-    ApprovalRow, AttemptId, EpochRow, HandOverRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
-    TellerRow, ToldName,
+    ApprovalRow, AttemptId, EpochRow, StateSyncRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead, RequestRow,
+    SyncSourceRow, SyncedKeyName,
 };
 use tally_domain::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName};
 
@@ -48,8 +48,8 @@ impl Tables for SqlTables<'_> {
             Ok(Activity {
                 voted: column(row, 0)?,
                 attempted: column(row, 1)?,
-                waited: column(row, 2)?,
-                judged: column(row, 3)?,
+                awaited_approval: column(row, 2)?,
+                has_verdict: column(row, 3)?,
             })
         })?;
         Ok(found.unwrap_or_default())
@@ -67,7 +67,7 @@ impl Tables for SqlTables<'_> {
         let sql = "SELECT attempt, statement, body, partial, certificate, abandoned
                    FROM attempt INDEXED BY attempt_by_request WHERE tenant = ?1 AND request = ?2 AND attempt = ?3";
         first(self.0, sql, params![a.tenant.as_str(), a.request.0, a.attempt.0], |row| {
-            Ok(StoredAttempt { statement: column(row, 1)?, row: read::attempt_row(row)? })
+            Ok(StoredAttempt { message: column(row, 1)?, row: read::attempt_row(row)? })
         })
     }
 
@@ -87,7 +87,7 @@ impl Tables for SqlTables<'_> {
         read::hsm_key(self.0, name)
     }
 
-    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>> {
+    fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>> {
         key_end::state(self.0, name)
     }
 
@@ -109,24 +109,24 @@ impl Tables for SqlTables<'_> {
         self.exists("SELECT 1 FROM freeze WHERE node = ?1 AND id = ?2", params![name.by.as_str(), name.id.0])
     }
 
-    fn stops(&self, key: &KeyName) -> Read<Stops> {
+    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
         freeze::stops(self.0, key)
     }
 
-    fn hand_over(&self) -> Read<Option<HandOverRow>> {
+    fn state_sync(&self) -> Read<Option<StateSyncRow>> {
         hand_over::state(self.0)
     }
 
-    fn tellers(&self) -> Read<Vec<TellerRow>> {
-        hand_over::tellers(self.0)
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
+        hand_over::sync_sources(self.0)
     }
 
-    fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>> {
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
         hand_over::bound_request(self.0, request)
     }
 
-    fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>> {
-        hand_over::told_name(self.0, name)
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {
+        hand_over::synced_name(self.0, name)
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {

@@ -4,25 +4,25 @@ use crate::SqliteStore;
 use crate::apply::apply;
 use crate::migrate::{MIGRATIONS, migrate};
 use crate::replica::{Journal, Term, history};
-use crate::sql::{all, column, engine, first, run};
+use crate::sql::{all, column, sqlite_error, first, run};
 use crate::vault::{keks, read as vault};
 use crate::{approvals, bundle, checks, claims, freeze, kek, key_end, lines, read};
 use rusqlite::types::Value;
 use rusqlite::{Connection, params};
 use std::fmt::Write as _;
-use tally_domain::ports::store::tokens::Rotated;
-use tally_domain::ports::store::{Step, StoreError};
+use tally_domain::ports::store::tokens::RotationKind;
+use tally_domain::ports::store::{WriteBatch, StoreError};
 use tally_domain::token::{Fingerprint, IndexKeyNumber, TokenDomain};
-use tally_domain::{Digest, LineId, NodeName, RequestId, Subject, Tenant};
+use tally_domain::{Digest, BucketId, NodeName, RequestId, Subject, Tenant};
 
 /// The identifiers of the rows to read.
-pub struct Names {
+pub struct RowIds {
     /// The tenant that owns the requests.
     pub tenant: Tenant,
     /// The request IDs.
     pub requests: Vec<RequestId>,
     /// The limit buckets.
-    pub lines: Vec<LineId>,
+    pub buckets: Vec<BucketId>,
     /// The peer.
     pub peer: NodeName,
     /// The bundle's digest.
@@ -69,13 +69,13 @@ pub struct Change {
 
 /// The store's reaction to changed cells.
 #[derive(Debug)]
-pub struct Seen {
+pub struct TamperOutcome {
     /// The cells whose values differ now: `table.column`.
     pub changed: Vec<String>,
     /// Everything that was read from the changed state, as text.
     pub read: Result<String, StoreError>,
     /// The outcome of the write batch that followed.
-    pub followed: Result<(), StoreError>,
+    pub next_write: Result<(), StoreError>,
 }
 
 struct Table {
@@ -85,22 +85,22 @@ struct Table {
 }
 
 /// The in-memory database.
-pub struct Rows {
+pub struct TamperableDb {
     connection: Connection,
     tables: Vec<Table>,
 }
 
-impl Rows {
+impl TamperableDb {
     /// Applies these write batches, then disables the schema's triggers, foreign keys and check constraints.
     ///
     /// # Errors
     /// The error of the first batch that fails.
-    pub fn after(steps: &[Step]) -> Result<Self, StoreError> {
-        let mut connection = Connection::open_in_memory().map_err(engine)?;
+    pub fn from_batches(batches: &[WriteBatch]) -> Result<Self, StoreError> {
+        let mut connection = Connection::open_in_memory().map_err(sqlite_error)?;
         connection.set_prepared_statement_cache_capacity(1_000);
         migrate(&mut connection)?;
-        for step in steps {
-            apply(&connection, step)?;
+        for batch in batches {
+            apply(&connection, batch)?;
         }
         let names = |kind: &str| {
             let sql = "SELECT name FROM sqlite_schema WHERE type = ?1 AND name NOT LIKE 'sqlite_%' ORDER BY name";
@@ -111,8 +111,8 @@ impl Rows {
         }
         let tables = names("table")?.into_iter().filter(|name| !history::TABLES.contains(&name.as_str()));
         let tables = tables.map(|name| Table::of(&connection, name)).collect::<Result<_, _>>()?;
-        connection.pragma_update(None, "foreign_keys", false).map_err(engine)?;
-        connection.pragma_update(None, "ignore_check_constraints", true).map_err(engine)?;
+        connection.pragma_update(None, "foreign_keys", false).map_err(sqlite_error)?;
+        connection.pragma_update(None, "ignore_check_constraints", true).map_err(sqlite_error)?;
         Ok(Self { connection, tables })
     }
 
@@ -126,8 +126,8 @@ impl Rows {
     ///
     /// # Errors
     /// An error of SQLite that no changed cell has caused.
-    pub fn seen(&mut self, changes: &[Change], names: &Names, next: &Step) -> Result<Option<Seen>, StoreError> {
-        let tx = self.connection.transaction().map_err(engine)?;
+    pub fn tamper(&mut self, changes: &[Change], names: &RowIds, next: &WriteBatch) -> Result<Option<TamperOutcome>, StoreError> {
+        let tx = self.connection.transaction().map_err(sqlite_error)?;
         let mut changed = Vec::new();
         for change in changes {
             let Some(table) = self.tables.get(usize::from(change.table) % self.tables.len().max(1)) else { continue };
@@ -137,10 +137,10 @@ impl Rows {
                 Err(_) => return Ok(None),
             }
         }
-        let read = everything(&tx, names);
-        let followed = apply(&tx, next).map(drop);
-        tx.rollback().map_err(engine)?;
-        Ok(Some(Seen { changed, read, followed }))
+        let read = read_all(&tx, names);
+        let next_write = apply(&tx, next).map(drop);
+        tx.rollback().map_err(sqlite_error)?;
+        Ok(Some(TamperOutcome { changed, read, next_write }))
     }
 }
 
@@ -175,32 +175,32 @@ impl Table {
             Cell::Bytes(bytes) => (Value::Blob(bytes.clone()), false),
             Cell::Of(other) => (value(i64::from(*other) % rows)?, false),
         };
-        let to_be = if text { "CAST(?1 AS TEXT)" } else { "?1" };
-        let shown = first(c, &format!("SELECT quote({to_be})"), params![to], |row| column::<String>(row, 0))?;
+        let expression = if text { "CAST(?1 AS TEXT)" } else { "?1" };
+        let quoted_value = first(c, &format!("SELECT quote({expression})"), params![to], |row| column::<String>(row, 0))?;
         let before = at(row)?;
         let which = format!("({key}) = (SELECT {key} FROM {name} ORDER BY {key} LIMIT 1 OFFSET ?2)");
-        run(c, &format!("UPDATE {name} SET {cell} = {to_be} WHERE {which}"), params![to, row])?;
+        run(c, &format!("UPDATE {name} SET {cell} = {expression} WHERE {which}"), params![to, row])?;
         // A text column stores a number as text.
         let plain = |quoted: Option<String>| quoted.unwrap_or_default().trim_matches('\'').to_owned();
-        Ok((plain(before) != plain(shown)).then(|| format!("{name}.{cell}")))
+        Ok((plain(before) != plain(quoted_value)).then(|| format!("{name}.{cell}")))
     }
 }
 
 /// All that a node reads of its state.
-fn everything(c: &Connection, names: &Names) -> Result<String, StoreError> {
+fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
     let mut all = String::new();
     macro_rules! add {
         ($($read:expr),+ $(,)?) => { $( let _ = writeln!(all, "{:?}", $read?); )+ };
     }
-    let Names { tenant, domain, .. } = names;
+    let RowIds { tenant, domain, .. } = names;
     add!(read::requests(c, tenant, None, 100), approvals::all_waiting(c), approvals::ended(c, tenant));
     for request in &names.requests {
         add!(read::request(c, tenant, request), read::attempts(c, tenant, request));
         add!(approvals::waiting(c, tenant, request), approvals::approvals(c, tenant, request));
         add!(approvals::cancellation(c, tenant, request), approvals::objections(c, tenant, request));
     }
-    for line in &names.lines {
-        add!(claims::line(c, line));
+    for bucket in &names.buckets {
+        add!(claims::bucket(c, bucket));
     }
     add!(lines::named(c, 100), read::keys(c), read::hsm_keys(c), kek::versions(c, None), checks::bans(c));
     add!(
@@ -209,32 +209,32 @@ fn everything(c: &Connection, names: &Names) -> Result<String, StoreError> {
         read::incarnation(c, None),
         read::incarnation(c, Some(&names.peer))
     );
-    add!(read::peer_kept(c, &names.peer), read::old_frontier(c, u64::MAX));
-    add!(read::peer_head(c, &names.peer), read::log_size(c), read::leaves(c, 0, 100), read::checkpoint(c));
+    add!(read::peer_record(c, &names.peer), read::old_frontier(c, u64::MAX));
+    add!(read::peer_head(c, &names.peer), read::log_size(c), read::log_entries(c, 0, 100), read::checkpoint(c));
     add!(freeze::freezes(c), freeze::unfreezes(c), bundle::active(c), bundle::bundles(c), bundle::vetoes(c));
     add!(bundle::envelope(c, &names.bundle), key_end::rows(c));
     add!(vault::domain(c, domain), vault::domains(c), vault::data_keys(c, domain), vault::index_keys(c, domain));
-    add!(keks::all_of(c, domain), keks::doomed(c), vault::has_rows(c, domain));
+    add!(keks::all_of(c, domain), keks::pending_destruction(c), vault::has_rows(c, domain));
     for token in vault::tokens(c, domain, None, 100)? {
         add!(vault::token(c, domain, &token.token));
     }
     add!(vault::tokens(c, domain, None, 100), vault::tokens_of_subject(c, domain, &names.subject, None, 100));
     add!(vault::tokens_of_card(c, domain, names.card, None, 100), vault::import(c, domain, &names.import));
-    add!(vault::rotation(c, domain, Rotated::DataKey), vault::rotation(c, domain, Rotated::IndexKey));
+    add!(vault::rotation(c, domain, RotationKind::DataKey), vault::rotation(c, domain, RotationKind::IndexKey));
     Ok(all)
 }
 
 impl SqliteStore {
-    /// As [`SqliteStore::own`], by a later release that has one more migration.
+    /// As [`SqliteStore::become_owner`], by a later release that has one more migration.
     ///
     /// # Errors
-    /// As [`SqliteStore::own`].
+    /// As [`SqliteStore::become_owner`].
     pub fn own_as_later_release(&self, term: Term, journal: Box<dyn Journal>, script: &str) -> Result<(), StoreError> {
-        self.own_with(term, journal, &[&MIGRATIONS[..], &[script]].concat())
+        self.become_owner_with(term, journal, &[&MIGRATIONS[..], &[script]].concat())
     }
 
     /// Lends the connection that writes.
     pub fn with_writer<T>(&self, work: impl FnOnce(&mut Connection) -> T) -> T {
-        work(&mut self.writer.pen().connection)
+        work(&mut self.writer.handle().connection)
     }
 }

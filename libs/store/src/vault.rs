@@ -14,12 +14,12 @@ use crate::SqliteStore;
 use crate::sql::{column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, Needs};
+use tally_domain::ports::store::rules::vault::{self as rules, RequiredDomainState};
 use tally_domain::ports::store::tokens::{
-    DataKeyRow, DomainKekRow, DomainRow, DoomedKey, ImportRow, IndexKeyRow, Rotated, RotationRow, TokenRow, Vault,
+    DataKeyRow, DomainKekRow, DomainRow, KeyToDestroy, ImportRow, IndexKeyRow, RotationKind, RotationRow, TokenRow, Vault,
     VaultConflict, VaultWrite,
 };
-use tally_domain::token::{DomainState, Fingerprint, IndexKeyNumber, Reuse, Token, TokenDomain};
+use tally_domain::token::{DomainState, Fingerprint, IndexKeyNumber, Reuse, CardToken, TokenDomain};
 use tally_domain::{RequestId, Subject};
 
 /// Applies one write.
@@ -33,7 +33,7 @@ pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
         VaultWrite::Use { domain, token, at } => tokens::spend(c, domain, token, *at),
         VaultWrite::Suspend { domain, token, suspended } => tokens::suspend(c, domain, token, *suspended),
         VaultWrite::Shred { domain, tokens } => tokens::shred(c, domain, tokens),
-        VaultWrite::Gone(key) => keks::gone(c, *key),
+        VaultWrite::KeyDestroyed(key) => keks::mark_destroyed(c, *key),
         VaultWrite::Key(write) => keys::apply(c, write),
         VaultWrite::Cursor(write) => cursors::apply(c, write),
         VaultWrite::Backup(write) => crate::home_backup::apply(c, write),
@@ -48,16 +48,16 @@ struct Domain {
 }
 
 /// A domain that is not deleted.
-fn alive(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    in_state(c, domain, Needs::Alive)
+fn live_domain(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
+    in_state(c, domain, RequiredDomainState::NotDeleted)
 }
 
 /// A domain in which tokens are issued and used.
-fn active(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
-    in_state(c, domain, Needs::Active)
+fn active_domain(c: &Connection, domain: &TokenDomain) -> Result<Domain, StoreError> {
+    in_state(c, domain, RequiredDomainState::Active)
 }
 
-fn in_state(c: &Connection, domain: &TokenDomain, needs: Needs) -> Result<Domain, StoreError> {
+fn in_state(c: &Connection, domain: &TokenDomain, needs: RequiredDomainState) -> Result<Domain, StoreError> {
     let found = find(c, domain)?.ok_or(VaultConflict::NoDomain)?;
     rules::check_domain(found.state, needs)?;
     Ok(found)
@@ -68,16 +68,16 @@ fn find(c: &Connection, domain: &TokenDomain) -> Result<Option<Domain>, StoreErr
     first(c, sql, params![domain.tenant.as_str(), domain.name.as_str()], |row| {
         Ok(Domain {
             id: column(row, 0)?,
-            reuse: word(row, 1, Reuse::from_number, "token_domain: reuse")?,
-            state: word(row, 2, DomainState::from_number, "token_domain: state")?,
+            reuse: enum_column(row, 1, Reuse::from_number, "token_domain: reuse")?,
+            state: enum_column(row, 2, DomainState::from_number, "token_domain: state")?,
         })
     })
 }
 
 /// Reads an enum that is stored as a number.
-fn word<T>(row: &Row<'_>, at: usize, read: impl Fn(u8) -> Option<T>, what: &str) -> Result<T, StoreError> {
+fn enum_column<T>(row: &Row<'_>, at: usize, read: impl Fn(u8) -> Option<T>, label: &str) -> Result<T, StoreError> {
     let number: u8 = column(row, at)?;
-    read(number).ok_or_else(|| damaged(format!("table {what} {number}")))
+    read(number).ok_or_else(|| damaged(format!("table {label} {number}")))
 }
 
 impl Vault for SqliteStore {
@@ -105,15 +105,15 @@ impl Vault for SqliteStore {
         read::has_rows(&self.reader(), domain)
     }
 
-    fn doomed_keys(&self) -> Result<Vec<DoomedKey>, StoreError> {
-        keks::doomed(&self.reader())
+    fn keys_to_destroy(&self) -> Result<Vec<KeyToDestroy>, StoreError> {
+        keks::pending_destruction(&self.reader())
     }
 
-    fn token(&self, domain: &TokenDomain, token: &Token) -> Result<Option<TokenRow>, StoreError> {
+    fn token(&self, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError> {
         read::token(&self.reader(), domain, token)
     }
 
-    fn tokens(&self, domain: &TokenDomain, after: Option<&Token>, limit: u32) -> Result<Vec<TokenRow>, StoreError> {
+    fn tokens(&self, domain: &TokenDomain, after: Option<&CardToken>, limit: u32) -> Result<Vec<TokenRow>, StoreError> {
         read::tokens(&self.reader(), domain, after, limit)
     }
 
@@ -121,9 +121,9 @@ impl Vault for SqliteStore {
         &self,
         domain: &TokenDomain,
         subject: &Subject,
-        after: Option<&Token>,
+        after: Option<&CardToken>,
         limit: u32,
-    ) -> Result<Vec<Token>, StoreError> {
+    ) -> Result<Vec<CardToken>, StoreError> {
         read::tokens_of_subject(&self.reader(), domain, subject, after, limit)
     }
 
@@ -133,23 +133,23 @@ impl Vault for SqliteStore {
         fingerprint: (IndexKeyNumber, Fingerprint),
         subject: Option<&Subject>,
         limit: u32,
-    ) -> Result<Vec<Token>, StoreError> {
+    ) -> Result<Vec<CardToken>, StoreError> {
         read::tokens_of_card(&self.reader(), domain, fingerprint, subject, limit)
     }
 
-    fn rotation(&self, domain: &TokenDomain, what: Rotated) -> Result<Option<RotationRow>, StoreError> {
-        read::rotation(&self.reader(), domain, what)
+    fn rotation(&self, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError> {
+        read::rotation(&self.reader(), domain, kind)
     }
 
     fn import(&self, domain: &TokenDomain, import: &RequestId) -> Result<Option<ImportRow>, StoreError> {
         read::import(&self.reader(), domain, import)
     }
 
-    fn forget(&self) -> Result<(), StoreError> {
+    fn purge_wal(&self) -> Result<(), StoreError> {
         // The checkpoint would block all writes while it waits for the copy, and then fail.
-        if matches!(self.copying.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
-            return Err(StoreError::Unavailable { what: "the file is being copied; try again".into() });
+        if matches!(self.copy_lock.try_lock(), Err(std::sync::TryLockError::WouldBlock)) {
+            return Err(StoreError::Unavailable { detail: "the file is being copied; try again".into() });
         }
-        self.checkpointer.empty()
+        self.checkpointer.truncate_wal()
     }
 }

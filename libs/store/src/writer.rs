@@ -2,17 +2,17 @@
 //! on the local disk or in the replicas' journal.
 
 use crate::apply::apply;
-use crate::checkpointer::{Background, Checkpointer, failed_fsync};
+use crate::checkpointer::{CheckpointThread, Checkpointer, failed_fsync};
 use crate::replica::changes::Changes;
 use crate::replica::{Entry, Journal, Position, Term, history};
-use crate::sql::{begin_anew, engine, is_failed_fsync};
+use crate::sql::{restart_transaction, sqlite_error, is_failed_fsync};
 use futures_channel::oneshot;
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use tally_domain::ports::Pending;
-use tally_domain::ports::store::{Committed, Step, StoreError};
+use tally_domain::ports::store::{Committed, WriteBatch, StoreError};
 
 /// Maximum number of queued write batches. A longer queue means that the disk is far behind, and it is better to fail
 /// early.
@@ -23,13 +23,13 @@ const QUEUE_MAX: usize = 1024;
 const GROUP_MAX: usize = 256;
 
 struct Job {
-    step: Step,
-    answer: oneshot::Sender<Result<Committed, StoreError>>,
+    batch: WriteBatch,
+    reply: oneshot::Sender<Result<Committed, StoreError>>,
 }
 
 /// The write connection, used by one thread at a time.
-pub struct Pen {
-    pub background: Background,
+pub struct WriteHandle {
+    pub background: CheckpointThread,
     pub connection: Connection,
     pub role: Role,
 }
@@ -37,7 +37,7 @@ pub struct Pen {
 /// The store's role in replication.
 pub enum Role {
     /// This store is the node's only one.
-    Alone,
+    Standalone,
     /// Another replica is the owner, so write batches are refused.
     Follower,
     /// This replica writes for all replicas.
@@ -66,12 +66,12 @@ impl Owner {
     }
 }
 
-impl Pen {
+impl WriteHandle {
     /// Runs `work` in a transaction, bypassing the queue and the journal.
     pub fn transact<T>(&mut self, work: impl FnOnce(&Connection) -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
-        let done = work(&tx)?;
-        tx.commit().map(|()| done).map_err(engine)
+        let tx = self.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
+        let value = work(&tx)?;
+        tx.commit().map(|()| value).map_err(sqlite_error)
     }
 }
 
@@ -79,43 +79,43 @@ impl Pen {
 pub struct Writer {
     queue: Option<SyncSender<Job>>,
     thread: Option<JoinHandle<()>>,
-    pen: Arc<Mutex<Pen>>,
+    handle: Arc<Mutex<WriteHandle>>,
 }
 
 impl Writer {
     /// Starts the thread with its connection.
     pub fn start(connection: Connection, role: Role, checkpointer: Arc<Checkpointer>) -> Result<Self, StoreError> {
-        let no_thread = |e| StoreError::Unavailable { what: format!("cannot start a thread: {e}") };
+        let no_thread = |e| StoreError::Unavailable { detail: format!("cannot start a thread: {e}") };
         let (queue, jobs) = sync_channel(QUEUE_MAX);
-        let background = Background::start(checkpointer.clone()).map_err(no_thread)?;
-        let pen = Arc::new(Mutex::new(Pen { background, connection, role }));
-        let shared = pen.clone();
+        let background = CheckpointThread::start(checkpointer.clone()).map_err(no_thread)?;
+        let handle = Arc::new(Mutex::new(WriteHandle { background, connection, role }));
+        let shared = handle.clone();
         let thread = std::thread::Builder::new()
             .name("tally-store".into())
-            .spawn(move || write(&shared, &jobs, &checkpointer))
+            .spawn(move || run_writer(&shared, &jobs, &checkpointer))
             .map_err(no_thread)?;
-        Ok(Self { queue: Some(queue), thread: Some(thread), pen })
+        Ok(Self { queue: Some(queue), thread: Some(thread), handle })
     }
 
     /// Locks the connection between two group commits. A panic rolls back its transaction, so mutex poisoning is
     /// ignored.
-    pub fn pen(&self) -> MutexGuard<'_, Pen> {
-        self.pen.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn handle(&self) -> MutexGuard<'_, WriteHandle> {
+        self.handle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Queues a write batch immediately. The future completes when the batch is durable or refused.
-    pub fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>> {
-        let (answer, later) = oneshot::channel();
+    pub fn commit(&self, batch: WriteBatch) -> Pending<Result<Committed, StoreError>> {
+        let (reply, receiver) = oneshot::channel();
         let sent = match &self.queue {
-            Some(queue) => queue.try_send(Job { step, answer }).map_err(|e| match e {
+            Some(queue) => queue.try_send(Job { batch, reply }).map_err(|e| match e {
                 TrySendError::Full(_) => "too many write batches are waiting for the disk",
-                TrySendError::Disconnected(_) => GONE,
+                TrySendError::Disconnected(_) => WRITER_DIED,
             }),
-            None => Err(GONE),
+            None => Err(WRITER_DIED),
         };
         Box::pin(async move {
-            sent.map_err(|what| StoreError::Unavailable { what: what.into() })?;
-            later.await.unwrap_or_else(|_| Err(StoreError::Unavailable { what: GONE.into() }))
+            sent.map_err(|what| StoreError::Unavailable { detail: what.into() })?;
+            receiver.await.unwrap_or_else(|_| Err(StoreError::Unavailable { detail: WRITER_DIED.into() }))
         })
     }
 }
@@ -131,29 +131,29 @@ impl Drop for Writer {
     }
 }
 
-const GONE: &str = "the writing thread has died; restart the node";
+const WRITER_DIED: &str = "the writing thread has died; restart the node";
 
-fn write(pen: &Mutex<Pen>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
+fn run_writer(handle: &Mutex<WriteHandle>, jobs: &Receiver<Job>, checkpointer: &Checkpointer) {
     while let Ok(first) = jobs.recv() {
-        let mut pen = pen.lock().unwrap_or_else(PoisonError::into_inner);
-        let (steps, answers): (Vec<_>, Vec<_>) =
-            std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.step, job.answer)).unzip();
+        let mut handle = handle.lock().unwrap_or_else(PoisonError::into_inner);
+        let (batches, replies): (Vec<_>, Vec<_>) =
+            std::iter::once(first).chain(jobs.try_iter().take(GROUP_MAX - 1)).map(|job| (job.batch, job.reply)).unzip();
         let outcome = match checkpointer.stopped() {
             Some(e) => Err(e.clone().into()),
-            None => write_group(&mut pen, &steps),
+            None => write_group(&mut handle, &batches),
         };
         let results = outcome.unwrap_or_else(|failure| {
-            tracing::error!(error = %failure.error, steps = steps.len(), "a group of write batches was not written");
+            tracing::error!(error = %failure.error, steps = batches.len(), "a group of write batches was not written");
             if failure.fatal {
                 checkpointer.stop(failure.error.clone());
             }
-            steps.iter().map(|_| Err(failure.error.clone())).collect()
+            batches.iter().map(|_| Err(failure.error.clone())).collect()
         });
-        for (answer, result) in answers.into_iter().zip(results) {
+        for (reply, result) in replies.into_iter().zip(results) {
             // A caller that has stopped waiting can read the outcome from the store.
-            let _gone = answer.send(result);
+            let _gone = reply.send(result);
         }
-        pen.background.after_commit();
+        handle.background.after_commit();
     }
 }
 
@@ -172,21 +172,21 @@ impl From<StoreError> for Failure {
     }
 }
 
-fn write_group(pen: &mut Pen, steps: &[Step]) -> Result<Outcomes, Failure> {
-    let mut tx = pen.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(engine)?;
-    match &mut pen.role {
-        Role::Alone => {
-            let (results, ()) = write_steps(&mut tx, steps, |(), c, step| apply(c, step))?;
+fn write_group(handle: &mut WriteHandle, batches: &[WriteBatch]) -> Result<Outcomes, Failure> {
+    let mut tx = handle.connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(sqlite_error)?;
+    match &mut handle.role {
+        Role::Standalone => {
+            let (results, ()) = apply_batches(&mut tx, batches, |(), c, batch| apply(c, batch))?;
             tx.commit().map(|()| results).map_err(commit_failure)
         }
-        Role::Follower => Err(StoreError::Unavailable { what: "this replica is not the owner".into() }.into()),
+        Role::Follower => Err(StoreError::Unavailable { detail: "this replica is not the owner".into() }.into()),
         Role::Owner(owner) => {
-            let (results, changes) = write_steps(&mut tx, steps, |changes: &mut Changes, c, step| {
-                changes.record(|| history::revise(c, step).and_then(|()| apply(c, step)))
+            let (results, changes) = apply_batches(&mut tx, batches, |changes: &mut Changes, c, batch| {
+                changes.record(|| history::bump_revision(c, batch).and_then(|()| apply(c, batch)))
             })?;
             // From here on, the journal may have an entry that this file lacks, and no other entry may reuse its
             // number.
-            let committed = owner.publish(&tx, &changes).and_then(|()| tx.commit().map_err(engine));
+            let committed = owner.publish(&tx, &changes).and_then(|()| tx.commit().map_err(sqlite_error));
             committed.map(|()| results).map_err(|error| Failure { error, fatal: true })
         }
     }
@@ -196,41 +196,41 @@ fn write_group(pen: &mut Pen, steps: &[Step]) -> Result<Outcomes, Failure> {
 ///
 /// A savepoint copies every page that its batch changes, and nearly all batches succeed. The first pass therefore uses
 /// none. If a batch is refused, the transaction restarts without it, and with a savepoint for each of the others.
-fn write_steps<Notes: Default>(
+fn apply_batches<Notes: Default>(
     tx: &mut Transaction<'_>,
-    steps: &[Step],
-    apply: impl Fn(&mut Notes, &Connection, &Step) -> Result<Committed, StoreError>,
+    batches: &[WriteBatch],
+    apply: impl Fn(&mut Notes, &Connection, &WriteBatch) -> Result<Committed, StoreError>,
 ) -> Result<(Outcomes, Notes), StoreError> {
-    let (mut notes, mut outcomes) = (Notes::default(), Vec::with_capacity(steps.len()));
+    let (mut recorder, mut outcomes) = (Notes::default(), Vec::with_capacity(batches.len()));
     let refused =
-        match steps.iter().try_for_each(|step| apply(&mut notes, tx, step).map(|done| outcomes.push(Ok(done)))) {
-            Ok(()) => return Ok((outcomes, notes)),
+        match batches.iter().try_for_each(|batch| apply(&mut recorder, tx, batch).map(|value| outcomes.push(Ok(value)))) {
+            Ok(()) => return Ok((outcomes, recorder)),
             Err(e @ StoreError::Unavailable { .. }) => return Err(e),
             Err(refused) => refused,
         };
-    begin_anew(tx)?;
-    let (mut notes, left_out) = (Notes::default(), outcomes.len());
-    let again = |(at, step)| match at == left_out {
+    restart_transaction(tx)?;
+    let (mut recorder, refused_index) = (Notes::default(), outcomes.len());
+    let retry = |(at, batch)| match at == refused_index {
         true => Ok(Err(refused.clone())),
-        false => write_step(tx, |c| apply(&mut notes, c, step)),
+        false => apply_in_savepoint(tx, |c| apply(&mut recorder, c, batch)),
     };
-    Ok((steps.iter().enumerate().map(again).collect::<Result<_, _>>()?, notes))
+    Ok((batches.iter().enumerate().map(retry).collect::<Result<_, _>>()?, recorder))
 }
 
 /// A refused batch is rolled back alone. An engine failure fails the whole group, because SQLite may already have
 /// rolled back the transaction.
-fn write_step(
+fn apply_in_savepoint(
     tx: &mut Transaction<'_>,
     apply: impl FnOnce(&Connection) -> Result<Committed, StoreError>,
 ) -> Result<Result<Committed, StoreError>, StoreError> {
-    let savepoint = tx.savepoint().map_err(engine)?;
+    let savepoint = tx.savepoint().map_err(sqlite_error)?;
     match apply(&savepoint) {
-        Ok(committed) => savepoint.commit().map(|()| Ok(committed)).map_err(engine),
+        Ok(committed) => savepoint.commit().map(|()| Ok(committed)).map_err(sqlite_error),
         Err(e @ StoreError::Unavailable { .. }) => Err(e),
-        Err(e) => savepoint.finish().map(|()| Err(e)).map_err(engine),
+        Err(e) => savepoint.finish().map(|()| Err(e)).map_err(sqlite_error),
     }
 }
 
 fn commit_failure(e: rusqlite::Error) -> Failure {
-    if is_failed_fsync(&e) { Failure { error: failed_fsync(&e), fatal: true } } else { engine(e).into() }
+    if is_failed_fsync(&e) { Failure { error: failed_fsync(&e), fatal: true } } else { sqlite_error(e).into() }
 }

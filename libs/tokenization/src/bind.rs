@@ -3,19 +3,19 @@
 use crate::pan::Pan;
 use tally_domain::SecretBytes;
 use tally_domain::digest::{Digest, TaggedHash};
-use tally_domain::token::{DataKeyNumber, Token, TokenDomain};
+use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
 
 /// Tag that separates fingerprints from anything else that a blind-index key could be made to authenticate.
 const INDEX_TAG: &str = "tally/v1/blind-index";
 
 /// The AAD of a card token's row. A row that is moved to another card token, domain or key version fails to decrypt.
-pub fn row_aad(domain: &TokenDomain, token: &Token, key: DataKeyNumber) -> Digest {
-    of_domain("tally/v1/token-row", domain).field(token.as_str().as_bytes()).number(u64::from(key.0)).finish()
+pub fn row_aad(domain: &TokenDomain, token: &CardToken, key: DataKeyNumber) -> Digest {
+    domain_hash("tally/v1/token-row", domain).field(token.as_str().as_bytes()).number(u64::from(key.0)).finish()
 }
 
 /// The AAD of a domain's data key under its KEK.
 pub fn data_key_aad(domain: &TokenDomain, key: DataKeyNumber) -> Digest {
-    of_domain("tally/v1/token-data-key", domain).number(u64::from(key.0)).finish()
+    domain_hash("tally/v1/token-data-key", domain).number(u64::from(key.0)).finish()
 }
 
 /// The input that the blind-index key authenticates: tag, tenant, domain and the bare digits. Each comes after its
@@ -34,6 +34,6 @@ pub fn index_input(domain: &TokenDomain, pan: &Pan) -> SecretBytes {
 }
 
 /// Starts a hash about a domain.
-pub(crate) fn of_domain(tag: &str, domain: &TokenDomain) -> TaggedHash {
+pub(crate) fn domain_hash(tag: &str, domain: &TokenDomain) -> TaggedHash {
     TaggedHash::new(tag).field(domain.tenant.as_str().as_bytes()).field(domain.name.as_str().as_bytes())
 }

@@ -5,7 +5,7 @@ use crate::pan::Form;
 use prost::Message as _;
 use tally_domain::digest::{Digest, TaggedHash};
 use tally_domain::intent::{Action, BadIntent, decode_canonical};
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_domain::{RequestId, Subject};
 
 /// Bytes of the salt in a commitment: as strong as the hash.
@@ -37,7 +37,7 @@ pub enum Call {
     /// Reveal a card number, or part of it.
     Reveal {
         /// Its token.
-        token: Token,
+        token: CardToken,
         /// How much of it to show.
         form: Form,
     },
@@ -49,22 +49,22 @@ pub enum Call {
     /// Show a token's state and the public facts of its card.
     Show {
         /// The token.
-        token: Token,
+        token: CardToken,
     },
     /// Suspend a token: it cannot be revealed until it is resumed.
     Suspend {
         /// The token.
-        token: Token,
+        token: CardToken,
     },
     /// Resume a suspended token.
     Resume {
         /// The token.
-        token: Token,
+        token: CardToken,
     },
     /// Destroy the card number of a token.
     Delete {
         /// The token.
-        token: Token,
+        token: CardToken,
     },
     /// Destroy all card numbers of the subject sent alongside the intent.
     DeleteSubject {
@@ -121,7 +121,7 @@ impl Call {
     }
 
     /// The token that the call is about, if there is one.
-    pub fn token(&self) -> Option<&Token> {
+    pub fn token(&self) -> Option<&CardToken> {
         match self {
             Self::Reveal { token, .. }
             | Self::Show { token }
@@ -212,7 +212,7 @@ impl TokenCall {
 fn call(b: &Body) -> Result<Call, BadIntent> {
     let bad = |field| BadIntent::Field { field };
     let digest = |bytes: &[u8], field| Digest::from_slice(bytes).ok_or(bad(field));
-    let token = || Token::parse(&b.token).map_err(|_| bad("token"));
+    let token = || CardToken::parse(&b.token).map_err(|_| bad("token"));
     let form = || Form::from_number(b.form).ok_or(bad("form"));
     let rows_max = || if (1..=ROWS_MAX).contains(&b.rows_max) { Ok(b.rows_max) } else { Err(bad("rows_max")) };
     Ok(match Action::from_number(b.action) {

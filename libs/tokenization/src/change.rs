@@ -49,8 +49,8 @@ impl RotatedKey {
     }
 
     /// Parses the name of a kind of key.
-    pub fn parse(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|key| key.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|key| key.as_str() == name)
     }
 
     fn number(self) -> u32 {

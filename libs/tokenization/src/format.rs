@@ -4,7 +4,7 @@ mod capacity;
 mod draw;
 
 pub use capacity::{Bucket, CAPACITY_MIN, Capacity, Load};
-pub use draw::DrawError;
+pub use draw::GenerateError;
 
 /// Format of a domain's tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -85,15 +85,15 @@ impl Format {
     ///
     /// # Errors
     /// [`BadFormat`]. If a known format is too small, the error shows the capacity calculation.
-    pub fn parse(word: &str) -> Result<Self, BadFormat> {
-        if let Some(format) = Self::ALL.into_iter().find(|format| format.as_str() == word) {
+    pub fn parse(text: &str) -> Result<Self, BadFormat> {
+        if let Some(format) = Self::ALL.into_iter().find(|format| format.as_str() == text) {
             return Ok(format);
         }
-        match REFUSED.into_iter().find(|(name, ..)| *name == word) {
+        match REFUSED.into_iter().find(|(name, ..)| *name == text) {
             None => Err(BadFormat::Unknown),
             Some((format, _, true)) => Err(BadFormat::MayBePan { format }),
-            Some((format, kept, false)) => {
-                let capacity = Capacity::luhn_invalid(u32::from(USUAL_DIGITS).saturating_sub(kept + 4));
+            Some((format, preserved_digits, false)) => {
+                let capacity = Capacity::luhn_invalid(u32::from(USUAL_DIGITS).saturating_sub(preserved_digits + 4));
                 Err(BadFormat::TooSmall { format, digits: USUAL_DIGITS, capacity })
             }
         }
@@ -119,13 +119,13 @@ impl Format {
     /// How many tokens there are for card numbers of one length that share the kept digits. If the format keeps no
     /// digits: how many there are in a domain.
     pub fn capacity(self, digits: u8) -> Capacity {
-        let open = u32::from(digits).saturating_sub(self.kept());
+        let free_digits = u32::from(digits).saturating_sub(self.preserved_digits());
         match self {
             Self::Opaque => Capacity::all(2, 128),
             Self::Uuid => Capacity::all(2, 122),
             Self::Num19 => Capacity::luhn_invalid(18),
-            Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => Capacity::with_a_letter(open),
-            Self::Bin6Last4LuhnInvalid => Capacity::luhn_invalid(open),
+            Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => Capacity::with_a_letter(free_digits),
+            Self::Bin6Last4LuhnInvalid => Capacity::luhn_invalid(free_digits),
         }
     }
 
@@ -143,7 +143,7 @@ impl Format {
     }
 
     /// How many digits of the card number a token repeats; the last four of them are at its end.
-    fn kept(self) -> u32 {
+    fn preserved_digits(self) -> u32 {
         match self {
             Self::Opaque | Self::Uuid | Self::Num19 => 0,
             Self::Bin6Last4Alnum | Self::Bin6Last4LuhnInvalid => 10,
@@ -152,7 +152,7 @@ impl Format {
     }
 
     /// How many digits of the card number a token starts with.
-    fn kept_first(self) -> usize {
-        self.kept().saturating_sub(4) as usize
+    fn preserved_prefix_len(self) -> usize {
+        self.preserved_digits().saturating_sub(4) as usize
     }
 }

@@ -27,7 +27,7 @@ const KNOWN_ELSEWHERE: usize = 6;
 
 /// Maximum number of tracked buckets (client, first digits, last digits), about 60 MB at worst. A card number counts in
 /// up to two.
-pub const PLACES_MAX: usize = 200_000;
+pub const BUCKETS_MAX: usize = 200_000;
 
 /// Limits of the guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,79 +37,79 @@ pub struct GuardLimits {
     /// The time window. It is extended if few card numbers share those digits.
     pub window_ms: u64,
     /// The maximum number of buckets (client, first digits, last digits) to track.
-    pub places_max: usize,
+    pub buckets_max: usize,
 }
 
 impl Default for GuardLimits {
     fn default() -> Self {
-        Self { distinct_max: DISTINCT_MAX, window_ms: WINDOW_MS, places_max: PLACES_MAX }
+        Self { distinct_max: DISTINCT_MAX, window_ms: WINDOW_MS, buckets_max: BUCKETS_MAX }
     }
 }
 
 /// The client has asked about too many neighbouring card numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("too many different card numbers with the same first and last digits; wait, or ask an administrator")]
-pub struct Guarded {
+pub struct TooManyQueries {
     /// The moment from which one more is allowed.
     pub retry_at: UnixMillis,
 }
 
 /// Tracks the card numbers that clients have queried, as hashes keyed with a per-process secret.
-pub struct Guard {
+pub struct EnumerationGuard {
     limits: GuardLimits,
     secret: SecretBytes,
-    buckets: BTreeMap<Bucket, Vec<Seen>>,
+    buckets: BTreeMap<Bucket, Vec<Query>>,
     /// The buckets in eviction order: fewest card numbers first, then least recently used. To evict its own bucket, a
     /// client must fill all others to the same level.
-    order: BTreeSet<(usize, UnixMillis, Bucket)>,
+    eviction_order: BTreeSet<(usize, UnixMillis, Bucket)>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Bucket {
     client: ClientId,
-    kept: String,
+    visible_digits: String,
 }
 
-struct Seen {
-    mark: [u8; 8],
+struct Query {
+    tag: [u8; 8],
     at: UnixMillis,
 }
 
-impl Guard {
+impl EnumerationGuard {
     /// Creates an empty guard. `secret` is generated for this process and never stored.
     pub fn new(limits: GuardLimits, secret: SecretBytes) -> Self {
-        Self { limits, secret, buckets: BTreeMap::new(), order: BTreeSet::new() }
+        Self { limits, secret, buckets: BTreeMap::new(), eviction_order: BTreeSet::new() }
     }
 
     /// Counts a client's query for a card number. A repeated query within the window does not count.
     ///
     /// # Errors
-    /// [`Guarded`]: the question must not be answered, and does not count.
-    pub fn ask(&mut self, client: &ClientId, pan: &Pan, now: UnixMillis) -> Result<(), Guarded> {
-        let mark = self.mark(pan);
+    /// [`TooManyQueries`]: the question must not be answered, and does not count.
+    pub fn check_query(&mut self, client: &ClientId, pan: &Pan, now: UnixMillis) -> Result<(), TooManyQueries> {
+        let tag = self.tag(pan);
         // Receipts of other companies show six digits at most; this product shows up to eight.
-        let shown = pan.shown_first();
-        let known = BTreeSet::from([shown.min(KNOWN_ELSEWHERE), shown]);
+        let visible = pan.visible_prefix_len();
+        let known = BTreeSet::from([visible.min(KNOWN_ELSEWHERE), visible]);
         let buckets = known.into_iter().map(|digits| {
-            let kept = format!("{}*{}", pan.first(digits), pan.last());
-            (Bucket { client: client.clone(), kept }, self.limits.window_ms.saturating_mul(longer(pan, digits)))
+            let visible_digits = format!("{}*{}", pan.first(digits), pan.last());
+            (Bucket { client: client.clone(), visible_digits }, self.limits.window_ms.saturating_mul(window_factor(pan, digits)))
         });
         let buckets: Vec<_> = buckets.collect();
         let mut all: Vec<_> = buckets.into_iter().map(|(bucket, ms)| (self.take(&bucket), bucket, ms)).collect();
-        let mut refused: Option<Guarded> = None;
+        let mut refused: Option<TooManyQueries> = None;
         for (seen, _, window_ms) in &mut all {
             seen.retain(|s| s.at.plus(*window_ms) > now);
-            if seen.len() >= self.limits.distinct_max && seen.iter().all(|s| s.mark != mark) {
+            if seen.len() >= self.limits.distinct_max && seen.iter().all(|s| s.tag != tag) {
                 let oldest = seen.iter().map(|s| s.at).min().unwrap_or(now);
                 let retry_at = oldest.plus(*window_ms).max(refused.map_or(now, |refused| refused.retry_at));
-                refused = Some(Guarded { retry_at });
+                refused = Some(TooManyQueries { retry_at });
             }
         }
         for (mut seen, bucket, _) in all {
-            match seen.iter_mut().find(|s| s.mark == mark) {
+            match seen.iter_mut().find(|s| s.tag == tag) {
                 _ if refused.is_some() => {}
                 Some(known) => known.at = known.at.max(now),
-                None => seen.push(Seen { mark, at: now }),
+                None => seen.push(Query { tag, at: now }),
             }
             self.put(bucket, seen);
         }
@@ -121,37 +121,37 @@ impl Guard {
         self.buckets.len()
     }
 
-    fn mark(&self, pan: &Pan) -> [u8; 8] {
+    fn tag(&self, pan: &Pan) -> [u8; 8] {
         let hash = TaggedHash::new("tally/v1/guard").field(self.secret.expose()).field(pan.expose()).finish();
-        let mut mark = [0; 8];
-        mark.iter_mut().zip(hash.0).for_each(|(to, from)| *to = from);
-        mark
+        let mut tag = [0; 8];
+        tag.iter_mut().zip(hash.0).for_each(|(to, from)| *to = from);
+        tag
     }
 
-    fn take(&mut self, bucket: &Bucket) -> Vec<Seen> {
+    fn take(&mut self, bucket: &Bucket) -> Vec<Query> {
         let seen = self.buckets.remove(bucket).unwrap_or_default();
-        self.order.remove(&rank(bucket.clone(), &seen));
+        self.eviction_order.remove(&eviction_key(bucket.clone(), &seen));
         seen
     }
 
-    fn put(&mut self, bucket: Bucket, seen: Vec<Seen>) {
-        self.order.insert(rank(bucket.clone(), &seen));
+    fn put(&mut self, bucket: Bucket, seen: Vec<Query>) {
+        self.eviction_order.insert(eviction_key(bucket.clone(), &seen));
         self.buckets.insert(bucket, seen);
-        while self.buckets.len() > self.limits.places_max {
-            let Some((.., least)) = self.order.pop_first() else { break };
+        while self.buckets.len() > self.limits.buckets_max {
+            let Some((.., least)) = self.eviction_order.pop_first() else { break };
             self.buckets.remove(&least);
         }
     }
 }
 
 /// The factor by which the window is longer for a card number with so many known first digits, and the last four.
-fn longer(pan: &Pan, first: usize) -> u64 {
+fn window_factor(pan: &Pan, first: usize) -> u64 {
     let hidden = usize::from(pan.digits()).saturating_sub(first + 4);
     // The check digit follows from the others.
     let free = u32::try_from(hidden.saturating_sub(1)).unwrap_or(u32::MAX);
     (GUESSES / 10_u64.checked_pow(free).unwrap_or(GUESSES)).max(1)
 }
 
-fn rank(bucket: Bucket, seen: &[Seen]) -> (usize, UnixMillis, Bucket) {
+fn eviction_key(bucket: Bucket, seen: &[Query]) -> (usize, UnixMillis, Bucket) {
     (seen.len(), seen.iter().map(|s| s.at).max().unwrap_or(UnixMillis(0)), bucket)
 }

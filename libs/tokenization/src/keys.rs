@@ -15,7 +15,7 @@ pub struct DataKeyVersion {
     /// Its state.
     pub state: VersionState,
     /// How often it has encrypted, including rows that are gone.
-    pub sealed: u64,
+    pub seal_count: u64,
     /// How many tokens have their card number under it.
     pub tokens: u64,
 }
@@ -29,7 +29,7 @@ pub struct Dependents {
     pub data_keys: u64,
 }
 
-/// Proof that a key may be destroyed, because nothing depends on it. Only [`Dependents::none`] creates one.
+/// Proof that a key may be destroyed, because nothing depends on it. Only [`Dependents::require_none`] creates one.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retirable(());
@@ -59,7 +59,7 @@ impl Dependents {
     ///
     /// # Errors
     /// [`KeyRefusal::StillNeeded`].
-    pub fn none(self) -> Result<Retirable, KeyRefusal> {
+    pub fn require_none(self) -> Result<Retirable, KeyRefusal> {
         if self == Self::default() { Ok(Retirable(())) } else { Err(KeyRefusal::StillNeeded(self)) }
     }
 }
@@ -71,9 +71,9 @@ impl DataKeyVersion {
     /// [`KeyRefusal`].
     pub fn retire(self) -> Result<Retirable, KeyRefusal> {
         match self.state {
-            VersionState::Current | VersionState::Filling => Err(KeyRefusal::Current),
+            VersionState::Current | VersionState::Backfilling => Err(KeyRefusal::Current),
             VersionState::Destroyed => Err(KeyRefusal::Destroyed),
-            VersionState::Previous => Dependents { tokens: self.tokens, data_keys: 0 }.none(),
+            VersionState::Previous => Dependents { tokens: self.tokens, data_keys: 0 }.require_none(),
         }
     }
 
@@ -81,17 +81,17 @@ impl DataKeyVersion {
     ///
     /// # Errors
     /// [`KeyRefusal`].
-    pub fn seal(self, rows: u64) -> Result<(), KeyRefusal> {
+    pub fn check_seal(self, rows: u64) -> Result<(), KeyRefusal> {
         match self.state {
-            VersionState::Current if self.sealed.saturating_add(rows) <= SEALS_MAX => Ok(()),
+            VersionState::Current if self.seal_count.saturating_add(rows) <= SEALS_MAX => Ok(()),
             VersionState::Current => Err(KeyRefusal::Spent),
-            VersionState::Previous | VersionState::Filling => Err(KeyRefusal::Previous),
+            VersionState::Previous | VersionState::Backfilling => Err(KeyRefusal::Previous),
             VersionState::Destroyed => Err(KeyRefusal::Destroyed),
         }
     }
 
     /// Whether the key should be rotated soon.
-    pub fn is_worn(self) -> bool {
-        self.sealed >= SEALS_MAX / 100 * ROTATE_PERCENT
+    pub fn is_rotation_due(self) -> bool {
+        self.seal_count >= SEALS_MAX / 100 * ROTATE_PERCENT
     }
 }

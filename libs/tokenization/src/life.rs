@@ -6,7 +6,7 @@ use tally_domain::token::StoredState;
 
 /// The stored part of a token's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredLifecycle {
     /// The stored state.
     pub state: StoredState,
     /// The moment from which the token is expired.
@@ -17,7 +17,7 @@ pub struct Stored {
 
 /// State of a token at a moment.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum TokenLifecycle {
     /// It may be revealed.
     Active(Active),
     /// It is suspended until resumed.
@@ -30,7 +30,7 @@ pub enum Life {
     Shredded(Shredded),
 }
 
-/// A card token that may be revealed. A reveal requires this type, which only [`Life::at`] and [`Suspended::resume`]
+/// A card token that may be revealed. A reveal requires this type, which only [`TokenLifecycle::at`] and [`Suspended::resume`]
 /// create.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
@@ -43,7 +43,7 @@ pub struct Active {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Suspended {
-    stored: Stored,
+    stored: StoredLifecycle,
 }
 
 /// A token without uses left.
@@ -81,16 +81,16 @@ pub enum NotUsable {
     Shredded,
 }
 
-impl Life {
+impl TokenLifecycle {
     /// Returns a card token's state at `now`. If several apply, the order of precedence is shredded, expired, used up,
     /// suspended. A permanent state thus wins over one that can be undone.
-    pub fn at(stored: Stored, now: UnixMillis) -> Self {
+    pub fn at(stored: StoredLifecycle, now: UnixMillis) -> Self {
         match stored {
-            Stored { state: StoredState::Shredded, .. } => Self::Shredded(Shredded(())),
-            Stored { expires_at: Some(since), .. } if now >= since => Self::Expired(Expired { since }),
-            Stored { uses_left: Some(0), .. } => Self::UsedUp(UsedUp(())),
-            Stored { state: StoredState::Suspended, .. } => Self::Suspended(Suspended { stored }),
-            Stored { state: StoredState::Active, expires_at, uses_left } => {
+            StoredLifecycle { state: StoredState::Shredded, .. } => Self::Shredded(Shredded(())),
+            StoredLifecycle { expires_at: Some(since), .. } if now >= since => Self::Expired(Expired { since }),
+            StoredLifecycle { uses_left: Some(0), .. } => Self::UsedUp(UsedUp(())),
+            StoredLifecycle { state: StoredState::Suspended, .. } => Self::Suspended(Suspended { stored }),
+            StoredLifecycle { state: StoredState::Active, expires_at, uses_left } => {
                 Self::Active(Active { expires_at, uses_left: uses_left.and_then(NonZeroU32::new) })
             }
         }
@@ -129,18 +129,18 @@ impl Life {
 
 impl Active {
     /// Counts one reveal and returns the card token's new state.
-    pub fn reveal(self) -> Life {
+    pub fn reveal(self) -> TokenLifecycle {
         match self.uses_left.map(|uses| NonZeroU32::new(uses.get() - 1)) {
-            Some(None) => Life::UsedUp(UsedUp(())),
-            Some(uses_left @ Some(_)) => Life::Active(Self { uses_left, ..self }),
-            None => Life::Active(self),
+            Some(None) => TokenLifecycle::UsedUp(UsedUp(())),
+            Some(uses_left @ Some(_)) => TokenLifecycle::Active(Self { uses_left, ..self }),
+            None => TokenLifecycle::Active(self),
         }
     }
 
     /// Suspends the token.
     pub fn suspend(self) -> Suspended {
         Suspended {
-            stored: Stored {
+            stored: StoredLifecycle {
                 state: StoredState::Suspended,
                 expires_at: self.expires_at,
                 uses_left: self.uses_left.map(NonZeroU32::get),
@@ -149,20 +149,20 @@ impl Active {
     }
 
     /// The token as it is stored.
-    pub fn stored(&self) -> Stored {
+    pub fn stored(&self) -> StoredLifecycle {
         let uses_left = self.uses_left.map(NonZeroU32::get);
-        Stored { state: StoredState::Active, expires_at: self.expires_at, uses_left }
+        StoredLifecycle { state: StoredState::Active, expires_at: self.expires_at, uses_left }
     }
 }
 
 impl Suspended {
     /// Resumes the token, which may have expired meanwhile.
-    pub fn resume(self, now: UnixMillis) -> Life {
-        Life::at(Stored { state: StoredState::Active, ..self.stored }, now)
+    pub fn resume(self, now: UnixMillis) -> TokenLifecycle {
+        TokenLifecycle::at(StoredLifecycle { state: StoredState::Active, ..self.stored }, now)
     }
 
     /// The token as it is stored.
-    pub fn stored(&self) -> Stored {
+    pub fn stored(&self) -> StoredLifecycle {
         self.stored
     }
 }

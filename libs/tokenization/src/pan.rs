@@ -49,7 +49,7 @@ pub enum BadPan {
     #[error(
         "the card number is followed by other data, such as a verification code (which must never be stored) or an expiry date: send only the number"
     )]
-    Behind,
+    TrailingData,
     /// The check digit is wrong.
     #[error("the card number's check digit is wrong; a digit was mistyped")]
     Luhn,
@@ -67,11 +67,11 @@ pub enum Form {
 }
 
 /// A card number as it is shown.
-pub enum Shown {
+pub enum RevealedPan {
     /// All of it.
     Full(Pan),
     /// Part of it, with a `*` for each hidden digit.
-    Part(String),
+    Masked(String),
 }
 
 impl Form {
@@ -99,14 +99,14 @@ impl Form {
     }
 
     /// Parses a form's name.
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Full, Self::Masked, Self::BinLast4].into_iter().find(|form| form.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Full, Self::Masked, Self::BinLast4].into_iter().find(|form| form.as_str() == name)
     }
 }
 
 /// Whether a character may stand between the digits of a card number: spaces and dashes of every width, as word
 /// processors, spreadsheets and web pages write them, and characters without width that are copied along with them.
-pub fn is_between(character: char) -> bool {
+pub fn is_separator(character: char) -> bool {
     matches!(character,
         ' ' | '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'
         | '-' | '\u{2010}'..='\u{2015}' | '\u{2212}'
@@ -121,8 +121,8 @@ impl Pan {
     /// [`BadPan`], which repeats nothing of the input.
     pub fn parse(input: &[u8]) -> Result<Self, BadPan> {
         let text = std::str::from_utf8(input).map_err(|_| BadPan::Character)?;
-        if has_more_behind(text) {
-            return Err(BadPan::Behind);
+        if has_trailing_data(text) {
+            return Err(BadPan::TrailingData);
         }
         // Allocated at its full size: a vector that grew would leave a copy of the digits in memory.
         let mut digits = Zeroizing::new(Vec::with_capacity(usize::from(DIGITS_MAX)));
@@ -130,7 +130,7 @@ impl Pan {
             match u8::try_from(character) {
                 Ok(digit @ b'0'..=b'9') if digits.len() < usize::from(DIGITS_MAX) => digits.push(digit),
                 Ok(b'0'..=b'9') => return Err(BadPan::Length),
-                _ if is_between(character) => {}
+                _ if is_separator(character) => {}
                 _ => return Err(BadPan::Character),
             }
         }
@@ -171,16 +171,16 @@ impl Pan {
     }
 
     /// Shows as much of it as the form says.
-    pub fn show(self, form: Form) -> Shown {
+    pub fn reveal(self, form: Form) -> RevealedPan {
         match form {
-            Form::Full => Shown::Full(self),
-            Form::Masked => Shown::Part(masked(self.digits(), "", &self.last())),
-            Form::BinLast4 => Shown::Part(masked(self.digits(), &self.first(bin_digits(self.0.len())), &self.last())),
+            Form::Full => RevealedPan::Full(self),
+            Form::Masked => RevealedPan::Masked(masked(self.digits(), "", &self.last())),
+            Form::BinLast4 => RevealedPan::Masked(masked(self.digits(), &self.first(bin_digits(self.0.len())), &self.last())),
         }
     }
 
     /// How many of its first digits may be shown.
-    pub(crate) fn shown_first(&self) -> usize {
+    pub(crate) fn visible_prefix_len(&self) -> usize {
         bin_digits(self.0.len())
     }
 
@@ -202,7 +202,7 @@ impl Pan {
 /// Whether a complete card number is followed by more data, as in `4111111111111111 003`. The verification code would
 /// otherwise be stored as its last digits. The last group of a number printed in groups does not count, unless no brand
 /// issues the full number.
-fn has_more_behind(text: &str) -> bool {
+fn has_trailing_data(text: &str) -> bool {
     let mut card = Zeroizing::new(Vec::with_capacity(usize::from(DIGITS_MAX)));
     let (mut groups, mut in_fours, mut before) = (0, true, 0);
     for (at, character) in text.char_indices() {
@@ -218,11 +218,11 @@ fn has_more_behind(text: &str) -> bool {
             in_fours &= card.len() - before == GROUP_DIGITS;
             before = card.len();
             let rest = text.get(at..).unwrap_or_default();
-            if is_issued(&card) && is_behind(rest) && !(in_fours && is_last_group(&card, groups, rest)) {
+            if is_issued(&card) && is_extra_data(rest) && !(in_fours && is_last_group(&card, groups, rest)) {
                 return true;
             }
         }
-        if !is_between(character) {
+        if !is_separator(character) {
             return false;
         }
     }
@@ -230,7 +230,7 @@ fn has_more_behind(text: &str) -> bool {
 }
 
 /// Whether the text after a card number is extra data, rather than a formatting artefact such as `.0`.
-fn is_behind(rest: &str) -> bool {
+fn is_extra_data(rest: &str) -> bool {
     let digits = rest.bytes().filter(u8::is_ascii_digit).count();
     let is_fraction = rest.starts_with(['.', ',']) && rest.bytes().skip(1).all(|b| b == b'0');
     !is_fraction && (CODE_DIGITS.contains(&digits) || (!is_grouped(rest) && digits >= *CODE_DIGITS.start()))
@@ -238,7 +238,7 @@ fn is_behind(rest: &str) -> bool {
 
 /// Whether a text has only digits and characters that may stand between them.
 fn is_grouped(text: &str) -> bool {
-    text.chars().all(|c| c.is_ascii_digit() || is_between(c))
+    text.chars().all(|c| c.is_ascii_digit() || is_separator(c))
 }
 
 /// Whether the rest belongs to a card number that is printed in groups of four.

@@ -1,86 +1,86 @@
 //! Finds card numbers in plain text. Such text is stored and logged as it is, so a card number in it is refused.
 
 use crate::pan::GROUP_DIGITS;
-use crate::scrub::{MASK, Sign, is_usual, scrub, sign};
+use crate::scrub::{MASK, CharClass, is_space_or_dash, scrub, classify};
 use crate::{DomainSpec, TokenCall};
-use tally_domain::source::SourceStatement;
+use tally_domain::source::Attestation;
 use tally_domain::wrap::{WrapCall, WrapSpec};
 use tally_domain::{ContentKind, Intent};
 
 /// Minimum number of digits, with at most one separator between any two, that may have been meant as a card number.
-const DIGITS_MEANT: usize = crate::pan::DIGITS_MIN as usize;
+const SUSPECT_DIGITS_MIN: usize = crate::pan::DIGITS_MIN as usize;
 
 /// Whether a text has a card number in it, by the rules of [`crate::scrub`]. Tokens never count: those of digits alone
 /// start with 9, which no brand does, or fail the check digit.
-pub fn holds_card(text: &[u8]) -> bool {
+pub fn contains_pan(text: &[u8]) -> bool {
     scrub(text).1 > 0
 }
 
 /// The field of an intent that holds a card number, if one does. Content that is to be signed is not searched: long
 /// numbers are normal there, and it belongs to the signer.
-pub fn card_field(intent: &Intent) -> Option<&'static str> {
+pub fn field_with_pan(intent: &Intent) -> Option<&'static str> {
     let own = [("note", intent.note.as_str()), ("key", intent.key.as_str()), ("chain", intent.chain.as_str())];
-    let of_own = own.into_iter().find(|(_, text)| holds_card(text.as_bytes())).map(|(field, _)| field);
-    let in_statement = |said: SourceStatement| {
-        let verdict = said.verdict.as_ref().map_or("", |verdict| verdict.as_str());
-        [said.source.as_str(), said.model.as_str(), verdict].iter().any(|text| holds_card(text.as_bytes()))
+    let of_own = own.into_iter().find(|(_, text)| contains_pan(text.as_bytes())).map(|(field, _)| field);
+    let in_attestation = |attestation: Attestation| {
+        let verdict = attestation.verdict.as_ref().map_or("", |verdict| verdict.as_str());
+        [attestation.source.as_str(), attestation.model.as_str(), verdict].iter().any(|text| contains_pan(text.as_bytes()))
     };
-    let of_statements = || intent.statements.iter().filter_map(SourceStatement::claimed).any(in_statement);
-    of_own.or_else(|| of_statements().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
+    let in_attestations = || intent.statements.iter().filter_map(Attestation::claimed).any(in_attestation);
+    of_own.or_else(|| in_attestations().then_some("statements")).or_else(|| content_field(intent.kind, &intent.content))
 }
 
 /// The same for content with text fields of its own. Content that cannot be decoded is searched as a whole, because it
 /// is stored too.
 fn content_field(kind: ContentKind, content: &[u8]) -> Option<&'static str> {
-    let holds = |text: &str| holds_card(text.as_bytes());
+    let has_pan = |text: &str| contains_pan(text.as_bytes());
     match kind {
         ContentKind::TokenCall => match TokenCall::from_bytes(content) {
-            Ok(call) if holds(&call.purpose) => Some("purpose"),
-            Ok(call) if call.call.token().is_some_and(|token| holds(token.as_str())) => Some("token"),
+            Ok(call) if has_pan(&call.purpose) => Some("purpose"),
+            Ok(call) if call.call.token().is_some_and(|token| has_pan(token.as_str())) => Some("token"),
             Ok(_) => None,
-            Err(_) => whole(content),
+            Err(_) => scan_raw_content(content),
         },
         ContentKind::WrapSpec => match WrapSpec::from_bytes(content) {
-            Ok(spec) => context_holds(&spec).then_some("context"),
-            Err(_) => whole(content),
+            Ok(spec) => context_contains_pan(&spec).then_some("context"),
+            Err(_) => scan_raw_content(content),
         },
         ContentKind::DomainSpec => match DomainSpec::from_bytes(content) {
-            Ok(spec) if holds(spec.domain.name.as_str()) => Some("name"),
-            Ok(spec) if holds(spec.home.as_str()) => Some("home"),
+            Ok(spec) if has_pan(spec.domain.name.as_str()) => Some("name"),
+            Ok(spec) if has_pan(spec.home.as_str()) => Some("home"),
             Ok(_) => None,
-            Err(_) => whole(content),
+            Err(_) => scan_raw_content(content),
         },
         _ if kind.payload().is_some() => None,
-        _ => whole(content),
+        _ => scan_raw_content(content),
     }
 }
 
 /// Whether the encryption context of a KEK call contains a card number. Data must be unwrapped with its original
 /// context, and the first release detected only ASCII digits separated by spaces and dashes. Unwrap and rewrap contexts
 /// are therefore searched only for that form.
-fn context_holds(spec: &WrapSpec) -> bool {
+fn context_contains_pan(spec: &WrapSpec) -> bool {
     let is_new = |c: char| !c.is_ascii() || matches!(c, '.' | '_' | '\t');
-    let holds = |text: &str| match spec.call {
-        WrapCall::GenerateDataKey { .. } | WrapCall::Wrap { .. } => holds_card(text.as_bytes()),
-        WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => text.split(is_new).any(|part| holds_card(part.as_bytes())),
+    let has_pan = |text: &str| match spec.call {
+        WrapCall::GenerateDataKey { .. } | WrapCall::Wrap { .. } => contains_pan(text.as_bytes()),
+        WrapCall::Unwrap { .. } | WrapCall::Rewrap { .. } => text.split(is_new).any(|part| contains_pan(part.as_bytes())),
     };
-    spec.context.pairs().any(|(key, value)| holds(key) || holds(value))
+    spec.context.pairs().any(|(key, value)| has_pan(key) || has_pan(value))
 }
 
-fn whole(content: &[u8]) -> Option<&'static str> {
-    holds_card(content).then_some("content")
+fn scan_raw_content(content: &[u8]) -> Option<&'static str> {
+    contains_pan(content).then_some("content")
 }
 
 /// Removes from a text everything that may have been meant as a card number, even if mistyped, to show it to the person
 /// who typed it.
-pub fn without_digits(text: &str) -> String {
+pub fn redact_possible_pans(text: &str) -> String {
     let (mut out, mut done, mut run) = (String::with_capacity(text.len()), 0, Run::default());
     for (at, c) in text.char_indices().chain([(text.len(), '\n')]) {
-        match sign(c) {
-            Sign::Digit(digit) => run.add(digit, at, at + c.len_utf8()),
-            Sign::Nothing => {}
-            Sign::Mark(mark) if run.goes_on_behind(mark) => run.group = 0,
-            Sign::Mark(_) | Sign::Letter | Sign::Other => {
+        match classify(c) {
+            CharClass::Digit(digit) => run.add(digit, at, at + c.len_utf8()),
+            CharClass::ZeroWidth => {}
+            CharClass::Separator(separator) if run.continues_after(separator) => run.group = 0,
+            CharClass::Separator(_) | CharClass::Letter | CharClass::Other => {
                 if run.may_be_card() {
                     out.push_str(text.get(done..run.start).unwrap_or_default());
                     out.push_str(&String::from_utf8_lossy(MASK));
@@ -117,12 +117,12 @@ impl Run {
     }
 
     /// Dots and the like divide other numbers too, such as IP addresses, but seldom into fours.
-    fn goes_on_behind(&self, mark: char) -> bool {
-        self.group == GROUP_DIGITS || (self.group > 0 && is_usual(mark))
+    fn continues_after(&self, separator: char) -> bool {
+        self.group == GROUP_DIGITS || (self.group > 0 && is_space_or_dash(separator))
     }
 
     /// No card number begins with a zero, so zeros alone reveal nothing.
     fn may_be_card(&self) -> bool {
-        self.digits >= DIGITS_MEANT && self.has_other_than_zero
+        self.digits >= SUSPECT_DIGITS_MIN && self.has_other_than_zero
     }
 }

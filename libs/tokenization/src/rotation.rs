@@ -3,7 +3,7 @@
 
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::tokens::{CursorWrite, RotationRow, RotationState};
-use tally_domain::token::{Token, TokenDomain};
+use tally_domain::token::{CardToken, TokenDomain};
 
 /// Tokens in a page: enough to share an fsync, and few enough that a pause or a stop takes effect within a second.
 pub const PAGE_TOKENS: u32 = 256;
@@ -69,7 +69,7 @@ impl Rotation {
 
 impl Running {
     /// The token after which the next page starts.
-    pub fn after(&self) -> Option<&Token> {
+    pub fn after(&self) -> Option<&CardToken> {
         self.0.row.after.as_ref()
     }
 
@@ -77,7 +77,7 @@ impl Running {
     ///
     /// # Errors
     /// [`Backwards`] if `last` does not sort after the cursor.
-    pub fn page(mut self, last: Token, tokens: u32, at: UnixMillis) -> Result<(Self, CursorWrite), Backwards> {
+    pub fn finish_page(mut self, last: CardToken, tokens: u32, at: UnixMillis) -> Result<(Self, CursorWrite), Backwards> {
         if self.after().is_some_and(|after| last <= *after) {
             return Err(Backwards);
         }
@@ -85,19 +85,19 @@ impl Running {
         row.done = row.done.saturating_add(u64::from(tokens));
         row.after = Some(last.clone());
         row.updated_at = at;
-        let write = CursorWrite::Rotated { domain: domain.clone(), what: row.what, after: last, tokens, at };
+        let write = CursorWrite::Rotated { domain: domain.clone(), kind: row.kind, after: last, tokens, at };
         Ok((self, write))
     }
 
     /// Pauses the rotation.
     pub fn pause(self, at: UnixMillis) -> (Paused, CursorWrite) {
-        let (position, write) = self.0.become_state(RotationState::Paused, at);
+        let (position, write) = self.0.transition(RotationState::Paused, at);
         (Paused(position), write)
     }
 
     /// Finishes the rotation, because no card token follows the cursor.
     pub fn finish(self, at: UnixMillis) -> (Finished, CursorWrite) {
-        let (position, write) = self.0.become_state(RotationState::Finished, at);
+        let (position, write) = self.0.transition(RotationState::Finished, at);
         (Finished(position), write)
     }
 }
@@ -105,7 +105,7 @@ impl Running {
 impl Paused {
     /// Resumes the rotation.
     pub fn resume(self, at: UnixMillis) -> (Running, CursorWrite) {
-        let (position, write) = self.0.become_state(RotationState::Running, at);
+        let (position, write) = self.0.transition(RotationState::Running, at);
         (Running(position), write)
     }
 }
@@ -118,10 +118,10 @@ impl Finished {
 }
 
 impl Position {
-    fn become_state(mut self, state: RotationState, at: UnixMillis) -> (Self, CursorWrite) {
+    fn transition(mut self, state: RotationState, at: UnixMillis) -> (Self, CursorWrite) {
         self.row.state = state;
         self.row.updated_at = at;
-        let write = CursorWrite::SetRotation { domain: self.domain.clone(), what: self.row.what, state, at };
+        let write = CursorWrite::SetRotation { domain: self.domain.clone(), kind: self.row.kind, state, at };
         (self, write)
     }
 }

@@ -10,7 +10,7 @@
 //! 12-digit ones, which look like parts of UUIDs. In a series of groups, the first ones that complete a card number are
 //! matched.
 
-use crate::pan::{GROUP_DIGITS, is_between};
+use crate::pan::{GROUP_DIGITS, is_separator};
 use crate::{brand, luhn};
 use tally_domain::token::Brand;
 use zeroize::Zeroizing;
@@ -44,13 +44,13 @@ pub fn scrub(text: &[u8]) -> (Vec<u8>, u64) {
 }
 
 /// A character's role in card number detection.
-pub(crate) enum Sign {
+pub(crate) enum CharClass {
     /// One of its digits.
     Digit(u8),
     /// A separator between digit groups. All spaces are normalized to one character, as are all dashes.
-    Mark(char),
+    Separator(char),
     /// A zero-width character, ignored anywhere.
-    Nothing,
+    ZeroWidth,
     /// A letter. Adjacent digits are not treated as a card number.
     Letter,
     /// The end of a card number.
@@ -58,16 +58,16 @@ pub(crate) enum Sign {
 }
 
 /// Classifies a character.
-pub(crate) fn sign(c: char) -> Sign {
+pub(crate) fn classify(c: char) -> CharClass {
     match c {
-        'a'..='z' | 'A'..='Z' => Sign::Letter,
-        '-' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{ff0d}' => Sign::Mark('-'),
-        '.' | '_' | '\t' => Sign::Mark(c),
+        'a'..='z' | 'A'..='Z' => CharClass::Letter,
+        '-' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{ff0d}' => CharClass::Separator('-'),
+        '.' | '_' | '\t' => CharClass::Separator(c),
         _ => match digit(c) {
-            Some(digit) => Sign::Digit(digit),
-            None if !is_between(c) => Sign::Other,
-            None if c.is_whitespace() => Sign::Mark(' '),
-            None => Sign::Nothing,
+            Some(digit) => CharClass::Digit(digit),
+            None if !is_separator(c) => CharClass::Other,
+            None if c.is_whitespace() => CharClass::Separator(' '),
+            None => CharClass::ZeroWidth,
         },
     }
 }
@@ -78,14 +78,14 @@ fn digit(c: char) -> Option<u8> {
 }
 
 /// Whether a separator is a space or a dash. The others also occur in amounts, addresses and IDs.
-pub(crate) fn is_usual(mark: char) -> bool {
-    matches!(mark, ' ' | '-')
+pub(crate) fn is_space_or_dash(separator: char) -> bool {
+    matches!(separator, ' ' | '-')
 }
 
 /// A group of digits in the text.
 struct Group {
     /// The separator before it.
-    mark: char,
+    separator: char,
     start: usize,
     end: usize,
     digits: usize,
@@ -104,35 +104,35 @@ struct Search<'a> {
     /// The unfinished group.
     open: Option<Group>,
     /// The last separator after a group.
-    mark: char,
+    separator: char,
     /// Whether the position is inside a word, or inside a number too long for a card. Digits there are passed over.
-    word: bool,
+    in_word: bool,
 }
 
 impl<'a> Search<'a> {
     fn new(text: &'a [u8]) -> Self {
         let out = Vec::with_capacity(text.len());
-        Self { text, out, done: 0, masked: 0, groups: Vec::new(), open: None, mark: ' ', word: false }
+        Self { text, out, done: 0, masked: 0, groups: Vec::new(), open: None, separator: ' ', in_word: false }
     }
 
     /// Processes the character at offset `at`.
     fn read(&mut self, c: char, at: usize) {
-        match sign(c) {
-            Sign::Digit(_) if self.word => {}
-            Sign::Digit(_) => self.digit(at, at + c.len_utf8()),
-            Sign::Nothing => {}
-            Sign::Mark(mark) if self.open.is_some() => {
+        match classify(c) {
+            CharClass::Digit(_) if self.in_word => {}
+            CharClass::Digit(_) => self.digit(at, at + c.len_utf8()),
+            CharClass::ZeroWidth => {}
+            CharClass::Separator(separator) if self.open.is_some() => {
                 self.end_group();
-                self.mark = mark;
+                self.separator = separator;
             }
-            Sign::Letter => {
-                self.forget();
-                self.word = true;
+            CharClass::Letter => {
+                self.reset();
+                self.in_word = true;
             }
-            Sign::Mark(_) | Sign::Other => {
+            CharClass::Separator(_) | CharClass::Other => {
                 self.end_group();
-                self.forget();
-                self.word = false;
+                self.reset();
+                self.in_word = false;
             }
         }
     }
@@ -145,12 +145,12 @@ impl<'a> Search<'a> {
     }
 
     fn digit(&mut self, start: usize, end: usize) {
-        let group = self.open.get_or_insert(Group { mark: self.mark, start, end, digits: 0 });
+        let group = self.open.get_or_insert(Group { separator: self.separator, start, end, digits: 0 });
         group.end = end;
         group.digits += 1;
         if group.digits > DIGITS_MAX {
-            self.forget();
-            self.word = true;
+            self.reset();
+            self.in_word = true;
         }
     }
 
@@ -176,7 +176,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.groups.clear();
         self.open = None;
     }
@@ -184,11 +184,11 @@ impl<'a> Search<'a> {
 
 /// Whether groups may be one card number.
 fn is_grouping(groups: &[Group]) -> bool {
-    let marks = || groups.iter().skip(1).map(|group| group.mark);
-    if marks().all(is_usual) {
+    let separators = || groups.iter().skip(1).map(|group| group.separator);
+    if separators().all(is_space_or_dash) {
         return groups.len() == 1 || groups.iter().all(|group| GROUPED.contains(&group.digits));
     }
-    marks().all(|mark| marks().next() == Some(mark)) && is_printed(groups)
+    separators().all(|separator| separators().next() == Some(separator)) && is_printed(groups)
 }
 
 /// Whether these are groups as printed on cards: fours with a remainder, 4-6-5 or 4-6-4.

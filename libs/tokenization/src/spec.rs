@@ -13,10 +13,10 @@ use tally_domain::token::{Brand, Reuse, TokenDomain};
 use tally_domain::{DomainName, NodeName, Tenant, UnixMillis};
 
 /// Minimum lifetime of a card token. With a shorter one, it could expire before its payment completes.
-pub const LIFE_MIN_S: u32 = 60;
+pub const LIFETIME_MIN_S: u32 = 60;
 
 /// Maximum finite lifetime of a card token: ten years, longer than any card's.
-pub const LIFE_MAX_S: u32 = 10 * 366 * 86_400;
+pub const LIFETIME_MAX_S: u32 = 10 * 366 * 86_400;
 
 /// The highest use limit that a card token can have.
 pub const USES_MAX: u32 = 1_000_000;
@@ -33,7 +33,7 @@ pub struct DomainSpec {
     /// Whether tokenizing a card number again returns the same card token.
     pub reuse: Reuse,
     /// Whether and how card numbers can be revealed.
-    pub keeping: Keeping,
+    pub keeping: Reversibility,
     /// A card token's lifetime in seconds, or `None` for no expiry.
     pub life_s: Option<NonZeroU32>,
     /// Brands that the domain accepts. If empty, any brand, unknown ones included.
@@ -42,7 +42,7 @@ pub struct DomainSpec {
 
 /// Whether card numbers can be revealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keeping {
+pub enum Reversibility {
     /// They can. They are stored under the domain's data key.
     Reversible {
         /// Where they are encrypted.
@@ -78,7 +78,7 @@ pub enum BadSpec {
         format: BadFormat,
     },
     /// The card token lifetime is too short or too long.
-    #[error("a card token's lifetime must be {LIFE_MIN_S} seconds to ten years, or unlimited")]
+    #[error("a card token's lifetime must be {LIFETIME_MIN_S} seconds to ten years, or unlimited")]
     Life,
     /// The number of uses is too high.
     #[error("a card token's use limit must be 1 to {USES_MAX}, or unlimited")]
@@ -122,9 +122,9 @@ impl DomainSpec {
     /// The canonical bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         let (keeping, uses) = match self.keeping {
-            Keeping::Reversible { mode: Mode::Strict, uses } => (1, uses),
-            Keeping::Reversible { mode: Mode::Hybrid, uses } => (2, uses),
-            Keeping::OneWay => (3, None),
+            Reversibility::Reversible { mode: Mode::Strict, uses } => (1, uses),
+            Reversibility::Reversible { mode: Mode::Hybrid, uses } => (2, uses),
+            Reversibility::OneWay => (3, None),
         };
         Body {
             tenant: self.domain.tenant.as_str().into(),
@@ -150,9 +150,9 @@ impl DomainSpec {
         let small = |n: u32| u8::try_from(n).ok();
         let uses = NonZeroU32::new(b.uses);
         let keeping = match (b.keeping, uses) {
-            (1, uses) => Keeping::Reversible { mode: Mode::Strict, uses },
-            (2, uses) => Keeping::Reversible { mode: Mode::Hybrid, uses },
-            (3, None) => Keeping::OneWay,
+            (1, uses) => Reversibility::Reversible { mode: Mode::Strict, uses },
+            (2, uses) => Reversibility::Reversible { mode: Mode::Hybrid, uses },
+            (3, None) => Reversibility::OneWay,
             _ => return Err(bad("keeping").into()),
         };
         let brands: Option<BTreeSet<Brand>> = b.brands.iter().map(|n| small(*n).and_then(Brand::from_number)).collect();
@@ -176,10 +176,10 @@ impl DomainSpec {
     /// # Errors
     /// [`BadSpec`].
     pub fn check(self) -> Result<Checked, BadSpec> {
-        if self.life_s.is_some_and(|life| !(LIFE_MIN_S..=LIFE_MAX_S).contains(&life.get())) {
+        if self.life_s.is_some_and(|lifetime| !(LIFETIME_MIN_S..=LIFETIME_MAX_S).contains(&lifetime.get())) {
             return Err(BadSpec::Life);
         }
-        if let Keeping::Reversible { uses: Some(uses), .. } = self.keeping {
+        if let Reversibility::Reversible { uses: Some(uses), .. } = self.keeping {
             if uses.get() > USES_MAX {
                 return Err(BadSpec::Uses);
             }
@@ -203,7 +203,7 @@ impl Checked {
     }
 
     /// Whether the domain accepts cards of this brand.
-    pub fn takes(&self, brand: Brand) -> bool {
+    pub fn accepts(&self, brand: Brand) -> bool {
         self.0.brands.is_empty() || self.0.brands.contains(&brand)
     }
 
@@ -232,14 +232,14 @@ impl Checked {
 
     /// Expiry of a token that is made now.
     pub fn expiry(&self, now: UnixMillis) -> Option<UnixMillis> {
-        self.0.life_s.map(|life| now.plus(u64::from(life.get()) * 1_000))
+        self.0.life_s.map(|lifetime| now.plus(u64::from(lifetime.get()) * 1_000))
     }
 
     /// Number of reveals of a token that is made now, if they are counted.
     pub fn uses(&self) -> Option<u32> {
         match self.0.keeping {
-            Keeping::Reversible { uses, .. } => uses.map(NonZeroU32::get),
-            Keeping::OneWay => None,
+            Reversibility::Reversible { uses, .. } => uses.map(NonZeroU32::get),
+            Reversibility::OneWay => None,
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct BatchOffline {
     group: u8,
     /// The state machines of the current group. Empty after completion or a fault.
     running: Vec<Offline>,
-    made: Vec<Presignature>,
+    completed: Vec<Presignature>,
     /// Buffered first messages of the next group. A faster peer cannot be further ahead than that.
     early: BTreeMap<PartyIndex, Zeroizing<Vec<u8>>>,
 }
@@ -43,8 +43,8 @@ impl BatchOffline {
         if !(1..=SIGNATURES_MAX).contains(&count) {
             return Err(Fault::caller(Misuse::Count));
         }
-        let (running, made, early) = Default::default();
-        let mut this = Self { session, signers: signers.clone(), count, group: 0, running, made, early };
+        let (running, completed, early) = Default::default();
+        let mut this = Self { session, signers: signers.clone(), count, group: 0, running, completed, early };
         let outgoing = this.start_group(share, rng)?;
         Ok((this, outgoing))
     }
@@ -65,11 +65,11 @@ impl BatchOffline {
             return Err(Fault::caller(Misuse::NotAMember(from)));
         }
         match self.advance(share, from, bytes, rng) {
-            Ok(outgoing) if self.made.len() < self.count => Ok(Progress::Wait(outgoing)),
-            Ok(outgoing) => Ok(Progress::Done(outgoing, Presignatures(std::mem::take(&mut self.made)))),
+            Ok(outgoing) if self.completed.len() < self.count => Ok(Progress::Wait(outgoing)),
+            Ok(outgoing) => Ok(Progress::Done(outgoing, Presignatures(std::mem::take(&mut self.completed)))),
             Err(fault @ Fault::Caller { .. }) => Err(fault),
             Err(fault) => {
-                (self.running, self.made, self.early) = Default::default();
+                (self.running, self.completed, self.early) = Default::default();
                 Err(fault)
             }
         }
@@ -82,8 +82,8 @@ impl BatchOffline {
 
     fn start_group<R: CryptoRng + ?Sized>(&mut self, share: &KeyShare, rng: &mut R) -> Result<Vec<Outgoing>, Fault> {
         let size = if share.scheme() == Scheme::EcdsaSecp256k1 { DKLS_GROUP } else { SIGNATURES_MAX };
-        let session = |index| if self.count == 1 { self.session } else { self.session.of_presignature(index) };
-        let indices = (self.made.len()..self.count).take(size);
+        let session = |index| if self.count == 1 { self.session } else { self.session.for_presignature(index) };
+        let indices = (self.completed.len()..self.count).take(size);
         let started = indices.map(|index| Offline::start(share, &self.signers, session(index), rng));
         let (running, outgoing) = started.collect::<Result<_, _>>()?;
         self.running = running;
@@ -101,21 +101,21 @@ impl BatchOffline {
         let round = self.running.first().ok_or(Fault::caller(Misuse::Ended))?.round();
         let parts = self.accept(from, bytes).map_err(|what| Fault::Violation { culprit: from, round, what })?;
         let Some(parts) = parts else { return Ok(Vec::new()) };
-        let group_end = self.made.len() + self.running.len();
-        let mut of_machines = Vec::new();
+        let group_end = self.completed.len() + self.running.len();
+        let mut per_machine = Vec::new();
         for (machine, part) in self.running.iter_mut().zip(parts) {
-            of_machines.push(match machine.message(share, from, part, rng)? {
+            per_machine.push(match machine.message(share, from, part, rng)? {
                 Progress::Wait(outgoing) => outgoing,
                 Progress::Done(outgoing, presignature) => {
-                    self.made.push(presignature);
+                    self.completed.push(presignature);
                     outgoing
                 }
             });
         }
-        let mut outgoing = self.merge(of_machines)?;
-        if self.made.len() == self.count {
+        let mut outgoing = self.merge(per_machine)?;
+        if self.completed.len() == self.count {
             self.running.clear();
-        } else if self.made.len() == group_end {
+        } else if self.completed.len() == group_end {
             self.group += 1;
             outgoing.extend(self.start_group(share, rng)?);
             for (from, bytes) in std::mem::take(&mut self.early) {
@@ -138,9 +138,9 @@ impl BatchOffline {
         if *group == self.group {
             let parts = split(rest, self.running.len()).ok_or(BadMessage::Malformed)?;
             // Parts of different rounds would bring the machines out of step.
-            return if wire::are_of_one_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
+            return if wire::same_round(&parts) { Ok(Some(parts)) } else { Err(BadMessage::OutOfTurn) };
         }
-        if *group != self.group + 1 || self.made.len() + self.running.len() == self.count {
+        if *group != self.group + 1 || self.completed.len() + self.running.len() == self.count {
             return Err(BadMessage::OutOfTurn);
         }
         match self.early.insert(from, Zeroizing::new(bytes.to_vec())) {
@@ -151,13 +151,13 @@ impl BatchOffline {
 
     /// Merges the machines' outgoing messages. They run in lockstep, so each sends to the same receivers in the same
     /// order.
-    fn merge(&self, of_machines: Vec<Vec<Outgoing>>) -> Result<Vec<Outgoing>, Fault> {
+    fn merge(&self, per_machine: Vec<Vec<Outgoing>>) -> Result<Vec<Outgoing>, Fault> {
         if self.count == 1 {
-            return Ok(of_machines.into_iter().flatten().collect());
+            return Ok(per_machine.into_iter().flatten().collect());
         }
-        let receivers = of_machines.first().into_iter().flatten();
+        let receivers = per_machine.first().into_iter().flatten();
         let mut merged: Vec<_> = receivers.map(|first| Outgoing { to: first.to, bytes: vec![self.group] }).collect();
-        for parts in of_machines {
+        for parts in per_machine {
             if !parts.iter().map(|part| part.to).eq(merged.iter().map(|message| message.to)) {
                 return Err(Fault::Bug { what: "machines of a batch out of step" });
             }

@@ -2,7 +2,7 @@
 //! code. The left half is read as an RFC 8032 scalar, reduced, and added to the key. No standard applies: SLIP-10 and
 //! BIP32-Ed25519 start from a seed, which no node has.
 
-use super::halves;
+use super::hmac_step;
 use crate::fault::{Fault, Misuse};
 use crate::frost::Ed25519;
 use frost_core::{Field as _, Group as _, Scalar, VerifyingKey};
@@ -43,7 +43,7 @@ pub(super) fn child(
     let mut tweak = Ed25519ScalarField::zero();
     let mut chain = *chain_code;
     for step in path.steps() {
-        let (left, next) = halves(&chain, &key, *step)?;
+        let (left, next) = hmac_step(&chain, &key, *step)?;
         tweak += Scalar::<Ed25519>::from_bytes_mod_order(left);
         let point = root.to_element() + Ed25519Group::generator() * tweak;
         // The identity has no encoding.

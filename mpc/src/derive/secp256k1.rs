@@ -1,6 +1,6 @@
 //! BIP-32 over secp256k1, and the output keys of BIP-341.
 
-use super::halves;
+use super::hmac_step;
 use crate::fault::{Fault, Misuse};
 use k256::elliptic_curve::PrimeField as _;
 use k256::elliptic_curve::point::{AffineCoordinates as _, DecompactPoint as _};
@@ -20,10 +20,10 @@ pub(super) fn child(
     let mut tweak = Scalar::ZERO;
     let mut chain = *chain_code;
     for step in path.steps() {
-        let (left, next) = halves(&chain, &encode(&key), *step)?;
+        let (left, next) = hmac_step(&chain, &encode(&key), *step)?;
         // Not reduced: BIP-32 has no child where the left half is not below the order.
-        tweak += below_the_order(left)?;
-        key = plus(&root, &tweak)?;
+        tweak += canonical_scalar(left)?;
+        key = add_tweak(&root, &tweak)?;
         chain = next;
     }
     Ok((key, tweak.to_repr().into(), chain))
@@ -54,19 +54,19 @@ pub fn output_key(internal: &[u8; 32], merkle_root: Option<&Digest>) -> Result<[
     let tag = Sha256::digest("TapTweak");
     let hash = Sha256::new().chain_update(tag).chain_update(tag).chain_update(internal);
     let hash = merkle_root.into_iter().fold(hash, |hash, root| hash.chain_update(root.as_bytes())).finalize();
-    Ok(x_only(&plus(&even, &below_the_order(hash.into())?)?))
+    Ok(x_only(&add_tweak(&even, &canonical_scalar(hash.into())?)?))
 }
 
 pub(super) fn x_only(key: &PublicKey) -> [u8; 32] {
     key.as_affine().x().into()
 }
 
-fn plus(key: &PublicKey, tweak: &Scalar) -> Result<PublicKey, Fault> {
+fn add_tweak(key: &PublicKey, tweak: &Scalar) -> Result<PublicKey, Fault> {
     let point = key.to_projective() + ProjectivePoint::GENERATOR * *tweak;
     PublicKey::from_affine(point.to_affine()).map_err(|_| Fault::caller(Misuse::NoSuchChild))
 }
 
-fn below_the_order(bytes: [u8; 32]) -> Result<Scalar, Fault> {
+fn canonical_scalar(bytes: [u8; 32]) -> Result<Scalar, Fault> {
     Option::from(Scalar::from_repr(FieldBytes::from(bytes))).ok_or(Fault::caller(Misuse::NoSuchChild))
 }
 

@@ -12,7 +12,7 @@ use super::{KeygenOutput, echo, output};
 use crate::derive;
 use crate::dkls;
 use crate::fault::{BadMessage, Disagreement, Fault};
-use crate::machine::{Bodies, Messages, Seat};
+use crate::machine::{RoundMessages, Messages, PartyContext};
 use crate::share::{KeyPublic, KeyShare, Secret};
 use crate::wire;
 use dkls23_core::DkgSession;
@@ -37,7 +37,7 @@ const SALT_BYTES: usize = 64;
 pub(super) struct Fragments {
     threshold: Threshold,
     session: DkgSession<Secp256k1>,
-    mine: Zeroizing<[u8; 32]>,
+    own: Zeroizing<[u8; 32]>,
 }
 
 /// Waits for round 2.
@@ -55,12 +55,12 @@ pub(crate) struct Reveals {
     proof: ProofCommitment<Secp256k1>,
     committed: BTreeMap<PartyIndex, Committed>,
     zero: Vec<TransmitInitZeroSharePhase2to4>,
-    mine: BroadcastDerivationPhase3to4,
+    own: BroadcastDerivationPhase3to4,
     echo: Digest,
 }
 
 /// The existing key that a reshare must reproduce.
-pub(crate) struct Existing {
+pub(crate) struct ExistingKey {
     pub(crate) public: KeyPublic,
     pub(crate) chain_code: Digest,
     /// Hash over the dealers' commitments.
@@ -90,9 +90,9 @@ struct Reveal {
     mul: TransmitInitMulPhase3to4<Secp256k1>,
 }
 
-fn session(seat: &Seat, threshold: Threshold) -> Result<DkgSession<Secp256k1>, Fault> {
+fn session(ctx: &PartyContext, threshold: Threshold) -> Result<DkgSession<Secp256k1>, Fault> {
     let parameters = Parameters::new(threshold.t(), threshold.n()).map_err(|_| Fault::Bug { what: "threshold" })?;
-    Ok(DkgSession::new(parameters, dkls::index(seat.me)?, seat.session.as_bytes().to_vec()))
+    Ok(DkgSession::new(parameters, dkls::index(ctx.me)?, ctx.session.as_bytes().to_vec()))
 }
 
 fn scalar(bytes: &[u8; 32]) -> Option<Scalar> {
@@ -102,57 +102,57 @@ fn scalar(bytes: &[u8; 32]) -> Option<Scalar> {
 /// Starts at round 2, with the share dealt by a reshare. The library only sums the fragments, so a single one is
 /// enough.
 pub(crate) fn start_with_share(
-    seat: &Seat,
+    ctx: &PartyContext,
     threshold: Threshold,
     share: &SecretBytes,
 ) -> Result<(Commitments, Messages), Fault> {
     let share = share.expose().try_into().ok().and_then(scalar).ok_or(Fault::Bug { what: "own share" })?;
-    Commitments::new(seat, threshold, session(seat, threshold)?, &*Zeroizing::new([share]))
+    Commitments::new(ctx, threshold, session(ctx, threshold)?, &*Zeroizing::new([share]))
 }
 
-pub(super) fn start(seat: &Seat, threshold: Threshold) -> Result<(Fragments, Messages), Fault> {
-    let session = session(seat, threshold)?;
+pub(super) fn start(ctx: &PartyContext, threshold: Threshold) -> Result<(Fragments, Messages), Fault> {
+    let session = session(ctx, threshold)?;
     let all: Zeroizing<Vec<Scalar>> = Zeroizing::new(session.phase1());
     let fragment = |to: PartyIndex| {
         let scalar = all.get(usize::from(to.get()) - 1).ok_or(Fault::Bug { what: "no fragment for a party" })?;
         Ok(Zeroizing::new(<[u8; 32]>::from(scalar.to_repr())))
     };
-    let messages = Messages::each(seat.peers.iter().copied(), |to| Ok(*fragment(to)?))?;
-    Ok((Fragments { threshold, mine: fragment(seat.me)?, session }, messages))
+    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| Ok(*fragment(to)?))?;
+    Ok((Fragments { threshold, own: fragment(ctx.me)?, session }, messages))
 }
 
 impl Fragments {
-    pub(super) fn step(self, seat: &Seat, bodies: &Bodies) -> Result<(Commitments, Messages), Fault> {
+    pub(super) fn step(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Commitments, Messages), Fault> {
         let received = bodies.decode(|_, bytes: &[u8; 32]| scalar(bytes).map(drop).ok_or(BadMessage::Malformed))?;
-        let fragments: Option<Vec<Scalar>> = received.values().chain([&*self.mine]).map(scalar).collect();
+        let fragments: Option<Vec<Scalar>> = received.values().chain([&*self.own]).map(scalar).collect();
         let fragments = Zeroizing::new(fragments.ok_or(Fault::Bug { what: "own fragment" })?);
-        Commitments::new(seat, self.threshold, self.session, &fragments)
+        Commitments::new(ctx, self.threshold, self.session, &fragments)
     }
 }
 
 impl Commitments {
     fn new(
-        seat: &Seat,
+        ctx: &PartyContext,
         threshold: Threshold,
         mut session: DkgSession<Secp256k1>,
         fragments: &[Scalar],
     ) -> Result<(Self, Messages), Fault> {
-        let (proof, zero, chain_code) = session.phase2(fragments).map_err(|abort| dkls::fault(&abort, seat.me, 1))?;
+        let (proof, zero, chain_code) = session.phase2(fragments).map_err(|abort| dkls::fault(&abort, ctx.me, 1))?;
         let all = Committed { proof: proof.commitment, chain_code: chain_code.cc_commitment };
-        let messages = Messages::each(seat.peers.iter().copied(), |to| {
+        let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
             Ok(Commitment { all, zero: zero.ok_or(Fault::Bug { what: "no commitment for a peer" })?.clone() })
         })?;
         Ok((Self { threshold, session, proof, chain_code }, messages))
     }
 
-    pub(crate) fn step(mut self, seat: &Seat, bodies: &Bodies) -> Result<(Reveals, Messages), Fault> {
-        let received = bodies.decode(|from, c: &Commitment| dkls::check_parties(&c.zero.parties, from, seat.me))?;
-        let mine = Committed { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
-        let committed: BTreeMap<_, _> = received.iter().map(|(p, c)| (*p, c.all)).chain([(seat.me, mine)]).collect();
-        let echo = echo_of(seat, 2, &committed)?;
-        let (zero, mul, chain_code) = self.session.phase3().map_err(|abort| dkls::fault(&abort, seat.me, 2))?;
-        let messages = Messages::each(seat.peers.iter().copied(), |to| {
+    pub(crate) fn step(mut self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Reveals, Messages), Fault> {
+        let received = bodies.decode(|from, c: &Commitment| dkls::check_parties(&c.zero.parties, from, ctx.me))?;
+        let own = Committed { proof: self.proof.commitment, chain_code: self.chain_code.cc_commitment };
+        let committed: BTreeMap<_, _> = received.iter().map(|(p, c)| (*p, c.all)).chain([(ctx.me, own)]).collect();
+        let echo = echo_hash(ctx, 2, &committed)?;
+        let (zero, mul, chain_code) = self.session.phase3().map_err(|abort| dkls::fault(&abort, ctx.me, 2))?;
+        let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let zero = zero.iter().find(|z| z.parties.receiver.as_u8() == to.get());
             let mul = mul.iter().find(|m| m.parties.receiver.as_u8() == to.get());
             let (zero, mul) = zero.zip(mul).ok_or(Fault::Bug { what: "no set-up for a peer" })?;
@@ -167,31 +167,31 @@ impl Commitments {
         })?;
         let zero = received.into_values().map(|c| c.zero).collect();
         let Self { threshold, session, proof, .. } = self;
-        Ok((Reveals { threshold, session, proof, committed, zero, mine: chain_code, echo }, messages))
+        Ok((Reveals { threshold, session, proof, committed, zero, own: chain_code, echo }, messages))
     }
 }
 
 impl Reveals {
     pub(crate) fn finish(
         self,
-        seat: &Seat,
-        bodies: &Bodies,
-        existing: Option<&Existing>,
+        ctx: &PartyContext,
+        bodies: &RoundMessages,
+        existing: Option<&ExistingKey>,
     ) -> Result<KeygenOutput, Fault> {
-        let received = bodies.decode(|from, reveal: &Reveal| reveal.check(from, seat.me))?;
+        let received = bodies.decode(|from, reveal: &Reveal| reveal.check(from, ctx.me))?;
         // Check the echo before anything that could fail for another reason. An equivocating party must not make honest
         // parties blame each other.
         if received.values().any(|reveal| reveal.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 3, what: Disagreement::Broadcast });
         }
-        let revealed = self.revealed(seat, &received)?;
+        let revealed = self.hash_reveals(ctx, &received)?;
         let mut committed = BTreeMap::new();
         let mut opened = BTreeMap::new();
         for (party, c) in &self.committed {
             let sender_index = dkls::index(*party)?;
             committed.insert(sender_index, BroadcastDerivationPhase2to4 { sender_index, cc_commitment: c.chain_code });
         }
-        opened.insert(dkls::index(seat.me)?, self.mine);
+        opened.insert(dkls::index(ctx.me)?, self.own);
         let mut proofs = vec![self.proof];
         let (mut zero, mut mul) = (Vec::new(), Vec::new());
         for (from, reveal) in received {
@@ -206,7 +206,7 @@ impl Reveals {
         let (mut party, group) = self
             .session
             .phase4(&proofs, &self.zero, &zero, &mul, &committed, &opened, |_| String::new())
-            .map_err(|abort| dkls::fault(&abort, seat.me, 3))?;
+            .map_err(|abort| dkls::fault(&abort, ctx.me, 3))?;
         let public_share = |p| group.verifying_share(dkls::index(p)?).map_or_else(no_share, point_bytes);
         let public = KeyPublic {
             scheme: Scheme::EcdsaSecp256k1,
@@ -223,16 +223,16 @@ impl Reveals {
             broadcasts.push(existing.commitments);
         }
         let chain_code = Digest(*party.chain_code());
-        let share = KeyShare::new(seat.me, public, Secret::Dkls(Box::new(party)))?;
-        Ok(output(seat, &broadcasts, share, chain_code))
+        let share = KeyShare::new(ctx.me, public, Secret::Dkls(Box::new(party)))?;
+        Ok(output(ctx, &broadcasts, share, chain_code))
     }
 
     /// Hashes the values that each party revealed to all others.
-    fn revealed(&self, seat: &Seat, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
-        let (chain_code, salt) = (&self.mine.aux_chain_code, &self.mine.cc_salt);
-        let mine = (&self.proof.proof, chain_code, salt);
+    fn hash_reveals(&self, ctx: &PartyContext, received: &BTreeMap<PartyIndex, Reveal>) -> Result<Digest, Fault> {
+        let (chain_code, salt) = (&self.own.aux_chain_code, &self.own.cc_salt);
+        let own = (&self.proof.proof, chain_code, salt);
         let others = received.iter().map(|(p, r)| (*p, (&r.proof, &r.chain_code, &r.chain_code_salt)));
-        echo_of(seat, 3, &others.chain([(seat.me, mine)]).collect())
+        echo_hash(ctx, 3, &others.chain([(ctx.me, own)]).collect())
     }
 }
 
@@ -242,25 +242,25 @@ impl Reveal {
         dkls::check_parties(&self.zero.parties, from, me)?;
         dkls::check_parties(&self.mul.parties, from, me)?;
         let salts = [&self.chain_code_salt, &self.zero.salt];
-        let whole = is_whole(&self.proof)
-            && is_whole(&self.mul.dlog_proof)
+        let well_formed = is_well_formed(&self.proof)
+            && is_well_formed(&self.mul.dlog_proof)
             && self.mul.enc_proofs.len() == usize::from(KAPPA)
             && salts.iter().all(|salt| salt.len() == SALT_BYTES);
-        if whole { Ok(()) } else { Err(BadMessage::Malformed) }
+        if well_formed { Ok(()) } else { Err(BadMessage::Malformed) }
     }
 }
 
-fn is_whole(proof: &DLogProof<Secp256k1>) -> bool {
+fn is_well_formed(proof: &DLogProof<Secp256k1>) -> bool {
     let repetitions = usize::from(PROOF_REPETITIONS);
     proof.rand_commitments.len() == repetitions
         && proof.proofs.len() == repetitions
         && proof.proofs.iter().all(|p| p.challenge.len() == usize::from(CHALLENGE_BITS / 8))
 }
 
-fn echo_of<T: Serialize>(seat: &Seat, round: u8, broadcasts: &BTreeMap<PartyIndex, T>) -> Result<Digest, Fault> {
+fn echo_hash<T: Serialize>(ctx: &PartyContext, round: u8, broadcasts: &BTreeMap<PartyIndex, T>) -> Result<Digest, Fault> {
     let encode = |(party, value): (&PartyIndex, &T)| Ok((*party, wire::encode(value)?));
     let encoded = broadcasts.iter().map(encode).collect::<Result<Vec<_>, Fault>>()?;
-    Ok(echo(seat, round, encoded.iter().map(|(party, bytes)| (*party, bytes.as_slice()))))
+    Ok(echo(ctx, round, encoded.iter().map(|(party, bytes)| (*party, bytes.as_slice()))))
 }
 
 /// Encodes a point. A public share at infinity would mean a zero share, so the whole set is rejected.

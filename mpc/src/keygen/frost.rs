@@ -6,8 +6,8 @@
 
 use super::{KeygenOutput, echo, output};
 use crate::fault::{BadMessage, Disagreement, Fault};
-use crate::frost::{self, OldRng, Suite};
-use crate::machine::{Bodies, Messages, Seat};
+use crate::frost::{self, RngCompat, Suite};
+use crate::machine::{RoundMessages, Messages, PartyContext};
 use crate::share::{KeyPublic, KeyShare};
 use crate::wire;
 use frost_core::Identifier;
@@ -22,7 +22,7 @@ use tally_domain::{Digest, PartyIndex, Threshold};
 pub(super) struct Commitments<C: Suite> {
     threshold: Threshold,
     secret: round1::SecretPackage<C>,
-    mine: Commitment<C>,
+    own: Commitment<C>,
 }
 
 /// Waits for round 2.
@@ -49,39 +49,39 @@ struct Share<C: Suite> {
 }
 
 pub(super) fn start<C: Suite, R: CryptoRng + ?Sized>(
-    seat: &Seat,
+    ctx: &PartyContext,
     threshold: Threshold,
     rng: &mut R,
 ) -> Result<(Commitments<C>, Messages), Fault> {
     let (t, n) = (u16::from(threshold.t()), u16::from(threshold.n()));
     let mut entropy = [0; 32];
     rng.fill_bytes(&mut entropy);
-    let (secret, package) = dkg::part1(frost::identifier(seat.me)?, n, t, OldRng(rng))
+    let (secret, package) = dkg::part1(frost::identifier(ctx.me)?, n, t, RngCompat(rng))
         .map_err(|e| frost::fault(&e, 1, Disagreement::PublicKey))?;
-    let mine = Commitment { package, entropy };
-    let messages = Messages::each(seat.peers.iter().copied(), |_| Ok(&mine))?;
-    Ok((Commitments { threshold, secret, mine }, messages))
+    let own = Commitment { package, entropy };
+    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(&own))?;
+    Ok((Commitments { threshold, secret, own }, messages))
 }
 
 impl<C: Suite> Commitments<C> {
-    pub(super) fn step(self, seat: &Seat, bodies: &Bodies) -> Result<(Shares<C>, Messages), Fault> {
+    pub(super) fn step(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(Shares<C>, Messages), Fault> {
         let t = usize::from(self.threshold.t());
         let received = bodies.decode(|_, c: &Commitment<C>| {
             // A longer polynomial would raise the threshold of everyone's key (TOB-SILA-1).
             let degree = c.package.commitment().serialize().map_err(|_| BadMessage::Malformed)?.len();
             if degree == t { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
-        let my_bytes = wire::encode(&self.mine)?;
-        let by_party: BTreeMap<_, _> = bodies.raw().chain([(seat.me, my_bytes.as_slice())]).collect();
-        let echo = echo(seat, 1, by_party);
-        let chain_code = chain_code(seat, &received, &self.mine);
+        let own_bytes = wire::encode(&self.own)?;
+        let by_party: BTreeMap<_, _> = bodies.raw().chain([(ctx.me, own_bytes.as_slice())]).collect();
+        let echo = echo(ctx, 1, by_party);
+        let chain_code = chain_code(ctx, &received, &self.own);
         let packages: BTreeMap<_, _> = received
             .into_iter()
             .map(|(from, c)| Ok((frost::identifier(from)?, c.package)))
             .collect::<Result<_, Fault>>()?;
         let (secret, outgoing) =
             dkg::part2(self.secret, &packages).map_err(|e| frost::fault(&e, 1, Disagreement::PublicKey))?;
-        let messages = Messages::each(seat.peers.iter().copied(), |to| {
+        let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let package = outgoing.get(&frost::identifier(to)?).ok_or(Fault::Bug { what: "no package for a peer" })?;
             Ok(Share { echo: echo.0, package: package.clone() })
         })?;
@@ -90,7 +90,7 @@ impl<C: Suite> Commitments<C> {
 }
 
 impl<C: Suite> Shares<C> {
-    pub(super) fn finish(self, seat: &Seat, bodies: &Bodies) -> Result<KeygenOutput, Fault> {
+    pub(super) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<KeygenOutput, Fault> {
         let received = bodies.decode(|_, _: &Share<C>| Ok(()))?;
         if received.values().any(|share| share.echo != self.echo.0) {
             return Err(Fault::Mismatch { round: 2, what: Disagreement::Broadcast });
@@ -111,15 +111,15 @@ impl<C: Suite> Shares<C> {
             public_key: group.verifying_key().serialize().map_err(mismatch)?,
             public_shares: self.threshold.parties().map(public_share).collect::<Result<_, _>>()?,
         };
-        let share = KeyShare::new(seat.me, public, C::secret(key))?;
-        Ok(output(seat, &[self.echo], share, self.chain_code))
+        let share = KeyShare::new(ctx.me, public, C::wrap_secret(key))?;
+        Ok(output(ctx, &[self.echo], share, self.chain_code))
     }
 }
 
 /// Computes the chain code as a hash of every party's entropy. The last sender could bias it, but gains nothing. A
 /// chain code is not secret, and only has to differ from those of other keys.
-fn chain_code<C: Suite>(seat: &Seat, received: &BTreeMap<PartyIndex, Commitment<C>>, mine: &Commitment<C>) -> Digest {
-    let all: BTreeMap<_, _> = received.iter().map(|(from, c)| (*from, c)).chain([(seat.me, mine)]).collect();
-    let start = TaggedHash::new("tally/v1/chain-code").field(seat.session.as_bytes());
+fn chain_code<C: Suite>(ctx: &PartyContext, received: &BTreeMap<PartyIndex, Commitment<C>>, own: &Commitment<C>) -> Digest {
+    let all: BTreeMap<_, _> = received.iter().map(|(from, c)| (*from, c)).chain([(ctx.me, own)]).collect();
+    let start = TaggedHash::new("tally/v1/chain-code").field(ctx.session.as_bytes());
     all.into_iter().fold(start, |hash, (from, c)| hash.number(u64::from(from.get())).field(&c.entropy)).finish()
 }

@@ -10,7 +10,7 @@
 use super::Material as AnyMaterial;
 use crate::dkls;
 use crate::fault::{BadMessage, Disagreement, Fault};
-use crate::machine::{Bodies, Messages, Seat};
+use crate::machine::{RoundMessages, Messages, PartyContext};
 use dkls23_core::protocols::signing::{
     KeepPhase1to2, KeepPhase2to3, SignData, TransmitPhase1to2, TransmitPhase2to3, UniqueKeep1to2, UniqueKeep2to3,
 };
@@ -33,14 +33,14 @@ const SALT_BYTES: usize = 64;
 pub(crate) struct Commitments {
     data: SignData,
     unique: UniqueKeep1to2<Secp256k1>,
-    kept: BTreeMap<dkls23_core::protocols::PartyIndex, KeepPhase1to2<Secp256k1>>,
+    peer_state: BTreeMap<dkls23_core::protocols::PartyIndex, KeepPhase1to2<Secp256k1>>,
 }
 
 /// Waits for round 2.
 pub(crate) struct Products {
     data: SignData,
     unique: UniqueKeep2to3<Secp256k1>,
-    kept: BTreeMap<dkls23_core::protocols::PartyIndex, KeepPhase2to3<Secp256k1>>,
+    peer_state: BTreeMap<dkls23_core::protocols::PartyIndex, KeepPhase2to3<Secp256k1>>,
 }
 
 /// Our share of a presignature. Over all signers, the sum of v is phi times the secret key and the sum of u is phi times
@@ -57,57 +57,57 @@ pub(crate) struct Material {
     pub(crate) openings: Option<Digest>,
 }
 
-pub(crate) fn start(seat: &Seat, party: &Party<Secp256k1>) -> Result<(Commitments, Messages), Fault> {
+pub(crate) fn start(ctx: &PartyContext, party: &Party<Secp256k1>) -> Result<(Commitments, Messages), Fault> {
     let data = SignData {
-        sign_id: seat.session.as_bytes().to_vec(),
-        counterparties: seat.peers.iter().map(|p| dkls::index(*p)).collect::<Result<_, _>>()?,
+        sign_id: ctx.session.as_bytes().to_vec(),
+        counterparties: ctx.peers.iter().map(|p| dkls::index(*p)).collect::<Result<_, _>>()?,
         message_hash: [0; 32],
     };
-    let (unique, kept, transmit) = party.sign_phase1(&data).map_err(|abort| dkls::fault(&abort, seat.me, 1))?;
-    let messages = Messages::each(seat.peers.iter().copied(), |to| {
+    let (unique, peer_state, transmit) = party.sign_phase1(&data).map_err(|abort| dkls::fault(&abort, ctx.me, 1))?;
+    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
         let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
         message.ok_or(Fault::Bug { what: "no message for a peer" })
     })?;
-    Ok((Commitments { data, unique, kept }, messages))
+    Ok((Commitments { data, unique, peer_state }, messages))
 }
 
 impl Commitments {
     pub(crate) fn step(
         self,
-        seat: &Seat,
+        ctx: &PartyContext,
         party: &Party<Secp256k1>,
-        bodies: &Bodies,
+        bodies: &RoundMessages,
     ) -> Result<(Products, Messages), Fault> {
         let received = bodies.decode(|from, m: &TransmitPhase1to2| {
-            dkls::check_parties(&m.parties, from, seat.me)?;
-            let whole = [m.mul_transmit.u.len(), m.mul_transmit.verify_t.len()] == [usize::from(KAPPA); 2];
-            if whole { Ok(()) } else { Err(BadMessage::Malformed) }
+            dkls::check_parties(&m.parties, from, ctx.me)?;
+            let well_formed = [m.mul_transmit.u.len(), m.mul_transmit.verify_t.len()] == [usize::from(KAPPA); 2];
+            if well_formed { Ok(()) } else { Err(BadMessage::Malformed) }
         })?;
         let received: Vec<_> = received.into_values().collect();
-        let (unique, kept, transmit) =
-            checked(seat.me, &seat.peers, 1, || party.sign_phase2(&self.data, self.unique, self.kept, &received))?;
-        let messages = Messages::each(seat.peers.iter().copied(), |to| {
+        let (unique, peer_state, transmit) =
+            run_check(ctx.me, &ctx.peers, 1, || party.sign_phase2(&self.data, self.unique, self.peer_state, &received))?;
+        let messages = Messages::per_receiver(ctx.peers.iter().copied(), |to| {
             let message = transmit.iter().find(|m| m.parties.receiver.as_u8() == to.get());
             message.ok_or(Fault::Bug { what: "no message for a peer" })
         })?;
-        Ok((Products { data: self.data, unique, kept }, messages))
+        Ok((Products { data: self.data, unique, peer_state }, messages))
     }
 }
 
 impl Products {
     pub(crate) fn finish(
         self,
-        seat: &Seat,
+        ctx: &PartyContext,
         party: &Party<Secp256k1>,
-        bodies: &Bodies,
+        bodies: &RoundMessages,
     ) -> Result<(AnyMaterial, Vec<u8>), Fault> {
-        let received = bodies.decode(|from, m: &TransmitPhase2to3<Secp256k1>| check_products(m, from, seat.me))?;
+        let received = bodies.decode(|from, m: &TransmitPhase2to3<Secp256k1>| check_products(m, from, ctx.me))?;
         let received: Vec<_> = received.into_values().collect();
         let phi = self.unique.inversion_mask;
-        let mine = ProjectivePoint::from(self.unique.instance_point);
-        let big_r = received.iter().fold(mine, |sum, m| sum + m.instance_point).to_affine();
+        let own_point = ProjectivePoint::from(self.unique.instance_point);
+        let big_r = received.iter().fold(own_point, |sum, m| sum + m.instance_point).to_affine();
         let (_, share) =
-            checked(seat.me, &seat.peers, 2, || party.sign_phase3(&self.data, self.unique, self.kept, &received))?;
+            run_check(ctx.me, &ctx.peers, 2, || party.sign_phase3(&self.data, self.unique, self.peer_state, &received))?;
         // With the digest zero, w = x(R)*v. That x(R) is zero modulo the order has probability 2^-256.
         let x_inverse = Option::<Scalar>::from(Scalar::reduce(&big_r.x()).invert())
             .ok_or(Fault::Mismatch { round: 2, what: Disagreement::Input })?;
@@ -120,7 +120,7 @@ impl Products {
 /// Runs the library's check of peer messages and catches a panic. Only here does a panic leak information about our
 /// long-lived OT secrets, and only to the senders of these messages. The state passed to the library is dropped with
 /// the panic.
-fn checked<T>(
+fn run_check<T>(
     me: PartyIndex,
     senders: &BTreeSet<PartyIndex>,
     round: u8,
@@ -151,12 +151,12 @@ mod tests {
     fn crashed(senders: &[u8]) -> Fault {
         let party = |n: u8| PartyIndex::new(n).unwrap();
         let senders = senders.iter().copied().map(party).collect();
-        checked::<()>(party(1), &senders, 2, || panic!("what a message makes the library do")).unwrap_err()
+        run_check::<()>(party(1), &senders, 2, || panic!("what a message makes the library do")).unwrap_err()
     }
 
     #[test]
     fn s_3_16_crash_is_blamed_on_a_peer_only_if_no_other_party_could_have_caused_it() {
-        assert_eq!(crashed(&[2]).bans().map(PartyIndex::get), Some(2));
-        assert_eq!((crashed(&[2, 3]).bans(), crashed(&[2, 3]).culprit()), (None, None));
+        assert_eq!(crashed(&[2]).party_to_ban().map(PartyIndex::get), Some(2));
+        assert_eq!((crashed(&[2, 3]).party_to_ban(), crashed(&[2, 3]).culprit()), (None, None));
     }
 }

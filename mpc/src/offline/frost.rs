@@ -2,8 +2,8 @@
 
 use super::Material as AnyMaterial;
 use crate::fault::{Disagreement, Fault};
-use crate::frost::{self, OldRng, Suite};
-use crate::machine::{Bodies, Messages, Seat};
+use crate::frost::{self, RngCompat, Suite};
+use crate::machine::{RoundMessages, Messages, PartyContext};
 use frost_core::Identifier;
 use frost_core::keys::KeyPackage;
 use frost_core::round1::{self, NonceCommitment, SigningCommitments, SigningNonces};
@@ -46,29 +46,29 @@ pub(crate) struct Commitment<C: Suite> {
 pub(crate) struct CommitmentList<C: Suite>(pub(crate) BTreeMap<PartyIndex, Commitment<C>>);
 
 pub(crate) fn start<C: Suite, R: CryptoRng + ?Sized>(
-    seat: &Seat,
+    ctx: &PartyContext,
     package: &KeyPackage<C>,
     rng: &mut R,
 ) -> Result<(Commitments<C>, Messages), Fault> {
-    let (nonces, _) = round1::commit(package.signing_share(), &mut OldRng(rng));
-    let mine = Commitment::of(&nonces);
+    let (nonces, _) = round1::commit(package.signing_share(), &mut RngCompat(rng));
+    let own = Commitment::from_nonces(&nonces);
     // Fails when a nonce is zero, because the identity has no encoding.
-    mine.to_bytes()?;
-    let messages = Messages::each(seat.peers.iter().copied(), |_| Ok(mine))?;
+    own.to_bytes()?;
+    let messages = Messages::per_receiver(ctx.peers.iter().copied(), |_| Ok(own))?;
     Ok((Commitments { nonces }, messages))
 }
 
 impl<C: Suite> Commitments<C> {
-    pub(crate) fn finish(self, seat: &Seat, bodies: &Bodies) -> Result<(AnyMaterial, Vec<u8>), Fault> {
+    pub(crate) fn finish(self, ctx: &PartyContext, bodies: &RoundMessages) -> Result<(AnyMaterial, Vec<u8>), Fault> {
         let received = bodies.decode(|_, _: &Commitment<C>| Ok(()))?;
-        let list = CommitmentList(received.into_iter().chain([(seat.me, Commitment::of(&self.nonces))]).collect());
+        let list = CommitmentList(received.into_iter().chain([(ctx.me, Commitment::from_nonces(&self.nonces))]).collect());
         let public = list.to_bytes()?;
-        Ok((C::material(Material { nonces: self.nonces, list: list.0.into_iter().collect() }), public))
+        Ok((C::wrap_material(Material { nonces: self.nonces, list: list.0.into_iter().collect() }), public))
     }
 }
 
 impl<C: Suite> Commitment<C> {
-    fn of(nonces: &SigningNonces<C>) -> Self {
+    fn from_nonces(nonces: &SigningNonces<C>) -> Self {
         let commitments = nonces.commitments();
         Self { hiding: *commitments.hiding(), binding: *commitments.binding() }
     }
@@ -90,7 +90,7 @@ impl<C: Suite> CommitmentList<C> {
     }
 
     /// Converts the list to the library's type.
-    pub(crate) fn read(&self) -> Result<BTreeMap<Identifier<C>, SigningCommitments<C>>, Fault> {
+    pub(crate) fn to_library(&self) -> Result<BTreeMap<Identifier<C>, SigningCommitments<C>>, Fault> {
         let entry = |(party, c): (&PartyIndex, &Commitment<C>)| {
             Ok((frost::identifier(*party)?, SigningCommitments::new(c.hiding, c.binding)))
         };

@@ -5,7 +5,7 @@
 //! and a forgery when the digest is chosen after R is known. Reusing a presignature is never safe, even with
 //! re-randomisation.
 
-use super::Task;
+use super::SignTask;
 use crate::fault::{Disagreement, Fault, Misuse};
 use crate::offline::dkls::Material;
 use crate::signature::Signature;
@@ -30,7 +30,7 @@ pub(super) struct Partial {
     u: Scalar,
 }
 
-pub(super) fn partial(material: &Material, task: &Task, binding: &Digest) -> Result<Vec<u8>, Fault> {
+pub(super) fn partial(material: &Material, task: &SignTask, binding: &Digest) -> Result<Vec<u8>, Fault> {
     let delta = delta(material, task, binding);
     let big_r = (ProjectivePoint::from(material.big_r) + ProjectivePoint::GENERATOR * delta).to_affine();
     let r = Scalar::reduce(&big_r.x());
@@ -43,10 +43,10 @@ pub(super) fn partial(material: &Material, task: &Task, binding: &Digest) -> Res
     let v = Zeroizing::new(material.v + tweak * material.phi);
     let w = digest_scalar(task)? * material.phi + r * *v;
     let u = material.u + delta * material.phi;
-    task.seal(&crate::wire::encode(&Partial { context: task.context.0, big_r, w, u })?)
+    task.add_header(&crate::wire::encode(&Partial { context: task.context.0, big_r, w, u })?)
 }
 
-pub(super) fn combine(task: &Task, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> Result<Signature, Fault> {
+pub(super) fn combine(task: &SignTask, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> Result<Signature, Fault> {
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, task.read(*from, bytes)?)));
     let partials: BTreeMap<PartyIndex, Partial> = partials.collect::<Result<_, Fault>>()?;
     let big_r = partials.values().next().ok_or(Fault::caller(Misuse::NotAllOfS))?.big_r;
@@ -70,7 +70,7 @@ pub(super) fn combine(task: &Task, partials: &BTreeMap<PartyIndex, Vec<u8>>) -> 
 /// Computes the shift of R from all inputs of the signature, and from entropy revealed after they were fixed (S-3.11).
 /// Every signer computes it independently. Combining does not need it, so a node that never saw the seeds can combine
 /// stored partials.
-fn delta(material: &Material, task: &Task, binding: &Digest) -> Scalar {
+fn delta(material: &Material, task: &SignTask, binding: &Digest) -> Scalar {
     let hash = TaggedHash::new("tally/v1/rerandomise")
         .field(binding.as_bytes())
         .field(&material.big_r.to_bytes())
@@ -84,7 +84,7 @@ fn delta(material: &Material, task: &Task, binding: &Digest) -> Scalar {
     Scalar::reduce(&FieldBytes::from(hash.0))
 }
 
-fn digest_scalar(task: &Task) -> Result<Scalar, Fault> {
+fn digest_scalar(task: &SignTask) -> Result<Scalar, Fault> {
     let digest: [u8; 32] = task.input.message.as_slice().try_into().map_err(|_| Fault::caller(Misuse::DigestLength))?;
     Ok(Scalar::reduce(&FieldBytes::from(digest)))
 }
@@ -96,14 +96,14 @@ mod tests {
     use crate::share::KeyPublic;
     use tally_domain::{DerivationPath, Scheme, SignerSet, Threshold};
 
-    fn task(members: [u8; 2], message: u8, path: &str, entropy: u8) -> Task {
+    fn task(members: [u8; 2], message: u8, path: &str, entropy: u8) -> SignTask {
         let threshold = Threshold::new(2, 3).unwrap();
         let public_key = AffinePoint::GENERATOR.to_bytes().to_vec();
         let key = KeyPublic { scheme: Scheme::EcdsaSecp256k1, threshold, public_key, public_shares: Vec::new() };
         let signers = SignerSet::new(threshold, &members.map(|i| PartyIndex::new(i).unwrap())).unwrap();
         let path = DerivationPath::parse(path).unwrap();
         let input = SignInput { message: vec![message; 32], path, merkle_root: None, entropy: Digest([entropy; 32]) };
-        Task::new(key, Digest([7; 32]), signers, input).unwrap()
+        SignTask::new(key, Digest([7; 32]), signers, input).unwrap()
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! FROST round 2 and aggregation (RFC 9591, sections 5.2 and 5.3), under the child key.
 
-use super::{Known as AnyKnown, Task};
+use super::{Cached as AnyKnown, SignTask};
 use crate::fault::{BadMessage, Disagreement, Fault, Misuse};
 use crate::frost::{self, Suite};
 use crate::offline::frost::{CommitmentList, Material};
@@ -22,23 +22,23 @@ struct Partial<'a> {
 }
 
 /// The commitment list and key that this signer used. The other partials are expected to use the same.
-pub(crate) struct Known<C: Suite> {
+pub(crate) struct Cached<C: Suite> {
     list: CommitmentList<C>,
     encoded: Vec<u8>,
     keys: PublicKeyPackage<C>,
 }
 
 impl<'a> Partial<'a> {
-    fn read(task: &Task, from: PartyIndex, bytes: &'a [u8]) -> Result<Self, Fault> {
+    fn read(task: &SignTask, from: PartyIndex, bytes: &'a [u8]) -> Result<Self, Fault> {
         let parts = |body: &'a [u8]| {
             let (context, rest) = body.split_first_chunk()?;
             let (list, share) = rest.split_last_chunk()?;
             Some(Self { context, list, share })
         };
-        parts(task.open(from, bytes)?).ok_or(task.violation(from, BadMessage::Malformed))
+        parts(task.strip_header(from, bytes)?).ok_or(task.violation(from, BadMessage::Malformed))
     }
 
-    fn read_list<C: Suite>(&self, task: &Task, from: PartyIndex) -> Result<CommitmentList<C>, Fault> {
+    fn read_list<C: Suite>(&self, task: &SignTask, from: PartyIndex) -> Result<CommitmentList<C>, Fault> {
         wire::decode(self.list).ok_or(task.violation(from, BadMessage::Malformed))
     }
 }
@@ -46,37 +46,37 @@ impl<'a> Partial<'a> {
 pub(super) fn partial<C: Suite>(
     material: &Material<C>,
     secret: &FrostShare<C>,
-    task: &Task,
+    task: &SignTask,
 ) -> Result<(Vec<u8>, AnyKnown), Fault> {
     let package = frost::signing_share(secret.package(), &task.derived)?;
     // The library checks that the list contains our own commitments unchanged.
     let list = material.list();
-    let signing = SigningPackage::new(list.read()?, &task.input.message);
+    let signing = SigningPackage::new(list.to_library()?, &task.input.message);
     let share = round2::sign(&signing, &material.nonces, &package)
         .map_err(|e| frost::fault(&e, task.round(), Disagreement::Input))?;
     let encoded = wire::encode(&list)?.to_vec();
-    let bytes = task.seal(&[&task.context.0, encoded.as_slice(), &share.serialize()].concat())?;
+    let bytes = task.add_header(&[&task.context.0, encoded.as_slice(), &share.serialize()].concat())?;
     let keys = secret.public(&task.key)?.clone();
-    Ok((bytes, C::known(Known { list, encoded, keys })))
+    Ok((bytes, C::wrap_cached(Cached { list, encoded, keys })))
 }
 
-pub(super) fn check_form<C: Suite>(
-    task: &Task,
+pub(super) fn check_encoding<C: Suite>(
+    task: &SignTask,
     from: PartyIndex,
     bytes: &[u8],
-    known: Option<&Known<C>>,
+    cached: Option<&Cached<C>>,
 ) -> Result<(), Fault> {
     let partial = Partial::read(task, from, bytes)?;
-    match known {
-        Some(known) if known.encoded == partial.list => Ok(()),
+    match cached {
+        Some(cached) if cached.encoded == partial.list => Ok(()),
         _ => partial.read_list::<C>(task, from).map(drop),
     }
 }
 
 pub(super) fn combine<C: Suite>(
-    task: &Task,
+    task: &SignTask,
     partials: &BTreeMap<PartyIndex, Vec<u8>>,
-    known: Option<&Known<C>>,
+    cached: Option<&Cached<C>>,
 ) -> Result<Signature, Fault> {
     let partials = partials.iter().map(|(from, bytes)| Ok((*from, Partial::read(task, *from, bytes)?)));
     let partials: BTreeMap<_, _> = partials.collect::<Result<_, Fault>>()?;
@@ -87,8 +87,8 @@ pub(super) fn combine<C: Suite>(
         // blamed.
         return Err(task.mismatch(Disagreement::Input));
     }
-    let (list, keys) = match known {
-        Some(known) if known.encoded == first.list => (known.list.clone(), known.keys.clone()),
+    let (list, keys) = match cached {
+        Some(cached) if cached.encoded == first.list => (cached.list.clone(), cached.keys.clone()),
         _ => (first.read_list(task, *from)?, frost::public_keys(&task.key)?),
     };
     if !list.0.keys().copied().eq(task.signers.iter()) {
@@ -100,7 +100,7 @@ pub(super) fn combine<C: Suite>(
         let share = share.map_err(|_| task.violation(*party, BadMessage::Malformed))?;
         shares.insert(frost::identifier(*party)?, share);
     }
-    let signing = SigningPackage::new(list.read()?, &task.input.message);
+    let signing = SigningPackage::new(list.to_library()?, &task.input.message);
     let keys = frost::signing_public::<C>(keys, &task.derived)?;
     let signature = frost_core::aggregate(&signing, &shares, &keys)
         .map_err(|e| frost::fault(&e, task.round(), Disagreement::Signature))?;

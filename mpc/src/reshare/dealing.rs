@@ -2,10 +2,10 @@
 
 use super::ResharePlan;
 use crate::bare::BareShare;
-use crate::fault::{BadMessage, Cheat, Disagreement, Fault, Misuse};
+use crate::fault::{BadMessage, FailedCheck, Disagreement, Fault, Misuse};
 use crate::frost::Suite;
 use crate::keygen::echo;
-use crate::machine::{Bodies, Seat};
+use crate::machine::{RoundMessages, PartyContext};
 use crate::share::KeyPublic;
 use crate::sharing::{
     Polynomial, SecretScalar, committed_at, lagrange, point_bytes, public, read_point, read_secret, secret, sum,
@@ -27,7 +27,7 @@ pub(super) struct Dealing {
 }
 
 /// A holder's new share, and the public data of the new shares.
-pub(super) struct Dealt {
+pub(super) struct NewShare {
     pub(super) share: SecretBytes,
     pub(super) public: KeyPublic,
     /// Hash over the commitments of all dealers.
@@ -51,22 +51,22 @@ pub(super) fn deal<C: Suite, R: CryptoRng + ?Sized>(
 /// Checks every dealing, and adds them up.
 pub(super) fn receive<C: Suite>(
     plan: &ResharePlan,
-    seat: &Seat,
+    ctx: &PartyContext,
     own: Option<Dealing>,
-    bodies: &Bodies,
-) -> Result<Dealt, Fault> {
+    bodies: &RoundMessages,
+) -> Result<NewShare, Fault> {
     let mut received = bodies.decode(|from, dealing: &Option<Dealing>| {
         if dealing.is_some() == plan.dealers.contains_key(&from) { Ok(()) } else { Err(BadMessage::Malformed) }
     })?;
-    received.insert(seat.me, own);
+    received.insert(ctx.me, own);
     let mut joint = vec![C::Group::identity(); usize::from(plan.to.t())];
-    let (mut terms, mut said) = (Vec::with_capacity(plan.dealers.len()), Vec::new());
+    let (mut terms, mut broadcasts) = (Vec::with_capacity(plan.dealers.len()), Vec::new());
     for (dealer, old) in &plan.dealers {
         let dealing = received.remove(dealer).flatten().ok_or(Fault::Bug { what: "no dealing of a dealer" })?;
-        let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old), seat.me)?;
+        let (commitment, term) = check::<C>(plan, &dealing, (*dealer, *old), ctx.me)?;
         joint.iter_mut().zip(commitment).for_each(|(sum, point)| *sum = *sum + point);
         terms.push(term);
-        said.push((*dealer, dealing.commitment.concat()));
+        broadcasts.push((*dealer, dealing.commitment.concat()));
     }
     let mismatch = Fault::Mismatch { round: 1, what: Disagreement::PublicKey };
     // With a highest coefficient of zero, fewer than t shares would give the key.
@@ -75,10 +75,10 @@ pub(super) fn receive<C: Suite>(
     }
     let public_share = |party| point_bytes::<C>(committed_at::<C>(&joint, party)?).ok_or(mismatch);
     let public_shares = plan.to.parties().map(public_share).collect::<Result<_, _>>()?;
-    Ok(Dealt {
+    Ok(NewShare {
         share: SecretBytes::new(sum(&terms).serialize()),
-        public: KeyPublic { threshold: plan.to, public_shares, ..KeyPublic::of_record(&plan.from) },
-        commitments: echo(seat, 1, said.iter().map(|(dealer, bytes)| (*dealer, bytes.as_slice()))),
+        public: KeyPublic { threshold: plan.to, public_shares, ..KeyPublic::from_record(&plan.from) },
+        commitments: echo(ctx, 1, broadcasts.iter().map(|(dealer, bytes)| (*dealer, bytes.as_slice()))),
     })
 }
 
@@ -96,14 +96,14 @@ fn check<C: Suite>(
     let points = dealing.commitment.iter().map(|point| read_point::<C>(point));
     let commitment = points.collect::<Option<Vec<_>>>().ok_or(malformed)?;
     let term = read_secret::<C>(&dealing.term).map_err(|_| malformed)?;
-    let old_share = KeyPublic::of_record(&plan.from).share_of(old).and_then(read_point::<C>);
+    let old_share = KeyPublic::from_record(&plan.from).share_of(old).and_then(read_point::<C>);
     let old_share = old_share.ok_or(Fault::caller(Misuse::BadPublicKey))?;
     let cheat = |what| Fault::Malicious { culprit: dealer, round: 1, what };
     if commitment.first() != Some(&(old_share * lagrange::<C>(plan.dealers.values().copied(), old)?)) {
-        return Err(cheat(Cheat::ConstantTerm));
+        return Err(cheat(FailedCheck::ConstantTerm));
     }
     if public(&term) != committed_at::<C>(&commitment, me)? {
-        return Err(cheat(Cheat::SecretShare));
+        return Err(cheat(FailedCheck::SecretShare));
     }
     Ok((commitment, term))
 }

@@ -1,7 +1,7 @@
 //! Several signatures in one session.
 
-use crate::harness::{Key, Letter, Machine, input, key_2_of_3, make_key, party, post, rng, run};
-use crate::signing::{foreign_ecdsa, foreign_ed25519};
+use crate::harness::{Key, Packet, Machine, input, key_2_of_3, make_key, party, to_packets, rng, run};
+use crate::signing::{reference_verify_ecdsa, reference_verify_ed25519};
 use rand::RngExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::signatures::SIGNATURES_MAX;
@@ -32,7 +32,7 @@ pub fn presign(
     members: &[u8],
     count: usize,
     seed: u64,
-    tamper: impl FnMut(&mut Letter),
+    tamper: impl FnMut(&mut Packet),
 ) -> ByParty<Result<Presignatures, Fault>> {
     let signers = key.signers(members);
     let (mut machines, mut queue) = (BTreeMap::new(), Vec::new());
@@ -40,7 +40,7 @@ pub fn presign(
         let (share, mut rng) = (&key.shares[&p], rng(seed * 1000 + u64::from(p.get())));
         let (machine, first) =
             BatchOffline::start(share, &signers, key.session(&signers, seed), count, &mut rng).unwrap();
-        queue.extend(post(p, first));
+        queue.extend(to_packets(p, first));
         machines.insert(p, Signer(machine, share));
     }
     run(machines, queue, seed, tamper)
@@ -51,11 +51,11 @@ fn inputs(count: usize) -> Vec<SignInput> {
 }
 
 fn partials(key: &Key, members: &[u8], inputs: &[SignInput], seed: u64) -> (Vec<BatchCombiner>, ByParty<Vec<u8>>) {
-    let made = presign(key, members, inputs.len(), seed, |letter| assert!(letter.bytes.len() <= MESSAGE_MAX_BYTES));
-    assert_eq!(made.values().map(|made| made.as_ref().unwrap().binding()).collect::<BTreeSet<_>>().len(), 1);
-    let each = made.into_iter().map(|(p, made)| {
+    let result = presign(key, members, inputs.len(), seed, |packet| assert!(packet.bytes.len() <= MESSAGE_MAX_BYTES));
+    assert_eq!(result.values().map(|result| result.as_ref().unwrap().binding()).collect::<BTreeSet<_>>().len(), 1);
+    let each = result.into_iter().map(|(p, result)| {
         let (combiner, bytes) =
-            batch::partials(made.unwrap(), &key.shares[&p], &key.record.chain_code, inputs).unwrap();
+            batch::partials(result.unwrap(), &key.shares[&p], &key.record.chain_code, inputs).unwrap();
         (combiner, (p, bytes))
     });
     each.collect()
@@ -69,8 +69,8 @@ fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
         let (mut combiners, partials) = partials(key, &[1, 2, 3], &inputs, seed);
         assert_eq!(combiners[0].add(party(3), &partials[&party(3)]), Ok(None));
         let signatures = combiners[0].add(party(2), &partials[&party(2)]).unwrap().unwrap();
-        let verify = if key.record.scheme == Scheme::Ed25519 { foreign_ed25519 } else { foreign_ecdsa };
-        inputs.iter().zip(&signatures).for_each(|(input, made)| verify(&key.child(&input.path), &input.message, made));
+        let verify = if key.record.scheme == Scheme::Ed25519 { reference_verify_ed25519 } else { reference_verify_ecdsa };
+        inputs.iter().zip(&signatures).for_each(|(input, result)| verify(&key.child(&input.path), &input.message, result));
         assert_eq!(signatures.iter().map(|s| s.to_bytes()[..32].to_vec()).collect::<BTreeSet<_>>().len(), count);
         assert_eq!(batch::combine(&partials, &key.record, &key.signers(&[1, 2, 3]), &inputs), Ok(signatures));
     }
@@ -79,10 +79,10 @@ fn each_input_gets_its_own_signature_and_nonce_in_any_delivery_order() {
 #[test]
 fn batch_of_one_is_encoded_like_a_single_signature() {
     let (key, inputs) = (key_2_of_3(Scheme::Ed25519), inputs(1));
-    let alone = key.start_offline(&key.signers(&[1, 2]), 7).1;
-    let made = presign(&key, &[1, 2], 1, 7, |letter| assert!(alone.iter().any(|same| same.bytes == letter.bytes)));
+    let single = key.start_offline(&key.signers(&[1, 2]), 7).1;
+    let result = presign(&key, &[1, 2], 1, 7, |packet| assert!(single.iter().any(|same| same.bytes == packet.bytes)));
     let binding = key.presignatures(&key.signers(&[1, 2]), 7)[&party(1)].binding();
-    assert_eq!(made[&party(1)].as_ref().unwrap().binding(), binding);
+    assert_eq!(result[&party(1)].as_ref().unwrap().binding(), binding);
     assert_eq!(partials(&key, &[1, 2], &inputs, 7).1, key.sign(&[1, 2], &inputs[0], 7).1);
 }
 
@@ -100,21 +100,21 @@ fn messages_that_mismatch_the_batch_are_blamed_on_the_sender() {
         (|b| *b = [&b[..1], &b[b.len() / 2 + 1..], &b[1..=b.len() / 2]].concat(), BadMessage::OtherSession),
     ];
     for (change, what) in changes {
-        let mut made = presign(&key, &[1, 2], 2, 3, |letter| change(&mut letter.bytes));
-        assert_eq!(made.remove(&party(1)).unwrap().err(), Some(Fault::Violation { culprit: party(2), round: 1, what }));
+        let mut result = presign(&key, &[1, 2], 2, 3, |packet| change(&mut packet.bytes));
+        assert_eq!(result.remove(&party(1)).unwrap().err(), Some(Fault::Violation { culprit: party(2), round: 1, what }));
     }
 }
 
 #[test]
 fn s_3_15_cheating_in_a_later_group_causes_a_ban_and_yields_no_presignature() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
-    let mut made = presign(&key, &[1, 2], 6, 3, |letter| {
+    let mut result = presign(&key, &[1, 2], 6, 3, |packet| {
         // Group 1, round 1: in the OT extension of its last presignature.
-        if letter.from == party(2) && (letter.bytes[0], letter.bytes[4]) == (1, 1) {
-            letter.flip_back(5);
+        if packet.from == party(2) && (packet.bytes[0], packet.bytes[4]) == (1, 1) {
+            packet.flip_from_end(5);
         }
     });
-    assert_eq!(made.remove(&party(1)).unwrap().err().and_then(|fault| fault.bans()), Some(party(2)));
+    assert_eq!(result.remove(&party(1)).unwrap().err().and_then(|fault| fault.party_to_ban()), Some(party(2)));
 }
 
 #[test]
@@ -125,15 +125,15 @@ fn modified_partials_never_combine_into_a_signature() {
     assert!(combine(good.clone(), &inputs).is_ok());
     let reversed: Vec<_> = inputs.iter().rev().cloned().collect();
     assert!(combine(good.clone(), &reversed).is_err() && combine(good.clone(), &inputs[..2]).is_err());
-    for turn in 0..200 {
+    for iteration in 0..200 {
         let mut changed = good.clone();
         let bytes = changed.get_mut(&party(2)).unwrap();
         let at = rng.random_range(0..bytes.len());
-        if turn % 4 == 0 {
+        if iteration % 4 == 0 {
             bytes.truncate(at)
         } else {
             bytes[at] ^= 1 << rng.random_range(0..8)
         }
-        assert!(combine(changed, &inputs).is_err(), "turn {turn}, byte {at}");
+        assert!(combine(changed, &inputs).is_err(), "turn {iteration}, byte {at}");
     }
 }

@@ -79,20 +79,20 @@ proptest! {
     fn derivation_matches_the_bip32_crate(steps in prop::collection::vec(0_u32..1 << 31, 0..=5), chain in any::<[u8; 32]>()) {
         let master: XPub = MASTER.parse().unwrap();
         let chain_code = Digest(chain);
-        let mut theirs: XPub = xpub(&master.to_bytes(), &chain_code).unwrap().parse().unwrap();
+        let mut expected: XPub = xpub(&master.to_bytes(), &chain_code).unwrap().parse().unwrap();
         for step in &steps {
-            theirs = theirs.derive_child(ChildNumber(*step)).unwrap();
+            expected = expected.derive_child(ChildNumber(*step)).unwrap();
         }
-        let ours = derive(Scheme::EcdsaSecp256k1, &master.to_bytes(), &chain_code, &DerivationPath::new(steps).unwrap()).unwrap();
-        prop_assert_eq!(&ours.public_key[..], &theirs.to_bytes()[..]);
-        prop_assert_eq!(ours.chain_code.0, theirs.attrs().chain_code);
+        let actual = derive(Scheme::EcdsaSecp256k1, &master.to_bytes(), &chain_code, &DerivationPath::new(steps).unwrap()).unwrap();
+        prop_assert_eq!(&actual.public_key[..], &expected.to_bytes()[..]);
+        prop_assert_eq!(actual.chain_code.0, expected.attrs().chain_code);
         // The tweak is the difference between the two secret keys.
         let sum = secp256k1::PublicKey::from_slice(&master.to_bytes()).unwrap();
-        let tweaked = match secp256k1::Scalar::from_be_bytes(ours.tweak).unwrap() {
+        let tweaked = match secp256k1::Scalar::from_be_bytes(actual.tweak).unwrap() {
             secp256k1::Scalar::ZERO => sum,
             tweak => sum.add_exp_tweak(secp256k1::SECP256K1, &tweak).unwrap(),
         };
-        prop_assert_eq!(&tweaked.serialize()[..], &ours.public_key[..]);
+        prop_assert_eq!(&tweaked.serialize()[..], &actual.public_key[..]);
     }
 }
 
@@ -146,12 +146,12 @@ proptest! {
     ) {
         let root = EdwardsPoint::mul_base(&Dalek::from_bytes_mod_order(secret)).compress();
         let at = DerivationPath::new(steps.clone()).unwrap();
-        let ours = derive(Scheme::Ed25519, root.as_bytes(), &Digest(chain), &at).unwrap();
+        let actual = derive(Scheme::Ed25519, root.as_bytes(), &Digest(chain), &at).unwrap();
         let (key, chain) = ed25519_child(root.as_bytes(), chain, &steps);
-        prop_assert_eq!(&ours.public_key[..], &key[..]);
-        prop_assert_eq!(ours.chain_code.0, chain);
+        prop_assert_eq!(&actual.public_key[..], &key[..]);
+        prop_assert_eq!(actual.chain_code.0, chain);
         // The tweak is the difference between the two secret scalars.
-        let tweak = Dalek::from_canonical_bytes(ours.tweak).unwrap();
+        let tweak = Dalek::from_canonical_bytes(actual.tweak).unwrap();
         let sum = Dalek::from_bytes_mod_order(secret) + tweak;
         prop_assert_eq!(EdwardsPoint::mul_base(&sum).compress().to_bytes(), key);
     }

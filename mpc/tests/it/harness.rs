@@ -54,13 +54,13 @@ pub fn context(
 }
 
 /// A message in transit.
-pub struct Letter {
+pub struct Packet {
     pub from: PartyIndex,
     pub to: PartyIndex,
     pub bytes: Vec<u8>,
 }
 
-impl Letter {
+impl Packet {
     /// Returns the round number in the header.
     pub fn round(&self) -> u8 {
         self.bytes[1]
@@ -72,7 +72,7 @@ impl Letter {
     }
 
     /// Flips the lowest bit of a byte counted from the end.
-    pub fn flip_back(&mut self, at: usize) {
+    pub fn flip_from_end(&mut self, at: usize) {
         let len = self.bytes.len();
         self.bytes[len - at] ^= 1;
     }
@@ -101,40 +101,40 @@ impl Machine for Signer<'_> {
     }
 }
 
-pub fn post(from: PartyIndex, outgoing: Vec<Outgoing>) -> impl Iterator<Item = Letter> {
-    outgoing.into_iter().map(move |o| Letter { from, to: o.to, bytes: o.bytes })
+pub fn to_packets(from: PartyIndex, outgoing: Vec<Outgoing>) -> impl Iterator<Item = Packet> {
+    outgoing.into_iter().map(move |o| Packet { from, to: o.to, bytes: o.bytes })
 }
 
 /// Delivers all messages in an order derived from `seed`, passing each through `tamper`. A party stops after a fault.
 pub fn run<M: Machine>(
     mut machines: BTreeMap<PartyIndex, M>,
-    mut queue: Vec<Letter>,
+    mut queue: Vec<Packet>,
     seed: u64,
-    mut tamper: impl FnMut(&mut Letter),
+    mut tamper: impl FnMut(&mut Packet),
 ) -> BTreeMap<PartyIndex, Result<M::Output, Fault>> {
     let mut order = rng(seed);
     let mut results = BTreeMap::new();
     while !queue.is_empty() {
-        let mut letter = queue.swap_remove(order.random_range(0..queue.len()));
-        tamper(&mut letter);
-        let Some(machine) = machines.get_mut(&letter.to) else { continue };
-        match machine.message(letter.from, &letter.bytes) {
-            Ok(Progress::Wait(outgoing)) => queue.extend(post(letter.to, outgoing)),
+        let mut packet = queue.swap_remove(order.random_range(0..queue.len()));
+        tamper(&mut packet);
+        let Some(machine) = machines.get_mut(&packet.to) else { continue };
+        match machine.message(packet.from, &packet.bytes) {
+            Ok(Progress::Wait(outgoing)) => queue.extend(to_packets(packet.to, outgoing)),
             Ok(Progress::Done(outgoing, output)) => {
-                queue.extend(post(letter.to, outgoing));
-                machines.remove(&letter.to);
-                results.insert(letter.to, Ok(output));
+                queue.extend(to_packets(packet.to, outgoing));
+                machines.remove(&packet.to);
+                results.insert(packet.to, Ok(output));
             }
             Err(fault) => {
-                machines.remove(&letter.to);
-                results.insert(letter.to, Err(fault));
+                machines.remove(&packet.to);
+                results.insert(packet.to, Err(fault));
             }
         }
     }
     results
 }
 
-pub fn start_keygen(scheme: Scheme, threshold: Threshold, seed: u64) -> (BTreeMap<PartyIndex, Keygen>, Vec<Letter>) {
+pub fn start_keygen(scheme: Scheme, threshold: Threshold, seed: u64) -> (BTreeMap<PartyIndex, Keygen>, Vec<Packet>) {
     let parties: Vec<_> = threshold.parties().collect();
     let session = context(Protocol::Keygen, scheme, threshold, &parties, seed).id();
     let mut machines = BTreeMap::new();
@@ -142,7 +142,7 @@ pub fn start_keygen(scheme: Scheme, threshold: Threshold, seed: u64) -> (BTreeMa
     for p in parties {
         let (machine, first) =
             Keygen::start(scheme, threshold, p, session, &mut rng(seed * 100 + u64::from(p.get()))).unwrap();
-        queue.extend(post(p, first));
+        queue.extend(to_packets(p, first));
         machines.insert(p, machine);
     }
     (machines, queue)
@@ -163,7 +163,7 @@ pub fn make_key(scheme: Scheme, t: u32, n: u32, seed: u64) -> Key {
     let mut shares = BTreeMap::new();
     for (p, output) in outputs {
         let output = output.unwrap();
-        let mine = KeyRecord {
+        let party_record = KeyRecord {
             cluster: ClusterId::parse("test").unwrap(),
             name: KeyName::parse("hot").unwrap(),
             tenant: Tenant::parse("acme").unwrap(),
@@ -178,7 +178,7 @@ pub fn make_key(scheme: Scheme, t: u32, n: u32, seed: u64) -> Key {
             chain_code: output.chain_code,
             transcript: output.transcript,
         };
-        assert_eq!(*record.get_or_insert_with(|| mine.clone()), mine, "party {p} has another record");
+        assert_eq!(*record.get_or_insert_with(|| party_record.clone()), party_record, "party {p} has another record");
         shares.insert(p, output.share);
     }
     Key { record: record.unwrap(), shares }
@@ -195,7 +195,7 @@ pub fn key_2_of_3(scheme: Scheme) -> Key {
         Scheme::Taproot => &TAPROOT,
     };
     let parts = slot.get_or_init(|| {
-        once_in_a_run(&format!("{scheme:?}"), || {
+        cached_per_run(&format!("{scheme:?}"), || {
             let key = make_key(scheme, 2, 3, 11);
             let shares = key.shares.values().map(|share| share.to_bytes().unwrap().expose().to_vec());
             [key.record.to_bytes()].into_iter().chain(shares).collect()
@@ -207,7 +207,7 @@ pub fn key_2_of_3(scheme: Scheme) -> Key {
 
 /// cargo-nextest runs each test in a process of its own, and an ECDSA key takes seconds. So the tests of one run share
 /// the result of `make` through a file, whose first line names the run.
-fn once_in_a_run(name: &str, make: impl FnOnce() -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+fn cached_per_run(name: &str, make: impl FnOnce() -> Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let Ok(run) = std::env::var("NEXTEST_RUN_ID") else { return make() };
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("mpc-key-{name}"));
     let lock = std::fs::File::create(path.with_extension("lock")).unwrap();
@@ -239,7 +239,7 @@ impl Key {
         context(Protocol::Sign, self.record.scheme, self.record.threshold, &members, seed).id()
     }
 
-    pub fn start_offline(&self, signers: &SignerSet, seed: u64) -> (BTreeMap<PartyIndex, Signer<'_>>, Vec<Letter>) {
+    pub fn start_offline(&self, signers: &SignerSet, seed: u64) -> (BTreeMap<PartyIndex, Signer<'_>>, Vec<Packet>) {
         let session = self.session(signers, seed);
         let mut machines = BTreeMap::new();
         let mut queue = Vec::new();
@@ -247,7 +247,7 @@ impl Key {
             let share = &self.shares[&p];
             let mut rng = rng(seed * 1000 + u64::from(p.get()));
             let (machine, first) = Offline::start(share, signers, session, &mut rng).unwrap();
-            queue.extend(post(p, first));
+            queue.extend(to_packets(p, first));
             machines.insert(p, Signer(machine, share));
         }
         (machines, queue)

@@ -1,25 +1,25 @@
 //! Tests how honest parties respond when party 1 deviates from the protocol.
 
-use crate::harness::{Key, Letter, Machine, Signer, key_2_of_3, party, rng, run, start_keygen};
+use crate::harness::{Key, Packet, Machine, Signer, key_2_of_3, party, rng, run, start_keygen};
 use std::collections::BTreeMap;
 use tally_domain::{PartyIndex, Scheme, Threshold};
-use tally_mpc::fault::{BadMessage, Cheat, Disagreement, Misuse};
+use tally_mpc::fault::{BadMessage, FailedCheck, Disagreement, Misuse};
 use tally_mpc::{Fault, HEADER_BYTES, MESSAGE_MAX_BYTES, Offline, Progress};
 
 const ALL: [Scheme; 3] = [Scheme::EcdsaSecp256k1, Scheme::Ed25519, Scheme::Taproot];
 
-fn from_1(letter: &Letter, round: u8) -> bool {
-    letter.from == party(1) && letter.round() == round
+fn from_1(packet: &Packet, round: u8) -> bool {
+    packet.from == party(1) && packet.round() == round
 }
 
 /// Runs a 2-of-`n` key generation, and returns the faults.
-fn keygen(scheme: Scheme, n: u32, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, Fault> {
+fn keygen(scheme: Scheme, n: u32, tamper: impl FnMut(&mut Packet)) -> BTreeMap<PartyIndex, Fault> {
     let (machines, queue) = start_keygen(scheme, Threshold::new(2, n).unwrap(), 31);
     run(machines, queue, 5, tamper).into_iter().filter_map(|(p, r)| Some((p, r.err()?))).collect()
 }
 
 /// Runs the offline phase with signers 1 and 2, and returns the faults.
-fn offline(key: &Key, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, Fault> {
+fn offline(key: &Key, tamper: impl FnMut(&mut Packet)) -> BTreeMap<PartyIndex, Fault> {
     let (machines, queue) = key.start_offline(&key.signers(&[1, 2]), 41);
     run(machines, queue, 6, tamper).into_iter().filter_map(|(p, r)| Some((p, r.err()?))).collect()
 }
@@ -27,45 +27,45 @@ fn offline(key: &Key, tamper: impl FnMut(&mut Letter)) -> BTreeMap<PartyIndex, F
 #[test]
 fn s_3_24_keygen_equivocation_is_detected_by_all_parties_without_assigning_blame() {
     // The last bytes of FROST's round 1 are entropy, the first of DKLs23's round 2 a commitment.
-    for (scheme, round, seen) in [(Scheme::Ed25519, 1, 2), (Scheme::Taproot, 1, 2), (Scheme::EcdsaSecp256k1, 2, 3)] {
-        let faults = keygen(scheme, 3, |letter| {
-            if from_1(letter, round) && letter.to == party(2) {
+    for (scheme, round, detected_in) in [(Scheme::Ed25519, 1, 2), (Scheme::Taproot, 1, 2), (Scheme::EcdsaSecp256k1, 2, 3)] {
+        let faults = keygen(scheme, 3, |packet| {
+            if from_1(packet, round) && packet.to == party(2) {
                 match scheme {
-                    Scheme::Ed25519 | Scheme::Taproot => letter.flip_back(1),
-                    Scheme::EcdsaSecp256k1 => letter.flip(0),
+                    Scheme::Ed25519 | Scheme::Taproot => packet.flip_from_end(1),
+                    Scheme::EcdsaSecp256k1 => packet.flip(0),
                 }
             }
         });
-        let mismatch = Fault::Mismatch { round: seen, what: Disagreement::Broadcast };
+        let mismatch = Fault::Mismatch { round: detected_in, what: Disagreement::Broadcast };
         assert_eq!(faults.get(&party(2)), Some(&mismatch), "{scheme}");
         assert_eq!(faults.get(&party(3)), Some(&mismatch), "{scheme}");
-        assert!(faults.values().all(|fault| fault.bans().is_none()));
+        assert!(faults.values().all(|fault| fault.party_to_ban().is_none()));
     }
 }
 
 #[test]
 fn s_3_14_bad_proofs_openings_and_shares_in_key_generation_name_the_cheater() {
-    let check = |scheme, round, tamper: &dyn Fn(&mut Letter), what| {
-        let faults = keygen(scheme, 2, |letter| {
-            if from_1(letter, round) {
-                tamper(letter);
+    let check = |scheme, round, tamper: &dyn Fn(&mut Packet), what| {
+        let faults = keygen(scheme, 2, |packet| {
+            if from_1(packet, round) {
+                tamper(packet);
             }
         });
         let fault = Fault::Malicious { culprit: party(1), round, what };
         assert_eq!(faults.get(&party(2)), Some(&fault), "{scheme} round {round}");
-        assert_eq!(fault.bans(), Some(party(1)));
+        assert_eq!(fault.party_to_ban(), Some(party(1)));
     };
     // z of the Schnorr proof lies before the 32 bytes of entropy.
-    check(Scheme::Ed25519, 1, &|l| l.flip_back(64), Cheat::Proof);
-    check(Scheme::Ed25519, 2, &|l| l.flip_back(32), Cheat::SecretShare);
+    check(Scheme::Ed25519, 1, &|l| l.flip_from_end(64), FailedCheck::Proof);
+    check(Scheme::Ed25519, 2, &|l| l.flip_from_end(32), FailedCheck::SecretShare);
     // Scalars of secp256k1 are big-endian: their lowest byte is the last.
-    check(Scheme::Taproot, 1, &|l| l.flip_back(33), Cheat::Proof);
-    check(Scheme::Taproot, 2, &|l| l.flip_back(1), Cheat::SecretShare);
+    check(Scheme::Taproot, 1, &|l| l.flip_from_end(33), FailedCheck::Proof);
+    check(Scheme::Taproot, 2, &|l| l.flip_from_end(1), FailedCheck::SecretShare);
     // The seed of the base OT is last.
-    check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip_back(1), Cheat::Multiplication);
+    check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip_from_end(1), FailedCheck::Multiplication);
     // Flip the parity of the first random commitment. It follows the echo, the point (length and 33 bytes) and a
     // length.
-    check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip(32 + 34 + 1 + 1), Cheat::Proof);
+    check(Scheme::EcdsaSecp256k1, 3, &|l| l.flip(32 + 34 + 1 + 1), FailedCheck::Proof);
 }
 
 #[test]
@@ -73,14 +73,14 @@ fn s_3_15_flipped_bits_in_ot_data_ban_their_sender() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     // Round 1: parties, binding, commitment, nonce, length, then the matrix u. Round 2: tau starts before byte 300.
     for (round, at) in [(1, 2 + 3 * 32 + 3 + 500), (2, 5000)] {
-        let faults = offline(&key, |letter| {
-            if from_1(letter, round) {
-                letter.flip(at);
+        let faults = offline(&key, |packet| {
+            if from_1(packet, round) {
+                packet.flip(at);
             }
         });
-        let fault = Fault::Malicious { culprit: party(1), round, what: Cheat::Multiplication };
+        let fault = Fault::Malicious { culprit: party(1), round, what: FailedCheck::Multiplication };
         assert_eq!(faults.get(&party(2)), Some(&fault));
-        assert_eq!(fault.bans(), Some(party(1)));
+        assert_eq!(fault.party_to_ban(), Some(party(1)));
     }
 }
 
@@ -88,43 +88,43 @@ fn s_3_15_flipped_bits_in_ot_data_ban_their_sender() {
 fn s_3_14_wrong_binding_is_a_mismatch_and_wrong_commitment_is_a_bad_opening() {
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     let flip_round_1 = |at: usize| {
-        offline(&key, |letter| {
-            if from_1(letter, 1) {
-                letter.flip(at);
+        offline(&key, |packet| {
+            if from_1(packet, 1) {
+                packet.flip(at);
             }
         })
     };
     let mismatch = Fault::Mismatch { round: 1, what: Disagreement::Session };
     assert_eq!(flip_round_1(2).get(&party(2)), Some(&mismatch));
-    let opening = Fault::Malicious { culprit: party(1), round: 2, what: Cheat::Opening };
+    let opening = Fault::Malicious { culprit: party(1), round: 2, what: FailedCheck::Opening };
     assert_eq!(flip_round_1(2 + 32).get(&party(2)), Some(&opening));
 }
 
 #[test]
 fn s_3_20_party_with_a_false_index_is_rejected() {
-    let lie = |letter: &mut Letter, at: usize| letter.bytes[HEADER_BYTES + at] = 3;
+    let forge_index = |packet: &mut Packet, at: usize| packet.bytes[HEADER_BYTES + at] = 3;
     let other_party = |round| Fault::Violation { culprit: party(1), round, what: BadMessage::OtherParty };
     let key = key_2_of_3(Scheme::EcdsaSecp256k1);
     // The messages of both offline rounds begin with the sender and the receiver.
     for (round, at) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
-        let faults = offline(&key, |letter| {
-            if from_1(letter, round) {
-                lie(letter, at);
+        let faults = offline(&key, |packet| {
+            if from_1(packet, round) {
+                forge_index(packet, at);
             }
         });
         assert_eq!(faults.get(&party(2)), Some(&other_party(round)), "round {round}, byte {at}");
     }
     // Key generation, round 2: after the two commitments.
-    let faults = keygen(Scheme::EcdsaSecp256k1, 2, |letter| {
-        if from_1(letter, 2) && letter.to == party(2) {
-            lie(letter, 64);
+    let faults = keygen(Scheme::EcdsaSecp256k1, 2, |packet| {
+        if from_1(packet, 2) && packet.to == party(2) {
+            forge_index(packet, 64);
         }
     });
     assert_eq!(faults.get(&party(2)), Some(&other_party(2)));
 }
 
 /// Returns the fault that signer 2 reports for a modified round 1 message from signer 1.
-fn second_opinion(key: &Key, change: impl FnOnce(&mut Vec<u8>)) -> Option<Fault> {
+fn fault_at_receiver(key: &Key, change: impl FnOnce(&mut Vec<u8>)) -> Option<Fault> {
     let (mut machines, queue) = key.start_offline(&key.signers(&[1, 2]), 51);
     let mut bytes = queue.into_iter().find(|l| l.from == party(1)).unwrap().bytes;
     change(&mut bytes);
@@ -136,17 +136,17 @@ fn s_3_21_malformed_oversized_and_misaddressed_messages_end_the_session_without_
     for scheme in ALL {
         let key = key_2_of_3(scheme);
         let violation = |what| Some(Fault::Violation { culprit: party(1), round: 1, what });
-        assert_eq!(second_opinion(&key, |b| b.push(0)), violation(BadMessage::Malformed), "trailing");
-        assert_eq!(second_opinion(&key, |b| b.truncate(b.len() - 1)), violation(BadMessage::Malformed), "cut");
-        assert_eq!(second_opinion(&key, |b| b.truncate(HEADER_BYTES)), violation(BadMessage::Malformed), "no body");
-        assert_eq!(second_opinion(&key, |b| b.truncate(10)), violation(BadMessage::Malformed), "half a header");
-        assert_eq!(second_opinion(&key, Vec::clear), violation(BadMessage::Malformed), "empty");
-        assert_eq!(second_opinion(&key, |b| b.resize(MESSAGE_MAX_BYTES, 0)), violation(BadMessage::Oversized));
-        assert_eq!(second_opinion(&key, |b| b[0] = 9), violation(BadMessage::Version));
-        assert_eq!(second_opinion(&key, |b| b[1] = 0), violation(BadMessage::OutOfTurn));
-        assert_eq!(second_opinion(&key, |b| b[1] = 3), violation(BadMessage::OutOfTurn));
-        assert_eq!(second_opinion(&key, |b| b[2] ^= 1), violation(BadMessage::OtherSession));
-        assert!(violation(BadMessage::Oversized).unwrap().bans().is_none());
+        assert_eq!(fault_at_receiver(&key, |b| b.push(0)), violation(BadMessage::Malformed), "trailing");
+        assert_eq!(fault_at_receiver(&key, |b| b.truncate(b.len() - 1)), violation(BadMessage::Malformed), "cut");
+        assert_eq!(fault_at_receiver(&key, |b| b.truncate(HEADER_BYTES)), violation(BadMessage::Malformed), "no body");
+        assert_eq!(fault_at_receiver(&key, |b| b.truncate(10)), violation(BadMessage::Malformed), "half a header");
+        assert_eq!(fault_at_receiver(&key, Vec::clear), violation(BadMessage::Malformed), "empty");
+        assert_eq!(fault_at_receiver(&key, |b| b.resize(MESSAGE_MAX_BYTES, 0)), violation(BadMessage::Oversized));
+        assert_eq!(fault_at_receiver(&key, |b| b[0] = 9), violation(BadMessage::Version));
+        assert_eq!(fault_at_receiver(&key, |b| b[1] = 0), violation(BadMessage::OutOfTurn));
+        assert_eq!(fault_at_receiver(&key, |b| b[1] = 3), violation(BadMessage::OutOfTurn));
+        assert_eq!(fault_at_receiver(&key, |b| b[2] ^= 1), violation(BadMessage::OtherSession));
+        assert!(violation(BadMessage::Oversized).unwrap().party_to_ban().is_none());
     }
 }
 
@@ -159,8 +159,8 @@ fn s_3_10_identity_and_torsion_commitments_are_refused() {
     let mut order_two = [0xFF; 32];
     (order_two[0], order_two[31]) = (0xEC, 0x7F);
     for bad in [identity, order_two, [0; 32], [0xFF; 32]] {
-        assert_eq!(second_opinion(&key, |b| b[HEADER_BYTES..][..32].copy_from_slice(&bad)), malformed);
-        assert_eq!(second_opinion(&key, |b| b[HEADER_BYTES + 32..].copy_from_slice(&bad)), malformed);
+        assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES..][..32].copy_from_slice(&bad)), malformed);
+        assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES + 32..].copy_from_slice(&bad)), malformed);
     }
 }
 
@@ -171,8 +171,8 @@ fn s_3_10_commitments_that_are_not_curve_points_are_rejected() {
     let mut off_the_curve = [5; 33];
     off_the_curve[0] = 2;
     for bad in [[0; 33], [4; 33], [0xFF; 33], off_the_curve] {
-        assert_eq!(second_opinion(&key, |b| b[HEADER_BYTES..][..33].copy_from_slice(&bad)), malformed);
-        assert_eq!(second_opinion(&key, |b| b[HEADER_BYTES + 33..].copy_from_slice(&bad)), malformed);
+        assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES..][..33].copy_from_slice(&bad)), malformed);
+        assert_eq!(fault_at_receiver(&key, |b| b[HEADER_BYTES + 33..].copy_from_slice(&bad)), malformed);
     }
 }
 
@@ -181,10 +181,10 @@ fn s_3_21_a_longer_polynomial_is_refused() {
     for scheme in [Scheme::Ed25519, Scheme::Taproot] {
         let (_, five) = start_keygen(scheme, Threshold::new(3, 3).unwrap(), 31);
         let longer = five.into_iter().find(|l| from_1(l, 1) && l.to == party(2)).unwrap().bytes;
-        let faults = keygen(scheme, 2, |letter| {
-            if from_1(letter, 1) && letter.to == party(2) {
-                letter.bytes.truncate(HEADER_BYTES);
-                letter.bytes.extend_from_slice(&longer[HEADER_BYTES..]);
+        let faults = keygen(scheme, 2, |packet| {
+            if from_1(packet, 1) && packet.to == party(2) {
+                packet.bytes.truncate(HEADER_BYTES);
+                packet.bytes.extend_from_slice(&longer[HEADER_BYTES..]);
             }
         });
         let malformed = Fault::Violation { culprit: party(1), round: 1, what: BadMessage::Malformed };
@@ -196,16 +196,16 @@ fn s_3_21_a_longer_polynomial_is_refused() {
 fn s_3_22_outsiders_and_other_shares_do_not_disturb_a_session() {
     let key = key_2_of_3(Scheme::Ed25519);
     let (mut machines, queue) = key.start_offline(&key.signers(&[1, 2]), 61);
-    let letter = queue.into_iter().find(|l| l.from == party(1)).unwrap();
+    let packet = queue.into_iter().find(|l| l.from == party(1)).unwrap();
     let Signer(machine, share) = machines.get_mut(&party(2)).unwrap();
     for outsider in [party(3), party(2), party(16)] {
-        let fault = machine.message(share, outsider, &letter.bytes, &mut rng(1)).err();
+        let fault = machine.message(share, outsider, &packet.bytes, &mut rng(1)).err();
         assert_eq!(fault, Some(Fault::Caller { what: Misuse::NotAMember(outsider) }));
     }
-    let fault = machine.message(&key.shares[&party(1)], party(1), &letter.bytes, &mut rng(1)).err();
+    let fault = machine.message(&key.shares[&party(1)], party(1), &packet.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Caller { what: Misuse::OtherKey }));
-    assert!(matches!(machine.message(share, party(1), &letter.bytes, &mut rng(1)), Ok(Progress::Done(..))));
-    let fault = machine.message(share, party(1), &letter.bytes, &mut rng(1)).err();
+    assert!(matches!(machine.message(share, party(1), &packet.bytes, &mut rng(1)), Ok(Progress::Done(..))));
+    let fault = machine.message(share, party(1), &packet.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Caller { what: Misuse::Ended }));
     assert!(machine.missing().is_empty());
 }
@@ -213,13 +213,13 @@ fn s_3_22_outsiders_and_other_shares_do_not_disturb_a_session() {
 #[test]
 fn s_3_20_message_with_a_spoofed_sender_is_rejected() {
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, Threshold::new(2, 3).unwrap(), 71);
-    let letter = queue.iter().find(|l| l.from == party(1) && l.to == party(2)).unwrap();
-    let fault = machines.get_mut(&party(2)).unwrap().message(party(3), &letter.bytes, &mut rng(1)).err();
+    let packet = queue.iter().find(|l| l.from == party(1) && l.to == party(2)).unwrap();
+    let fault = machines.get_mut(&party(2)).unwrap().message(party(3), &packet.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Violation { culprit: party(3), round: 1, what: BadMessage::OtherSession }));
     // A message that party 1 addressed to another party is refused too.
-    let letter = queue.iter().find(|l| l.from == party(1) && l.to == party(3)).unwrap();
+    let packet = queue.iter().find(|l| l.from == party(1) && l.to == party(3)).unwrap();
     let (mut machines, _) = start_keygen(Scheme::Ed25519, Threshold::new(2, 3).unwrap(), 71);
-    let fault = machines.get_mut(&party(2)).unwrap().message(party(1), &letter.bytes, &mut rng(1)).err();
+    let fault = machines.get_mut(&party(2)).unwrap().message(party(1), &packet.bytes, &mut rng(1)).err();
     assert_eq!(fault, Some(Fault::Violation { culprit: party(1), round: 1, what: BadMessage::OtherSession }));
 }
 
@@ -239,8 +239,8 @@ fn duplicates_and_repeats_of_finished_rounds_end_the_session() {
 
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, threshold, 82);
     let machine = machines.get_mut(&party(2)).unwrap();
-    for letter in queue.iter().filter(|l| l.to == party(2)) {
-        machine.message(letter.from, &letter.bytes, &mut rng(1)).unwrap();
+    for packet in queue.iter().filter(|l| l.to == party(2)) {
+        machine.message(packet.from, &packet.bytes, &mut rng(1)).unwrap();
     }
     assert_eq!(machine.round(), 2);
     let old = queue.iter().find(|l| l.to == party(2)).unwrap();
@@ -254,8 +254,8 @@ fn a_second_early_message_is_a_duplicate() {
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, threshold, 83);
     // Party 1 receives all messages and advances to round 2, while party 2 has received none.
     let mut early = Vec::new();
-    for letter in queue.iter().filter(|l| l.to == party(1)) {
-        let progress = Machine::message(machines.get_mut(&party(1)).unwrap(), letter.from, &letter.bytes).unwrap();
+    for packet in queue.iter().filter(|l| l.to == party(1)) {
+        let progress = Machine::message(machines.get_mut(&party(1)).unwrap(), packet.from, &packet.bytes).unwrap();
         if let Progress::Wait(outgoing) = progress {
             early.extend(outgoing);
         }
@@ -275,8 +275,8 @@ fn s_3_17_signers_from_different_sessions_never_reach_a_consistency_check() {
         let signers = key.signers(&[1, 2]);
         let (_, ours) = key.start_offline(&signers, 91);
         let (mut theirs, _) = key.start_offline(&signers, 92);
-        let letter = ours.iter().find(|l| l.from == party(1)).unwrap();
-        let fault = theirs.get_mut(&party(2)).unwrap().message(party(1), &letter.bytes).err();
+        let packet = ours.iter().find(|l| l.from == party(1)).unwrap();
+        let fault = theirs.get_mut(&party(2)).unwrap().message(party(1), &packet.bytes).err();
         assert_eq!(fault, Some(Fault::Violation { culprit: party(1), round: 1, what: BadMessage::OtherSession }));
     }
 }

@@ -37,21 +37,21 @@ fn shares_round_trip_and_corrupt_bytes_are_rejected() {
         let again = KeyShare::from_bytes(&bytes).unwrap();
         assert!(again.matches(&key.record, party(2)));
         assert!(again.to_bytes().unwrap().expose() == bytes.expose());
-        let garble = |change: &dyn Fn(&mut Vec<u8>)| {
+        let corrupt = |change: &dyn Fn(&mut Vec<u8>)| {
             let mut copy = bytes.expose().to_vec();
             change(&mut copy);
             KeyShare::from_bytes(&SecretBytes::new(copy)).err()
         };
         let bad = Some(Fault::Caller { what: Misuse::BadShare });
-        assert_eq!(garble(&|b| b[0] = 2), bad, "version");
-        assert_eq!(garble(&|b| b[1] = 1 + b[1] % 3), bad, "the next scheme");
-        assert_eq!(garble(&|b| b[1] = 1 + (b[1] + 1) % 3), bad, "the one after that");
-        assert_eq!(garble(&|b| b[2] = 3), bad, "another party's index");
-        assert_eq!(garble(&|b| b.push(0)), bad, "trailing byte");
-        assert_eq!(garble(&|b| b.truncate(b.len() - 1)), bad, "cut");
-        assert_eq!(garble(&|b| b.clear()), bad, "empty");
+        assert_eq!(corrupt(&|b| b[0] = 2), bad, "version");
+        assert_eq!(corrupt(&|b| b[1] = 1 + b[1] % 3), bad, "the next scheme");
+        assert_eq!(corrupt(&|b| b[1] = 1 + (b[1] + 1) % 3), bad, "the one after that");
+        assert_eq!(corrupt(&|b| b[2] = 3), bad, "another party's index");
+        assert_eq!(corrupt(&|b| b.push(0)), bad, "trailing byte");
+        assert_eq!(corrupt(&|b| b.truncate(b.len() - 1)), bad, "cut");
+        assert_eq!(corrupt(&|b| b.clear()), bad, "empty");
         // Version, scheme, party, t, n, length, then the public key.
-        assert_eq!(garble(&|b| b[9] ^= 1), bad, "public key");
+        assert_eq!(corrupt(&|b| b[9] ^= 1), bad, "public key");
     }
 }
 
@@ -77,11 +77,11 @@ fn rounds_and_missing_parties_are_reported() {
     let (mut machines, queue) = start_keygen(Scheme::Ed25519, threshold, 5);
     let machine = machines.get_mut(&party(1)).unwrap();
     assert_eq!((machine.round(), machine.missing()), (1, vec![party(2), party(3)]));
-    let letter = queue.iter().find(|l| l.from == party(3) && l.to == party(1)).unwrap();
-    machine.message(letter.from, &letter.bytes, &mut rng(0)).unwrap();
+    let packet = queue.iter().find(|l| l.from == party(3) && l.to == party(1)).unwrap();
+    machine.message(packet.from, &packet.bytes, &mut rng(0)).unwrap();
     assert_eq!((machine.round(), machine.missing()), (1, vec![party(2)]));
-    let letter = queue.iter().find(|l| l.from == party(2) && l.to == party(1)).unwrap();
-    machine.message(letter.from, &letter.bytes, &mut rng(0)).unwrap();
+    let packet = queue.iter().find(|l| l.from == party(2) && l.to == party(1)).unwrap();
+    machine.message(packet.from, &packet.bytes, &mut rng(0)).unwrap();
     assert_eq!((machine.round(), machine.missing()), (2, vec![party(2), party(3)]));
 }
 

@@ -1,7 +1,7 @@
 //! Runs the vector of RFC 9591, appendix E.1, through our API. The shares are loaded as stored shares, and a scripted
 //! generator supplies the RFC's nonce randomness.
 
-use crate::harness::{Signer, context, node, party, post, run};
+use crate::harness::{Signer, context, node, party, to_packets, run};
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use frost_ed25519::Identifier;
 use frost_ed25519::keys::{KeyPackage, SigningShare, VerifyingShare};
@@ -40,9 +40,9 @@ const SIGNATURE_SHARES: [(u8, &str); 2] = [
 const SIGNATURE: &str = "154fb694ee7fcb37bf2381d94488c2a84b03b3352ad085feca81ad26d45852b7ecfe971ce4da95c4a95db93ac376b053897fca212ef85f99cf696bffeb178f07";
 
 /// Yields exactly these bytes.
-struct Script(std::vec::IntoIter<u8>);
+struct ScriptedRng(std::vec::IntoIter<u8>);
 
-impl TryRng for Script {
+impl TryRng for ScriptedRng {
     type Error = Infallible;
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
         panic!("nonces are drawn as bytes")
@@ -56,7 +56,7 @@ impl TryRng for Script {
     }
 }
 
-impl TryCryptoRng for Script {}
+impl TryCryptoRng for ScriptedRng {}
 
 fn share(index: u8, public_shares: &[Vec<u8>]) -> KeyShare {
     let secret = SigningShare::deserialize(&hex::decode(SHARES[usize::from(index) - 1]).unwrap()).unwrap();
@@ -102,16 +102,16 @@ fn rfc_9591_vector() {
     for (i, randomness) in RANDOMNESS {
         let share = &shares[&party(i)];
         assert!(share.matches(&record, party(i)));
-        let mut script = Script(hex::decode(randomness).unwrap().into_iter());
+        let mut script = ScriptedRng(hex::decode(randomness).unwrap().into_iter());
         let (machine, first) = Offline::start(share, &signers, session, &mut script).unwrap();
-        queue.extend(post(party(i), first));
+        queue.extend(to_packets(party(i), first));
         machines.insert(party(i), Signer(machine, share));
     }
     let (path, entropy) = (DerivationPath::default(), Digest([0; 32]));
     let input = SignInput { message: b"test".to_vec(), path, merkle_root: None, entropy };
     let mut partials = BTreeMap::new();
     let mut sent = Vec::new();
-    for (p, presignature) in run(machines, queue, 1, |letter| sent.push((letter.from, letter.bytes.clone()))) {
+    for (p, presignature) in run(machines, queue, 1, |packet| sent.push((packet.from, packet.bytes.clone()))) {
         let (_, bytes) = partial(presignature.unwrap(), &shares[&p], &record.chain_code, &input).unwrap();
         partials.insert(p, bytes);
     }
@@ -120,7 +120,7 @@ fn rfc_9591_vector() {
     }
     let signature = combine(&partials, &record, &signers, &input).unwrap();
     assert_eq!(hex::encode(signature.to_bytes()), SIGNATURE);
-    let mut said: Vec<Vec<u8>> =
+    let mut outputs: Vec<Vec<u8>> =
         sent.iter().map(|(_, bytes)| bytes.clone()).chain(partials.values().cloned()).collect();
     for p in [1, 3].map(party) {
         // Collect the error texts for the other signer's partial signature and for a truncated one.
@@ -128,33 +128,33 @@ fn rfc_9591_vector() {
             let mut altered = partials.clone();
             altered.insert(p, wrong);
             let fault = combine(&altered, &record, &signers, &input).unwrap_err();
-            said.push(format!("{fault} {fault:?}").into_bytes());
+            outputs.push(format!("{fault} {fault:?}").into_bytes());
         }
     }
-    s_3_1_neither_nonces_nor_shares_leave(&sent, &said);
+    s_3_1_neither_nonces_nor_shares_leave(&sent, &outputs);
 }
 
 /// Recomputes the nonces (section 4.1) and matches them to the sent commitments. Then checks that no output of a signer
 /// contains a nonce or a share.
-fn s_3_1_neither_nonces_nor_shares_leave(sent: &[(PartyIndex, Vec<u8>)], said: &[Vec<u8>]) {
-    let holds = |place: &[u8], bytes: &[u8]| place.windows(bytes.len()).any(|w| w == bytes);
+fn s_3_1_neither_nonces_nor_shares_leave(sent: &[(PartyIndex, Vec<u8>)], outputs: &[Vec<u8>]) {
+    let contains = |output: &[u8], bytes: &[u8]| output.windows(bytes.len()).any(|w| w == bytes);
     for (i, randomness) in RANDOMNESS {
         let secret = hex::decode(SHARES[usize::from(i) - 1]).unwrap();
         let mut secrets = vec![secret.clone()];
-        for drawn in hex::decode(randomness).unwrap().chunks(32) {
+        for random_bytes in hex::decode(randomness).unwrap().chunks(32) {
             let prefix = b"FROST-ED25519-SHA512-v1nonce".as_slice();
-            let hash = Sha512::digest([prefix, drawn, &secret].concat());
+            let hash = Sha512::digest([prefix, random_bytes, &secret].concat());
             let nonce = Scalar::from_bytes_mod_order_wide(&hash.into());
             let commitment = EdwardsPoint::mul_base(&nonce).compress().to_bytes();
             let mine = sent.iter().filter(|(from, _)| *from == party(i));
-            assert!(mine.clone().all(|(_, bytes)| holds(bytes, &commitment)) && mine.count() > 0, "this is the nonce");
-            secrets.extend([nonce.to_bytes().to_vec(), drawn.to_vec()]);
+            assert!(mine.clone().all(|(_, bytes)| contains(bytes, &commitment)) && mine.count() > 0, "this is the nonce");
+            secrets.extend([nonce.to_bytes().to_vec(), random_bytes.to_vec()]);
         }
         for secret in secrets {
             let reversed: Vec<u8> = secret.iter().rev().copied().collect();
             for bytes in [&secret, &reversed] {
                 let forms = [bytes.clone(), hex::encode(bytes).into(), format!("{bytes:?}").into()];
-                assert!(!said.iter().any(|place| forms.iter().any(|form| holds(place, form))), "signer {i}");
+                assert!(!outputs.iter().any(|output| forms.iter().any(|form| contains(output, form))), "signer {i}");
             }
         }
     }

@@ -3,13 +3,13 @@ use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use secp256k1::{Message, PublicKey, SECP256K1};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, Scheme};
-use tally_mpc::fault::{BadMessage, Cheat, Disagreement, Misuse};
+use tally_mpc::fault::{BadMessage, FailedCheck, Disagreement, Misuse};
 use tally_mpc::{Fault, SignInput, Signature, combine, partial, verify};
 
 const SUBSETS: [[u8; 2]; 3] = [[1, 2], [1, 3], [2, 3]];
 
 /// libsecp256k1 verifies (it refuses high s) and recovers the key.
-pub fn foreign_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
+pub fn reference_verify_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
     let Signature::Ecdsa { recovery_id, .. } = signature else { panic!("not ECDSA") };
     let key = PublicKey::from_slice(public_key).unwrap();
     let message = Message::from_digest(digest.try_into().unwrap());
@@ -19,7 +19,7 @@ pub fn foreign_ecdsa(public_key: &[u8], digest: &[u8], signature: &Signature) {
     assert_eq!(SECP256K1.recover_ecdsa(message, &recoverable).unwrap(), key);
 }
 
-pub fn foreign_ed25519(public_key: &[u8], message: &[u8], signature: &Signature) {
+pub fn reference_verify_ed25519(public_key: &[u8], message: &[u8], signature: &Signature) {
     let key = ed25519_dalek::VerifyingKey::from_bytes(public_key.try_into().unwrap()).unwrap();
     key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.to_bytes())).unwrap();
 }
@@ -33,7 +33,7 @@ fn s_3_13_every_pair_signs_ecdsa_at_root_and_children() {
             let input = input(&[seed as u8 + 1; 32], path);
             let (signature, partials) = key.sign(&members, &input, seed);
             let child = key.child(&input.path);
-            foreign_ecdsa(&child, &input.message, &signature);
+            reference_verify_ecdsa(&child, &input.message, &signature);
             assert!(verify(Scheme::EcdsaSecp256k1, &child, &input.message, &signature));
             assert_eq!(combine(&partials, &key.record, &key.signers(&members), &input), Ok(signature));
         }
@@ -47,7 +47,7 @@ fn every_pair_signs_ed25519_at_root_and_children() {
         for (message, path) in [(&b""[..], "m"), (b"pay bob", "m/0/7"), (&[0xAB; 5000], "m/44/501/0/0/2147483647")] {
             let input = input(message, path);
             let (signature, partials) = key.sign(&members, &input, seed as u64);
-            foreign_ed25519(&key.child(&input.path), message, &signature);
+            reference_verify_ed25519(&key.child(&input.path), message, &signature);
             let root = ed25519_dalek::VerifyingKey::from_bytes(key.record.public_key[..].try_into().unwrap()).unwrap();
             let signed = ed25519_dalek::Signature::from_bytes(&signature.to_bytes());
             assert_eq!(root.verify_strict(message, &signed).is_ok(), input.path.is_root());
@@ -61,14 +61,14 @@ fn three_of_five_sign() {
     let key = make_key(Scheme::Ed25519, 3, 5, 21);
     for members in [[1, 2, 3], [1, 3, 5], [3, 4, 5]] {
         let (signature, _) = key.sign(&members, &input(b"three", "m"), 4);
-        foreign_ed25519(&key.record.public_key, b"three", &signature);
+        reference_verify_ed25519(&key.record.public_key, b"three", &signature);
     }
     let key = make_key(Scheme::EcdsaSecp256k1, 3, 5, 22);
     for members in [[1, 2, 3], [2, 4, 5]] {
         let input = input(&[8; 32], "m/1");
         let (signature, _) = key.sign(&members, &input, 4);
         let child = key.child(&input.path);
-        foreign_ecdsa(&child, &input.message, &signature);
+        reference_verify_ecdsa(&child, &input.message, &signature);
     }
 }
 
@@ -93,8 +93,8 @@ fn bad_frost_partial_is_blamed_on_its_signer() {
         let at = bytes.len() - lowest;
         bytes[at] ^= 1;
         let fault = combine(&all, &key.record, &key.signers(&[1, 2]), &input).unwrap_err();
-        assert_eq!(fault, Fault::Malicious { culprit: party(2), round: 2, what: Cheat::Partial }, "{scheme} {path}");
-        assert_eq!(fault.bans(), Some(party(2)));
+        assert_eq!(fault, Fault::Malicious { culprit: party(2), round: 2, what: FailedCheck::Partial }, "{scheme} {path}");
+        assert_eq!(fault.party_to_ban(), Some(party(2)));
     }
 }
 
@@ -106,7 +106,7 @@ fn a_bad_ecdsa_partial_blames_nobody_and_gives_no_signature() {
     *all.get_mut(&party(2)).unwrap().last_mut().unwrap() ^= 1;
     let fault = combine(&all, &key.record, &key.signers(&[1, 2]), &input).unwrap_err();
     assert_eq!(fault, Fault::Mismatch { round: 3, what: Disagreement::Signature });
-    assert_eq!(fault.bans(), None);
+    assert_eq!(fault.party_to_ban(), None);
 }
 
 #[test]

@@ -188,7 +188,7 @@ fn bip86_children() {
 }
 
 /// libsecp256k1 makes the output key of the child that the `bip32` crate derives, and verifies the signature under it.
-fn foreign(key: &Key, input: &SignInput, signature: &Signature) -> Parity {
+fn reference_verify(key: &Key, input: &SignInput, signature: &Signature) -> Parity {
     let xpub = tally_mpc::xpub(&key.record.public_key, &key.record.chain_code).unwrap();
     let root: XPub = xpub.parse().unwrap();
     let steps = input.path.steps().iter();
@@ -220,7 +220,7 @@ fn s_3_13_every_pair_signs_for_outputs_with_and_without_scripts() {
             let merkle_root = (j % 2 == 1).then_some(Digest([seed as u8; 32]));
             let input = SignInput { merkle_root, ..input(&[seed as u8 + 1; 32], path) };
             let (signature, partials) = key.sign(&members, &input, seed);
-            odd += usize::from(foreign(&key, &input, &signature) == Parity::Odd);
+            odd += usize::from(reference_verify(&key, &input, &signature) == Parity::Odd);
             assert_eq!(combine(&partials, &key.record, &key.signers(&members), &input), Ok(signature));
             // A different Merkle root means a different output key.
             let other = SignInput { merkle_root: Some(Digest([0xEE; 32])), ..input };
@@ -238,7 +238,7 @@ fn keys_of_either_parity_and_other_thresholds_sign() {
         parities.insert(key.record.public_key[0]);
         let input = input(&[7; 32], if seed % 2 == 0 { "m" } else { "m/9" });
         let (signature, _) = key.sign(&[1, 3, 5], &input, seed);
-        foreign(&key, &input, &signature);
+        reference_verify(&key, &input, &signature);
     }
     assert_eq!(parities, [2, 3].into());
 }

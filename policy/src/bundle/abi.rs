@@ -10,11 +10,11 @@ mod signatures;
 
 pub(crate) use kind::{Kind, Value, record_schema};
 
-use super::reading::{self, plain_name};
+use super::reading::{self, valid_name};
 use crate::error::{BundleError, Problem, SourceLocation};
 use alloy_dyn_abi::JsonAbiExt as _;
 use alloy_json_abi::{JsonAbi, StateMutability};
-use kind::Unread;
+use kind::UnsupportedArg;
 use std::collections::BTreeMap;
 use tally_domain::facts::STANDARD_SELECTORS;
 
@@ -37,7 +37,7 @@ pub(crate) struct Function {
     /// Its name.
     pub(crate) name: String,
     /// The name that is unique within the contract. It includes the parameter types if the function is overloaded.
-    pub(crate) word: String,
+    pub(crate) unique_name: String,
     pub(crate) args: Vec<(String, Kind)>,
     /// The function definition that alloy uses for encoding and decoding.
     codec: alloy_json_abi::Function,
@@ -51,7 +51,7 @@ struct Artifact {
 
 /// The name of the ABI in the file of this path.
 pub(crate) fn name_of(path: &str) -> Option<String> {
-    plain_name(path.strip_prefix("abi/")?.strip_suffix(".json")?)
+    valid_name(path.strip_prefix("abi/")?.strip_suffix(".json")?)
 }
 
 /// All ABIs of a bundle.
@@ -64,27 +64,27 @@ impl Abi {
     fn load(file: &str, text: &str) -> Result<Self, BundleError> {
         if text.len() > ABI_MAX_BYTES {
             let problem = Problem::TooLarge { what: "the size in bytes", limit: ABI_MAX_BYTES };
-            return Err(BundleError::whole(file, problem));
+            return Err(BundleError::in_file(file, problem));
         }
         let mut functions = BTreeMap::new();
         for (name, overloads) in parse(file, text)?.functions {
-            let alone = overloads.len() == 1;
+            let is_unique = overloads.len() == 1;
             for codec in overloads {
                 let selector = codec.selector().0;
-                let reads = matches!(codec.state_mutability, StateMutability::Pure | StateMutability::View);
-                if reads || STANDARD_SELECTORS.contains(&selector) {
+                let is_read_only = matches!(codec.state_mutability, StateMutability::Pure | StateMutability::View);
+                if is_read_only || STANDARD_SELECTORS.contains(&selector) {
                     continue;
                 }
                 let value = codec.signature();
-                let word = if alone { name.clone() } else { value.clone() };
-                let function = match kind::of_args(&codec.inputs) {
-                    Ok(args) => Ok(Function { name: name.clone(), word, args, codec }),
-                    Err(Unread::Type(why)) => Err(format!("{value}: {why}")),
-                    Err(Unread::Name(problem)) => return Err(BundleError::whole(file, problem)),
+                let unique_name = if is_unique { name.clone() } else { value.clone() };
+                let function = match kind::parse_args(&codec.inputs) {
+                    Ok(args) => Ok(Function { name: name.clone(), unique_name, args, codec }),
+                    Err(UnsupportedArg::Type(why)) => Err(format!("{value}: {why}")),
+                    Err(UnsupportedArg::Name(problem)) => return Err(BundleError::in_file(file, problem)),
                 };
                 if functions.insert(selector, function).is_some() {
                     let problem = Problem::Duplicate { what: "function or selector of", value };
-                    return Err(BundleError::whole(file, problem));
+                    return Err(BundleError::in_file(file, problem));
                 }
             }
         }
@@ -99,25 +99,25 @@ impl Abi {
 
 impl Function {
     /// Decodes the arguments. Fails unless re-encoding them reproduces the call data exactly.
-    pub(super) fn read(&self, input: &[u8]) -> Result<Vec<(&str, Value)>, String> {
+    pub(super) fn decode(&self, input: &[u8]) -> Result<Vec<(&str, Value)>, String> {
         if input.len() > CALL_MAX_BYTES {
             return Err(format!("call data of {} bytes; up to {CALL_MAX_BYTES} are looked into", input.len()));
         }
-        let unlike = || format!("call whose data is not the one encoding of {}", self.codec.signature());
-        let given = input.get(4..).and_then(|args| self.codec.abi_decode_input(args).ok()).ok_or_else(unlike)?;
+        let non_canonical = || format!("call whose data is not the one encoding of {}", self.codec.signature());
+        let given = input.get(4..).and_then(|args| self.codec.abi_decode_input(args).ok()).ok_or_else(non_canonical)?;
         if self.codec.abi_encode_input(&given).ok().as_deref() != Some(input) {
-            return Err(unlike());
+            return Err(non_canonical());
         }
         let args = self.args.iter().zip(&given).map(|((name, kind), value)| {
             let read =
-                kind.read(value).map_err(|why| why.map_or_else(unlike, |why| format!("argument {name}: {why}")))?;
+                kind.read(value).map_err(|why| why.map_or_else(non_canonical, |why| format!("argument {name}: {why}")))?;
             Ok((name.as_str(), read))
         });
         args.collect()
     }
 
     /// The call data for these arguments, which are given as text.
-    pub(crate) fn write(&self, given: &[String]) -> Option<Vec<u8>> {
+    pub(crate) fn encode(&self, given: &[String]) -> Option<Vec<u8>> {
         let types =
             self.codec.inputs.iter().map(|p| alloy_dyn_abi::Specifier::resolve(p).ok()).collect::<Option<Vec<_>>>()?;
         if types.len() != given.len() {
@@ -130,22 +130,22 @@ impl Function {
 
 /// Reads an ABI in any of its forms.
 fn parse(file: &str, text: &str) -> Result<JsonAbi, BundleError> {
-    let not_json = |e: serde_json::Error| not_json(file, &e);
-    if signatures::are_in(text) {
-        let texts: Vec<String> = serde_json::from_str(text).map_err(not_json)?;
-        return signatures::read(&texts).map_err(|message| BundleError::whole(file, Problem::Abi { message }));
+    let json_error = |e: serde_json::Error| json_error(file, &e);
+    if signatures::is_human_readable(text) {
+        let texts: Vec<String> = serde_json::from_str(text).map_err(json_error)?;
+        return signatures::read(&texts).map_err(|message| BundleError::in_file(file, Problem::Abi { message }));
     }
     let abi = match text.trim_start().starts_with('{') {
         true => serde_json::from_str(text).map(|Artifact { abi }| abi),
         false => serde_json::from_str(text),
     };
-    abi.map_err(not_json)
+    abi.map_err(json_error)
 }
 
 /// The message of the JSON reader without its position, because the error has a position of its own.
-fn not_json(file: &str, e: &serde_json::Error) -> BundleError {
+fn json_error(file: &str, e: &serde_json::Error) -> BundleError {
     let message = e.to_string();
     let message = message.split(" at line ").next().unwrap_or_default().to_owned();
-    let place = Some(SourceLocation { line: e.line().max(1), column: e.column().max(1) });
-    BundleError { file: file.into(), place, problem: Problem::Abi { message } }
+    let location = Some(SourceLocation { line: e.line().max(1), column: e.column().max(1) });
+    BundleError { file: file.into(), location, problem: Problem::Abi { message } }
 }

@@ -1,8 +1,8 @@
 //! Parses addresses as users type them. Facts use lower case for EVM and Bitcoin Bech32 addresses. Base58 is
 //! case-sensitive.
 
-use super::doubts::Doubts;
-use super::reading::{Source, odd_character};
+use super::doubts::Warnings;
+use super::reading::{Source, confusable_character};
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;
@@ -17,10 +17,10 @@ const ANY_ADDRESS_FORM: &str =
     "0x and 40 hex digits, a Bitcoin address with a valid checksum, or a Solana address (32 bytes in Base58)";
 
 /// The length of Bitcoin and Solana addresses, from the shortest Base58 to the longest Bech32 (BIP-173).
-const OTHER_CHARS: std::ops::RangeInclusive<usize> = 14..=90;
+const NON_EVM_LENGTHS: std::ops::RangeInclusive<usize> = 14..=90;
 
 /// Chains whose wallets put the chain's number into the checksum (EIP-1191).
-const WITH_CHAIN: [u64; 2] = [30, 31];
+const EIP1191_CHAINS: [u64; 2] = [30, 31];
 
 /// Normalizes an address of any chain to the form that facts use.
 pub(crate) fn any_address(text: &str) -> Option<String> {
@@ -33,11 +33,11 @@ pub(crate) fn address_in(edition: Edition, text: &str) -> Option<String> {
 }
 
 /// Explains why a text is not a valid address in a bundle of this edition.
-pub(crate) fn no_address(edition: Edition, what: &'static str, text: &str) -> Problem {
+pub(crate) fn address_problem(edition: Edition, what: &'static str, text: &str) -> Problem {
     let is_evm = text.starts_with("0x");
     match edition {
         Edition::One if any_address(text).is_some() => {
-            Problem::LaterEdition { what: "a Bitcoin or Solana address" }
+            Problem::NeedsEditionTwo { what: "a Bitcoin or Solana address" }
         }
         Edition::Two if !is_evm => Problem::Value { what, given: text.into(), want: ANY_ADDRESS_FORM },
         Edition::One | Edition::Two => Problem::Value { what, given: text.into(), want: ADDRESS_FORM },
@@ -46,13 +46,13 @@ pub(crate) fn no_address(edition: Edition, what: &'static str, text: &str) -> Pr
 
 fn bitcoin_address(text: &str) -> Option<String> {
     let address: bitcoin::Address<NetworkUnchecked> =
-        OTHER_CHARS.contains(&text.len()).then(|| text.parse().ok())??;
+        NON_EVM_LENGTHS.contains(&text.len()).then(|| text.parse().ok())??;
     Some(address.assume_checked().to_string())
 }
 
 /// Parses a Solana address, which has no checksum.
 pub(crate) fn solana_address(text: &str) -> Option<String> {
-    let read = OTHER_CHARS.contains(&text.len()).then(|| bs58::decode(text).onto(&mut [0; 32]));
+    let read = NON_EVM_LENGTHS.contains(&text.len()).then(|| bs58::decode(text).onto(&mut [0; 32]));
     (read? == Ok(32)).then(|| text.into())
 }
 
@@ -63,12 +63,12 @@ pub(crate) fn evm_address(text: &str) -> Option<String> {
 }
 
 /// Whether a mixed-case address fails its EIP-55 checksum, which indicates a mistyped digit.
-pub(crate) fn is_mistyped(text: &str) -> bool {
+pub(crate) fn has_bad_checksum(text: &str) -> bool {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let one_case = !digits.bytes().any(|b| b.is_ascii_uppercase()) || !digits.bytes().any(|b| b.is_ascii_lowercase());
     let Ok(address) = digits.parse::<Address>() else { return false };
-    let fits = |chain| address.to_checksum(chain).strip_prefix("0x") == Some(digits);
-    !one_case && !fits(None) && !WITH_CHAIN.iter().any(|chain| fits(Some(*chain)))
+    let checksum_matches = |chain| address.to_checksum(chain).strip_prefix("0x") == Some(digits);
+    !one_case && !checksum_matches(None) && !EIP1191_CHAINS.iter().any(|chain| checksum_matches(Some(*chain)))
 }
 
 /// Reads a payee's address of a TOML file.
@@ -76,15 +76,15 @@ pub(crate) fn read_any(
     source: &Source<'_>,
     given: &Spanned<String>,
     what: &'static str,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<String, BundleError> {
-    let (edition, text) = (doubts.edition(), given.get_ref());
+    let (edition, text) = (warnings.edition(), given.get_ref());
     match address_in(edition, text) {
         Some(address) if !text.starts_with("0x") => Ok(address),
-        None if !text.starts_with("0x") && odd_character(text).is_none() => {
-            Err(source.error(given, no_address(edition, what, text)))
+        None if !text.starts_with("0x") && confusable_character(text).is_none() => {
+            Err(source.error(given, address_problem(edition, what, text)))
         }
-        Some(_) | None => read(source, given, what, doubts),
+        Some(_) | None => read(source, given, what, warnings),
     }
 }
 
@@ -93,11 +93,11 @@ pub(crate) fn read(
     source: &Source<'_>,
     given: &Spanned<String>,
     what: &'static str,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<String, BundleError> {
     let address = source.value(given, what, ADDRESS_FORM, evm_address)?;
-    if is_mistyped(given.get_ref()) {
-        doubts.refuse(source.error(given, Problem::Checksum { given: given.get_ref().clone() }))?;
+    if has_bad_checksum(given.get_ref()) {
+        warnings.error_or_warn(source.error(given, Problem::Checksum { given: given.get_ref().clone() }))?;
     }
     Ok(address)
 }

@@ -1,10 +1,10 @@
 //! Policy admins: who signs the bundle after this one. Part of `roster.toml`.
 
-use super::reading::{NAME_FORM, Source, plain_name};
+use super::reading::{NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::passkey::{Passkey, PersonKey};
+use tally_domain::passkey::{Passkey, ApproverKey};
 use toml::Spanned;
 
 /// The maximum number of admins. It is bounded because every node verifies every signature.
@@ -14,7 +14,7 @@ const ADMINS_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admins {
     /// Name and key, by the key's text. One person may have several keys and counts once.
-    keys: BTreeMap<String, (String, PersonKey)>,
+    keys: BTreeMap<String, (String, ApproverKey)>,
     /// The admins who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
     keyless: BTreeMap<String, BundleError>,
     needed: Option<usize>,
@@ -29,7 +29,7 @@ pub(super) struct AdminToml {
 
 impl Admins {
     /// The name and key of the admin with this key, given as text.
-    pub(super) fn by_key(&self, text: &str) -> Option<(&str, &PersonKey)> {
+    pub(super) fn by_key(&self, text: &str) -> Option<(&str, &ApproverKey)> {
         self.keys.get(text).map(|(name, key)| (name.as_str(), key))
     }
 
@@ -37,7 +37,7 @@ impl Admins {
     pub(super) fn enrol(&mut self, name: &str, passkey: &Passkey) -> bool {
         let is_admin = self.keyless.remove(name).is_some() || self.names().contains(name);
         if is_admin {
-            self.keys.insert(passkey.to_string(), (name.into(), PersonKey::Passkey(passkey.clone())));
+            self.keys.insert(passkey.to_string(), (name.into(), ApproverKey::Passkey(passkey.clone())));
         }
         is_admin
     }
@@ -56,7 +56,7 @@ impl Admins {
     pub(crate) fn keys_by_name(&self) -> BTreeMap<&str, BTreeSet<&str>> {
         let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for (text, (name, key)) in &self.keys {
-            all.entry(name).or_default().extend(matches!(key, PersonKey::File(_)).then_some(text.as_str()));
+            all.entry(name).or_default().extend(matches!(key, ApproverKey::File(_)).then_some(text.as_str()));
         }
         all
     }
@@ -75,7 +75,7 @@ impl Admins {
         let mut admins = Self::default();
         let mut names = BTreeSet::new();
         for row in rows {
-            let name = source.value(&row.name, "admin", NAME_FORM, plain_name)?;
+            let name = source.value(&row.name, "admin", NAME_FORM, valid_name)?;
             if !names.insert(name.clone()) {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "admin", value: name }));
             }
@@ -96,7 +96,7 @@ impl Admins {
             None => {
                 let last = rows.last().map(|row| &row.name);
                 return Err(last.map_or_else(
-                    || BundleError::whole(source.file, Problem::AdminsNeeded { admins: 0 }),
+                    || BundleError::in_file(source.file, Problem::AdminsNeeded { admins: 0 }),
                     |name| source.error(name, Problem::AdminsNeeded { admins: names.len() }),
                 ));
             }

@@ -1,13 +1,13 @@
 //! `assets.toml`: what an asset is called and how many decimals it has.
 
 use super::address;
-use super::doubts::Doubts;
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::doubts::Warnings;
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
 use crate::rules::spelling;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::facts::{Allowance, Amount, AssetRef, Most};
+use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap};
 use tally_domain::{Edition, Network};
 use toml::Spanned;
 
@@ -17,12 +17,12 @@ pub(crate) struct Asset {
     pub(crate) symbol: String,
     pub(crate) decimals: u8,
     /// Whether the asset is an NFT collection (ERC-721, ERC-1155), counted in whole items.
-    pub(crate) items: bool,
+    pub(crate) is_nft: bool,
 }
 
 /// An amount of an asset, as the bundle counts it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Counted<'a> {
+pub(crate) struct AssetAmount<'a> {
     pub(crate) asset: &'a Asset,
     pub(crate) amount: Amount,
     /// The NFT's token ID in decimal. Empty if the asset has no IDs, or if the whole collection is meant.
@@ -55,33 +55,33 @@ struct AssetToml {
 }
 
 impl Assets {
-    pub(crate) fn load(file: &str, text: &str, doubts: &Doubts) -> Result<Self, BundleError> {
+    pub(crate) fn load(file: &str, text: &str, warnings: &Warnings) -> Result<Self, BundleError> {
         let source = Source { file, text };
         let rows: AssetsToml = reading::toml(file, text)?;
         let mut assets = BTreeMap::new();
         let mut symbols = BTreeSet::new();
         for row in &rows.asset {
-            let symbol = source.value(&row.symbol, "symbol", NAME_FORM, plain_name)?;
+            let symbol = source.value(&row.symbol, "symbol", NAME_FORM, valid_name)?;
             if let Some(network) =
                 Network::parse(row.chain.get_ref()).filter(|network| network.chain() != row.chain.get_ref())
             {
-                let (given, written) = (network.name().into(), network.chain().into());
-                return Err(source.error(&row.chain, Problem::Spelling { what: "chain", given, written }));
+                let (given, canonical) = (network.name().into(), network.chain().into());
+                return Err(source.error(&row.chain, Problem::NonCanonical { what: "chain", given, written: canonical }));
             }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
             // Transactions carry the chain ID in decimal, without leading zeros.
-            if let Some(written) = spelling::chain(&chain).filter(|written| *written != chain) {
-                let problem = Problem::Spelling { what: "chain", given: chain.clone(), written };
-                doubts.refuse(source.error(&row.chain, problem))?;
+            if let Some(canonical) = spelling::chain(&chain).filter(|canonical| *canonical != chain) {
+                let problem = Problem::NonCanonical { what: "chain", given: chain.clone(), written: canonical };
+                warnings.error_or_warn(source.error(&row.chain, problem))?;
             }
-            let asset = match (network(&source, row, doubts)?, &row.contract) {
+            let asset = match (network(&source, row, warnings)?, &row.contract) {
                 (_, None) => AssetRef::Native,
                 (Some(_), Some(mint)) => {
                     AssetRef::Contract(source.value(mint, "mint", "32 bytes in Base58", address::solana_address)?)
                 }
-                (None, Some(c)) => AssetRef::Contract(address::read(&source, c, "contract", doubts)?),
+                (None, Some(c)) => AssetRef::Contract(address::read(&source, c, "contract", warnings)?),
             };
-            let decimals = number_of_decimals(&source, &row.decimals)?;
+            let decimals = parse_decimals(&source, &row.decimals)?;
             if row.items && (decimals != 0 || row.contract.is_none()) {
                 let given = decimals.to_string();
                 let want = "an NFT collection needs `decimals = 0` and a `contract`";
@@ -92,17 +92,17 @@ impl Assets {
             // One symbol for two contracts of a chain would let a worthless token pass for another.
             if !symbols.insert((chain.clone(), symbol.clone())) {
                 let value = format!("{symbol} on {chain}");
-                return Err(source.error(&row.symbol, Problem::TwoAssets { value }));
+                return Err(source.error(&row.symbol, Problem::DuplicateAsset { value }));
             }
-            if assets.insert((chain, asset), Asset { symbol, decimals, items: row.items }).is_some() {
+            if assets.insert((chain, asset), Asset { symbol, decimals, is_nft: row.items }).is_some() {
                 let at = row.contract.as_ref().unwrap_or(&row.chain);
                 let value = at.get_ref().clone();
                 return Err(source.error(at, Problem::Duplicate { what: "contract or native coin of", value }));
             }
             // These are two assets on chain but one to users, so their amounts add up in whole units.
-            if let Some((also, twin)) = other_door(&source, row, doubts)? {
-                let contract = AssetRef::Contract(address::read(&source, also, "contract", doubts)?);
-                if assets.insert((row.chain.get_ref().clone(), contract), twin).is_some() {
+            if let Some((also, erc20_asset)) = erc20_interface(&source, row, warnings)? {
+                let contract = AssetRef::Contract(address::read(&source, also, "contract", warnings)?);
+                if assets.insert((row.chain.get_ref().clone(), contract), erc20_asset).is_some() {
                     let value = also.get_ref().clone();
                     return Err(source.error(also, Problem::Duplicate { what: "contract", value }));
                 }
@@ -125,30 +125,30 @@ impl Assets {
 
     /// How the bundle counts an amount of an asset. `None` if it does not know the asset, or knows it to be of another
     /// sort: ERC-20 and ERC-721 share functions, and the bundle says which of the two a contract is.
-    pub(crate) fn counted(&self, chain: &str, asset: &AssetRef, amount: Amount) -> Option<Counted<'_>> {
+    pub(crate) fn resolve(&self, chain: &str, asset: &AssetRef, amount: Amount) -> Option<AssetAmount<'_>> {
         let known = match asset {
             AssetRef::Native => self.find(chain, asset)?,
             other => self.find(chain, &AssetRef::Contract(other.contract()?.to_owned()))?,
         };
-        let (amount, item) = match (asset, known.items) {
+        let (amount, item) = match (asset, known.is_nft) {
             (AssetRef::Native | AssetRef::Contract(_), false) => (amount, String::new()),
             (AssetRef::Contract(_), true) => (Amount::from(1), amount.to_string()),
             (AssetRef::Item { id, .. }, true) => (amount, id.to_string()),
             (AssetRef::Collection(_), true) => (amount, String::new()),
             (AssetRef::Item { .. } | AssetRef::Collection(_), false) | (AssetRef::Native, true) => return None,
         };
-        Some(Counted { asset: known, amount, item })
+        Some(AssetAmount { asset: known, amount, item })
     }
 
     /// How the bundle counts an allowance. One without a limit counts as the largest number.
-    pub(crate) fn allowed(&self, chain: &str, allowance: &Allowance) -> Option<Counted<'_>> {
-        match allowance.most {
-            Most::UpTo(amount) => self.counted(chain, &allowance.asset, amount),
+    pub(crate) fn resolve_allowance(&self, chain: &str, allowance: &Allowance) -> Option<AssetAmount<'_>> {
+        match allowance.cap {
+            AllowanceCap::UpTo(amount) => self.resolve(chain, &allowance.asset, amount),
             // No ERC-20 function covers a whole collection, so an unlimited ERC-20 allowance on an NFT contract is not
             // understood.
-            Most::Unlimited => self
-                .counted(chain, &allowance.asset, Amount::MAX)
-                .filter(|c| !c.asset.items || matches!(allowance.asset, AssetRef::Collection(_))),
+            AllowanceCap::Unlimited => self
+                .resolve(chain, &allowance.asset, Amount::MAX)
+                .filter(|c| !c.asset.is_nft || matches!(allowance.asset, AssetRef::Collection(_))),
         }
     }
 
@@ -158,9 +158,9 @@ impl Assets {
 
     /// The decimals in which contracts of a chain count the asset of that symbol. If a native coin has a contract too,
     /// those of the contract.
-    pub(crate) fn decimals_of_contracts(&self, chain: &str, symbol: &str) -> Option<u8> {
-        let of_chain = self.0.iter().filter(|((c, _), a)| c == chain && a.symbol == symbol);
-        of_chain.max_by_key(|((_, asset), _)| *asset != AssetRef::Native).map(|(_, asset)| asset.decimals)
+    pub(crate) fn contract_decimals(&self, chain: &str, symbol: &str) -> Option<u8> {
+        let on_chain = self.0.iter().filter(|((c, _), a)| c == chain && a.symbol == symbol);
+        on_chain.max_by_key(|((_, asset), _)| *asset != AssetRef::Native).map(|(_, asset)| asset.decimals)
     }
 
     /// The asset of that symbol on a chain, and its decimals; the native coin where it has a contract, too.
@@ -189,9 +189,9 @@ impl Assets {
 
 /// Returns the Bitcoin or Solana network of a row. Edition 1 supports neither, and treats their chain IDs as plain
 /// names.
-fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Option<Network>, BundleError> {
+fn network(source: &Source<'_>, row: &AssetToml, warnings: &Warnings) -> Result<Option<Network>, BundleError> {
     let chain = row.chain.get_ref();
-    if doubts.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
+    if warnings.edition() < Edition::Two || !["bip122:", "solana:"].iter().any(|family| chain.starts_with(family)) {
         return Ok(None);
     }
     let known = "docs/integrate/bitcoin.md and docs/integrate/solana.md list the chains";
@@ -210,7 +210,7 @@ fn network(source: &Source<'_>, row: &AssetToml, doubts: &Doubts) -> Result<Opti
     Err(source.error(&row.symbol, Problem::Value { what: "setting for this asset", given, want }))
 }
 
-fn number_of_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, BundleError> {
+fn parse_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, BundleError> {
     let decimals = *given.get_ref();
     if decimals > DECIMALS_MAX {
         let problem = Problem::Value { what: "number of decimals", given: decimals.to_string(), want: "0 to 77" };
@@ -222,30 +222,30 @@ fn number_of_decimals(source: &Source<'_>, given: &Spanned<u8>) -> Result<u8, Bu
 /// Returns, as an asset, the contract that moves the same balance as the native coin. Both numbers of decimals are
 /// required because they can differ. Arc's USDC has 18 as a coin and 6 as an ERC-20 token (docs.arc.network,
 /// "Stablecoin native model").
-fn other_door<'a>(
+fn erc20_interface<'a>(
     source: &Source<'_>,
     row: &'a AssetToml,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<Option<(&'a Spanned<String>, Asset)>, BundleError> {
     let (also, decimals) = match (&row.also, &row.also_decimals) {
         (None, None) => return Ok(None),
         (Some(also), Some(decimals)) if row.contract.is_none() => (also, decimals),
-        (Some(at), _) => return Err(source.error(at, Problem::Also)),
-        (None, Some(at)) => return Err(source.error(at, Problem::Also)),
+        (Some(at), _) => return Err(source.error(at, Problem::InvalidAlso)),
+        (None, Some(at)) => return Err(source.error(at, Problem::InvalidAlso)),
     };
-    if doubts.edition() < Edition::Two {
-        return Err(source.error(also, Problem::LaterEdition { what: "`also`" }));
+    if warnings.edition() < Edition::Two {
+        return Err(source.error(also, Problem::NeedsEditionTwo { what: "`also`" }));
     }
-    let decimals = number_of_decimals(source, decimals)?;
-    Ok(Some((also, Asset { symbol: row.symbol.get_ref().clone(), decimals, items: false })))
+    let decimals = parse_decimals(source, decimals)?;
+    Ok(Some((also, Asset { symbol: row.symbol.get_ref().clone(), decimals, is_nft: false })))
 }
 
 /// CAIP-2: a namespace of 3 to 8 of `a-z 0-9 -`, and a reference of 1 to 32 of `a-z A-Z 0-9 _ -`.
 fn caip2(text: &str) -> Option<String> {
     let (namespace, reference) = text.split_once(':')?;
-    let named = (3..=8).contains(&namespace.len())
+    let valid_namespace = (3..=8).contains(&namespace.len())
         && namespace.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    let referred = (1..=32).contains(&reference.len())
+    let valid_reference = (1..=32).contains(&reference.len())
         && reference.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-');
-    (named && referred).then(|| text.to_owned())
+    (valid_namespace && valid_reference).then(|| text.to_owned())
 }

@@ -2,9 +2,9 @@
 
 mod views;
 
-pub use views::{Screen, Sight, View};
+pub use views::{Screen, UserAccess, View};
 
-use super::doubts::Doubts;
+use super::doubts::Warnings;
 use super::groups::Groups;
 use super::reading::{self, Source};
 use super::{Admins, Bundle, CONSOLE};
@@ -13,9 +13,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_domain::passkey::{CredentialKey, PAGES_NEEDED_MAX, Passkey, RelyingParty, words};
+use tally_domain::passkey::{CredentialKey, CONSOLES_NEEDED_MAX, Passkey, RelyingParty, mnemonic};
 use tally_domain::roster::Roster;
-use tally_domain::{Edition, NodeName, PersonName};
+use tally_domain::{Edition, NodeName, ApproverName};
 use toml::Spanned;
 
 /// The maximum number of passkeys per user: enough for a phone, a laptop, a spare key in a safe, and their
@@ -26,9 +26,9 @@ const PASSKEYS_MAX: usize = 8;
 const ID_MAX_BYTES: usize = 1_023;
 const LABEL_MAX_CHARS: usize = 64;
 
-const PAGE_FORM: &str = "https://, a lower-case host name at or below `rp_id`, a port unless it is 443, and no `/` at the \
+const CONSOLE_URL_FORM: &str = "https://, a lower-case host name at or below `rp_id`, a port unless it is 443, and no `/` at the \
                          end; http:// is for localhost only";
-const ENROLLED_FORM: &str = "copy it unchanged from the console's passkey enrolment page";
+const PASSKEY_FIELD_FORM: &str = "copy it unchanged from the console's passkey enrolment page";
 
 /// The contents of `console.toml`.
 #[derive(Debug, Clone)]
@@ -36,19 +36,19 @@ pub struct Console {
     /// The cluster's WebAuthn relying party, with the console URLs of the nodes in the roster.
     pub party: Arc<RelyingParty>,
     /// The enrolled passkeys, in file order.
-    pub passkeys: Vec<Enrolled>,
+    pub passkeys: Vec<EnrolledPasskey>,
     /// The view rules, in file order.
     pub views: Vec<View>,
     /// All console URLs in the file. A membership change alters nothing else in the bundle, so a URL may outlast its
     /// node.
-    pub(crate) stated_pages: BTreeMap<NodeName, String>,
+    pub(crate) declared_urls: BTreeMap<NodeName, String>,
 }
 
 /// A passkey and its holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Enrolled {
+pub struct EnrolledPasskey {
     /// The holder, who is listed in `groups.toml`.
-    pub person: PersonName,
+    pub user: ApproverName,
     /// Whether it also signs bundles, as the admin of that name.
     pub admin: bool,
     /// A human-readable name for the device.
@@ -82,60 +82,60 @@ struct PasskeyToml {
 }
 
 /// The parts of the bundle that passkeys are attached to.
-pub(super) struct Holders<'a> {
+pub(super) struct PasskeyHolders<'a> {
     pub(super) roster: &'a mut Roster,
     pub(super) groups: &'a mut Groups,
     pub(super) admins: &'a mut Admins,
     /// The public keys of the roster.
-    pub(super) taken: BTreeSet<String>,
+    pub(super) used_keys: BTreeSet<String>,
 }
 
 impl Console {
     /// Reads the file, and attaches the passkeys to users, admins and the clients that they operate.
-    pub(super) fn load(text: &str, mut holders: Holders<'_>, doubts: &Doubts) -> Result<Self, BundleError> {
-        if doubts.edition() < Edition::Two {
-            return Err(BundleError::whole(CONSOLE, Problem::LaterEdition { what: "this file" }));
+    pub(super) fn load(text: &str, mut holders: PasskeyHolders<'_>, warnings: &Warnings) -> Result<Self, BundleError> {
+        if warnings.edition() < Edition::Two {
+            return Err(BundleError::in_file(CONSOLE, Problem::NeedsEditionTwo { what: "this file" }));
         }
         let (rows, source) = (reading::toml::<ConsoleToml>(CONSOLE, text)?, Source { file: CONSOLE, text });
         let id = source.value(&rows.rp_id, "rp_id", "a domain in lower case, such as tally.example", domain)?;
-        let stated_pages = pages(&source, &rows, &id, holders.roster, doubts)?;
+        let declared_urls = pages(&source, &rows, &id, holders.roster, warnings)?;
         let pages_needed = rows.pages_needed.as_ref().map_or(1, |needed| *needed.get_ref());
         if let Some(given) = &rows.pages_needed
-            && !(1..=PAGES_NEEDED_MAX.min(stated_pages.len())).contains(&pages_needed)
+            && !(1..=CONSOLES_NEEDED_MAX.min(declared_urls.len())).contains(&pages_needed)
         {
             let want = "1 to 3, and at most the number of console URLs";
             return Err(
                 source.error(given, Problem::Value { what: "pages_needed", given: pages_needed.to_string(), want })
             );
         }
-        let mut pages = stated_pages.clone();
+        let mut pages = declared_urls.clone();
         pages.retain(|node, _| holders.roster.node(node).is_some());
-        let party = Arc::new(RelyingParty { id, pages, pages_needed });
+        let party = Arc::new(RelyingParty { id, consoles: pages, consoles_needed: pages_needed });
         let views = rows.view.iter().map(|row| View::load(&source, row, holders.groups)).collect::<Result<_, _>>()?;
-        holders.taken.extend(holders.groups.persons().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
+        holders.used_keys.extend(holders.groups.approvers().flat_map(|(_, person)| &person.keys).map(ToString::to_string));
         let passkeys = rows.passkey.iter().map(|row| holders.enrol(&source, row, &party)).collect::<Result<_, _>>()?;
-        Ok(Self { party, passkeys, views, stated_pages })
+        Ok(Self { party, passkeys, views, declared_urls })
     }
 }
 
-impl Holders<'_> {
+impl PasskeyHolders<'_> {
     fn enrol(
         &mut self,
         source: &Source<'_>,
         row: &PasskeyToml,
         party: &Arc<RelyingParty>,
-    ) -> Result<Enrolled, BundleError> {
+    ) -> Result<EnrolledPasskey, BundleError> {
         let name = row.person.get_ref();
         let unknown = |what, known| source.error(&row.person, Problem::UnknownName { what, name: name.clone(), known });
-        let person = PersonName::parse(name).ok().filter(|person| self.groups.person(person).is_some());
+        let person = ApproverName::parse(name).ok().filter(|person| self.groups.approver(person).is_some());
         let person =
             person.ok_or_else(|| unknown("approver", "approvers are defined in groups.toml; an entry may have `keys = []`"))?;
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
         let id = |text: &str| bytes(text).filter(|id| (1..=ID_MAX_BYTES).contains(&id.len()));
         let passkey = Passkey {
-            id: source.value(&row.id, "passkey ID", ENROLLED_FORM, id)?,
+            id: source.value(&row.id, "passkey ID", PASSKEY_FIELD_FORM, id)?,
             key: source
-                .value(&row.key, "passkey public key", ENROLLED_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
+                .value(&row.key, "passkey public key", PASSKEY_FIELD_FORM, |text| CredentialKey::from_spki(&bytes(text)?))?,
             synced: *row.synced.get_ref(),
             party: party.clone(),
         };
@@ -143,7 +143,7 @@ impl Holders<'_> {
         let key = passkey.key.as_file_key().map_or_else(|| passkey.to_string(), ToString::to_string);
         for (what, at, value) in [("public key", &row.key, key), ("passkey ID", &row.id, row.id.get_ref().clone())]
         {
-            if !self.taken.insert(value.clone()) {
+            if !self.used_keys.insert(value.clone()) {
                 return Err(source.error(at, Problem::Duplicate { what, value }));
             }
         }
@@ -157,10 +157,10 @@ impl Holders<'_> {
             let problem = Problem::TooLarge { what: "the number of a user's passkeys", limit: PASSKEYS_MAX };
             return Err(source.error(&row.person, problem));
         }
-        let operates = |client: &_| self.groups.person(&person).is_some_and(|person| person.clients.contains(client));
+        let operates = |client: &_| self.groups.approver(&person).is_some_and(|person| person.clients.contains(client));
         let clients = self.roster.clients.iter_mut().filter(|client| operates(&client.id));
         clients.for_each(|client| client.operators.push(passkey.clone()));
-        Ok(Enrolled { person, admin: row.admin, label, passkey })
+        Ok(EnrolledPasskey { user: person, admin: row.admin, label, passkey })
     }
 }
 
@@ -169,20 +169,20 @@ fn pages(
     rows: &ConsoleToml,
     rp_id: &str,
     roster: &Roster,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<BTreeMap<NodeName, String>, BundleError> {
     let mut pages = BTreeMap::new();
     for (name, given) in &rows.pages {
         let node = source.value(name, "node name", reading::NAME_FORM, |name| NodeName::parse(name).ok())?;
         if roster.node(&node).is_none() {
             let known = "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
-            doubts.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
+            warnings.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
         }
-        let page = source.value(given, "console URL", PAGE_FORM, |page| is_origin(page, rp_id).then(|| page.to_owned()))?;
-        if pages.values().any(|other| *other == page) {
-            return Err(source.error(given, Problem::Duplicate { what: "console URL", value: page }));
+        let url = source.value(given, "console URL", CONSOLE_URL_FORM, |url| is_origin(url, rp_id).then(|| url.to_owned()))?;
+        if pages.values().any(|other| *other == url) {
+            return Err(source.error(given, Problem::Duplicate { what: "console URL", value: url }));
         }
-        pages.insert(node, page);
+        pages.insert(node, url);
     }
     Ok(pages)
 }
@@ -199,15 +199,15 @@ fn domain(text: &str) -> Option<String> {
 
 /// Whether a text is an origin exactly as browsers write it (RFC 6454, section 6.2), and may use passkeys of `rp_id`.
 fn is_origin(text: &str, rp_id: &str) -> bool {
-    let Some((scheme, place)) = text.split_once("://") else { return false };
-    let (host, port) = place.split_once(':').map_or((place, None), |(host, port)| (host, Some(port)));
+    let Some((scheme, authority)) = text.split_once("://") else { return false };
+    let (host, port) = authority.split_once(':').map_or((authority, None), |(host, port)| (host, Some(port)));
     let is_within = |parent: &str| host.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    let usual = match scheme {
+    let default_port = match scheme {
         "https" => 443,
         "http" if is_within("localhost") => 80,
         _ => return false,
     };
-    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|n| n != 0 && n != usual && n.to_string() == port);
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|n| n != 0 && n != default_port && n.to_string() == port);
     domain(host).is_some() && is_within(rp_id) && port.is_none_or(is_port)
 }
 
@@ -216,15 +216,15 @@ fn label(text: &str) -> Option<String> {
     (is_plain && text.chars().count() <= LABEL_MAX_CHARS).then(|| text.to_owned())
 }
 
-impl Enrolled {
+impl EnrolledPasskey {
     /// The key's six-word fingerprint. The holder sees it at enrolment and reports it to the admins.
-    pub fn words(&self) -> String {
-        words(&self.passkey.key.fingerprint())
+    pub fn fingerprint_words(&self) -> String {
+        mnemonic(&self.passkey.key.fingerprint())
     }
 
     /// Its entry in `console.toml`.
     pub fn entry(&self) -> String {
-        let Self { person, admin, label, passkey } = self;
+        let Self { user: person, admin, label, passkey } = self;
         format!(
             "[[passkey]]\nperson = \"{person}\"\n{}label = {}\nsynced = {}\nid = \"{}\"\nkey = \"{}\"\n",
             if *admin { "admin = true\n" } else { "" },

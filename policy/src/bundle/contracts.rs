@@ -3,8 +3,8 @@
 use super::abi::{Abi, Abis, Function, Kind, Value, record_schema};
 use super::address;
 use super::assets::Assets;
-use super::doubts::Doubts;
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::doubts::Warnings;
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -77,7 +77,7 @@ pub(crate) fn is_call(action: &str) -> bool {
 }
 
 fn action(contract: &str, function: &Function) -> String {
-    format!("{contract}.{}", function.word)
+    format!("{contract}.{}", function.unique_name)
 }
 
 impl Contracts {
@@ -86,17 +86,17 @@ impl Contracts {
         text: &str,
         abis: &Abis,
         assets: &Assets,
-        doubts: &Doubts,
+        warnings: &Warnings,
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
         let rows: ContractsToml = reading::toml(file, text)?;
-        if let Some(first_too_many) = rows.contract.get(CONTRACTS_MAX) {
+        if let Some(first_excess) = rows.contract.get(CONTRACTS_MAX) {
             let problem = Problem::TooLarge { what: "the number of contracts", limit: CONTRACTS_MAX };
-            return Err(source.error(&first_too_many.name, problem));
+            return Err(source.error(&first_excess.name, problem));
         }
         let (mut contracts, mut names, mut functions) = (BTreeMap::new(), BTreeSet::new(), 0);
         for row in &rows.contract {
-            let (at, contract) = read(&source, row, abis, assets, doubts)?;
+            let (at, contract) = read(&source, row, abis, assets, warnings)?;
             functions += contract.abi.functions().count();
             if functions > FUNCTIONS_MAX {
                 let problem = Problem::TooLarge { what: "the number of functions", limit: FUNCTIONS_MAX };
@@ -116,21 +116,21 @@ impl Contracts {
 
     /// The call that an opaque transaction makes, or why it is not understood. `None` if it calls none of these
     /// contracts.
-    pub(crate) fn read<'a>(&'a self, opaque: &'a OpaqueFacts) -> Option<Result<Call<'a>, String>> {
+    pub(crate) fn decode_call<'a>(&'a self, opaque: &'a OpaqueFacts) -> Option<Result<Call<'a>, String>> {
         let call = opaque.call.as_ref()?;
         let contract = self.0.get(&(opaque.chain.clone(), opaque.to.clone()))?;
-        let unknown = || Err(format!("{}, which the ABI of contract {} has not", opaque.why, contract.name));
+        let unknown = || Err(format!("{}, which the ABI of contract {} has not", opaque.description, contract.name));
         let function = match call.input.first_chunk().and_then(|selector| contract.abi.0.get(selector)) {
             None => return Some(unknown()),
-            Some(Err(unread)) => return Some(Err(format!("call of contract {}, {unread}", contract.name))),
+            Some(Err(reason)) => return Some(Err(format!("call of contract {}, {reason}", contract.name))),
             Some(Ok(function)) => function,
         };
         // Try the whole data first: an argument may end with the same bytes as an attribution.
         let attributed = || {
             let (length, to) = call.attributed.as_ref()?;
-            Some((function.read(call.input.get(..*length)?).ok()?, to.as_str()))
+            Some((function.decode(call.input.get(..*length)?).ok()?, to.as_str()))
         };
-        let read = function.read(&call.input).map(|args| (args, "")).or_else(|why| attributed().ok_or(why));
+        let read = function.decode(&call.input).map(|args| (args, "")).or_else(|why| attributed().ok_or(why));
         Some(read.map(|(args, attribution)| Call {
             chain: &opaque.chain,
             to: &opaque.to,
@@ -158,7 +158,7 @@ impl Contracts {
     /// The kind of the argument at that path, for each function that has one.
     pub(crate) fn arguments(&self, path: &[&str]) -> Vec<&Kind> {
         let functions = self.0.values().flat_map(|contract| contract.abi.functions());
-        functions.filter_map(|function| within(&function.args, path)).collect()
+        functions.filter_map(|function| kind_at(&function.args, path)).collect()
     }
 
     /// Each contract, and the number of its functions that can be decoded.
@@ -191,27 +191,27 @@ fn read(
     row: &ContractToml,
     abis: &Abis,
     assets: &Assets,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<((String, String), Contract), BundleError> {
-    let name = source.value(&row.name, "contract name", NAME_FORM, plain_name)?;
+    let name = source.value(&row.name, "contract name", NAME_FORM, valid_name)?;
     let chain = row.chain.get_ref().clone();
     if assets.find(&chain, &AssetRef::Native).is_none() {
         return Err(source.error(&row.chain, Problem::NoNativeCoin { chain }));
     }
-    let address = address::read(source, &row.address, "contract", doubts)?;
+    let address = address::read(source, &row.address, "contract", warnings)?;
     if address == PERMIT2 {
         let want = "Permit2 cannot be given an ABI; its supported functions are decoded without one";
         return Err(source.error(&row.address, Problem::Value { what: "contract", given: address, want }));
     }
-    let known = "ABIs are the files abi/*.json of the bundle";
-    let unknown = |of: &Spanned<String>, what, known| {
-        source.error(of, Problem::UnknownName { what, name: of.get_ref().clone(), known })
+    let hint = "ABIs are the files abi/*.json of the bundle";
+    let unknown = |of: &Spanned<String>, what, hint| {
+        source.error(of, Problem::UnknownName { what, name: of.get_ref().clone(), known: hint })
     };
-    let mut abi = abis.get(row.abi.get_ref()).cloned().ok_or_else(|| unknown(&row.abi, "ABI", known))?;
+    let mut abi = abis.get(row.abi.get_ref()).cloned().ok_or_else(|| unknown(&row.abi, "ABI", hint))?;
     for (path, symbol) in &row.amounts {
-        let found = assets.decimals_of_contracts(&chain, symbol.get_ref());
-        let known = "a chain's assets are defined in assets.toml";
-        let decimals = found.ok_or_else(|| unknown(symbol, "asset", known))?;
+        let found = assets.contract_decimals(&chain, symbol.get_ref());
+        let hint = "a chain's assets are defined in assets.toml";
+        let decimals = found.ok_or_else(|| unknown(symbol, "asset", hint))?;
         let form = "an amount is written FUNCTION.ARGUMENT, with the names from the ABI, and must be an unsigned integer";
         let kind = argument(&mut abi, path.get_ref()).ok_or_else(|| unknown(path, "amount", form))?;
         *kind = Kind::Units { symbol: symbol.get_ref().clone(), decimals };
@@ -219,18 +219,18 @@ fn read(
     Ok(((chain, address), Contract { name, abi }))
 }
 
-fn within<'a>(fields: &'a [(String, Kind)], path: &[&str]) -> Option<&'a Kind> {
+fn kind_at<'a>(fields: &'a [(String, Kind)], path: &[&str]) -> Option<&'a Kind> {
     let (name, rest) = path.split_first()?;
     match fields.iter().find(|(field, _)| field == name)? {
-        (_, Kind::Record(inner)) if !rest.is_empty() => within(inner, rest),
+        (_, Kind::Record(inner)) if !rest.is_empty() => kind_at(inner, rest),
         (_, kind) => rest.is_empty().then_some(kind),
     }
 }
 
 /// Finds the unsigned integer argument at this path, which may lead into tuples.
 fn argument<'a>(abi: &'a mut Abi, path: &str) -> Option<&'a mut Kind> {
-    let (word, path) = path.split_once('.')?;
-    let function = abi.0.values_mut().flatten().find(|function| function.word == word)?;
+    let (unique_name, path) = path.split_once('.')?;
+    let function = abi.0.values_mut().flatten().find(|function| function.unique_name == unique_name)?;
     let (mut fields, mut names) = (&mut function.args, path.split('.').peekable());
     loop {
         let name = names.next()?;

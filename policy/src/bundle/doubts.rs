@@ -5,16 +5,16 @@ use std::cell::RefCell;
 use tally_domain::Edition;
 
 /// The maximum number of warnings collected. An author fixes a few and then checks again.
-const DOUBTS_MAX: usize = 20;
+const WARNINGS_MAX: usize = 20;
 
 /// Collects mistakes while a bundle is read. They are errors only from edition 2 on, because nodes have bundles of
 /// edition 1 on their disks and must load them.
-pub(crate) struct Doubts {
+pub(crate) struct Warnings {
     edition: Edition,
     found: RefCell<Vec<BundleError>>,
 }
 
-impl Doubts {
+impl Warnings {
     pub(crate) fn new(edition: Edition) -> Self {
         Self { edition, found: RefCell::default() }
     }
@@ -24,23 +24,23 @@ impl Doubts {
     }
 
     /// Reports a definite mistake: an error from edition 2 on, and a warning in edition 1.
-    pub(crate) fn refuse(&self, wrong: BundleError) -> Result<(), BundleError> {
+    pub(crate) fn error_or_warn(&self, error: BundleError) -> Result<(), BundleError> {
         if self.edition >= Edition::Two {
-            return Err(wrong);
+            return Err(error);
         }
-        self.warn(wrong);
+        self.warn(error);
         Ok(())
     }
 
     /// Reports a probable mistake, which is a warning in every edition.
-    pub(crate) fn warn(&self, unlikely: BundleError) {
+    pub(crate) fn warn(&self, warning: BundleError) {
         let mut found = self.found.borrow_mut();
-        if found.len() < DOUBTS_MAX {
-            found.push(unlikely);
+        if found.len() < WARNINGS_MAX {
+            found.push(warning);
         }
     }
 
-    pub(crate) fn into_found(self) -> Vec<BundleError> {
+    pub(crate) fn into_vec(self) -> Vec<BundleError> {
         self.found.into_inner()
     }
 }

@@ -1,12 +1,12 @@
 //! `groups.toml`: the approvers, and the groups whose approval rules can require.
 
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::passkey::{Passkey, PersonKey};
+use tally_domain::passkey::{Passkey, ApproverKey};
 use tally_domain::roster::Roster;
-use tally_domain::{ClientId, Edition, PersonName};
+use tally_domain::{ClientId, Edition, ApproverName};
 use toml::Spanned;
 
 const KEY_FORM: &str = "`ed25519:` and 64 hex digits";
@@ -17,17 +17,17 @@ const ROWS_MAX: usize = 1_000;
 /// The approvers and their groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Groups {
-    persons: BTreeMap<PersonName, Person>,
-    groups: BTreeMap<String, BTreeSet<PersonName>>,
+    approvers: BTreeMap<ApproverName, Approver>,
+    groups: BTreeMap<String, BTreeSet<ApproverName>>,
     /// The groups whose members must not have a synced passkey.
     device_bound: BTreeSet<String>,
     /// The approvers who have no key so far, each with the error to report unless `console.toml` supplies a passkey.
-    keyless: BTreeMap<PersonName, BundleError>,
+    keyless: BTreeMap<ApproverName, BundleError>,
 }
 
 /// An approver or console user.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Person {
+pub(crate) struct Approver {
     /// The approver can sign with any of these keys and passkeys, and counts only once.
     pub(crate) keys: Vec<VerifyingKey>,
     pub(crate) passkeys: Vec<Passkey>,
@@ -39,14 +39,14 @@ pub(crate) struct Person {
 #[serde(deny_unknown_fields)]
 struct GroupsToml {
     #[serde(default)]
-    person: Vec<PersonToml>,
+    person: Vec<ApproverToml>,
     #[serde(default)]
     group: Vec<GroupToml>,
 }
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct PersonToml {
+struct ApproverToml {
     name: Spanned<String>,
     keys: Spanned<Vec<Spanned<String>>>,
     #[serde(default)]
@@ -61,48 +61,48 @@ struct GroupToml {
     passkeys: Option<Spanned<String>>,
 }
 
-impl Person {
+impl Approver {
     /// Keys and passkeys.
-    pub(crate) fn all_keys(&self) -> Vec<PersonKey> {
-        let passkeys = self.passkeys.iter().cloned().map(PersonKey::Passkey);
-        self.keys.iter().cloned().map(PersonKey::File).chain(passkeys).collect()
+    pub(crate) fn all_keys(&self) -> Vec<ApproverKey> {
+        let passkeys = self.passkeys.iter().cloned().map(ApproverKey::Passkey);
+        self.keys.iter().cloned().map(ApproverKey::File).chain(passkeys).collect()
     }
 }
 
 impl Groups {
-    /// Reads the file. `taken` holds the roster's public keys, which no approver may reuse.
+    /// Reads the file. `used_keys` holds the roster's public keys, which no approver may reuse.
     pub(super) fn load(
         file: &str,
         text: &str,
         roster: &Roster,
-        mut taken: BTreeSet<String>,
+        mut used_keys: BTreeSet<String>,
         edition: Edition,
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
         let rows: GroupsToml = reading::toml(file, text)?;
         if rows.person.len() + rows.group.len() > ROWS_MAX {
             let problem = Problem::TooLarge { what: "the number of approvers and groups", limit: ROWS_MAX };
-            return Err(BundleError::whole(file, problem));
+            return Err(BundleError::in_file(file, problem));
         }
         let mut loaded = Self::default();
         for row in &rows.person {
-            let name = source.value(&row.name, "approver", NAME_FORM, |s| PersonName::parse(s).ok())?;
-            let person = person(&source, row, roster, &mut taken)?;
+            let name = source.value(&row.name, "approver", NAME_FORM, |s| ApproverName::parse(s).ok())?;
+            let person = person(&source, row, roster, &mut used_keys)?;
             if person.keys.is_empty() {
                 loaded
                     .keyless
                     .insert(name.clone(), source.error(&row.keys, Problem::NoKeys { name: name.to_string() }));
             }
-            if loaded.persons.insert(name.clone(), person).is_some() {
+            if loaded.approvers.insert(name.clone(), person).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "approver", value: name.to_string() }));
             }
         }
         for row in &rows.group {
-            let name = source.value(&row.name, "group", NAME_FORM, plain_name)?;
+            let name = source.value(&row.name, "group", NAME_FORM, valid_name)?;
             let members = loaded.members(&source, row)?;
             if let Some(given) = &row.passkeys {
                 if edition < Edition::Two {
-                    return Err(source.error(given, Problem::FieldOfEditionTwo { field: "passkeys" }));
+                    return Err(source.error(given, Problem::FieldNeedsEditionTwo { field: "passkeys" }));
                 }
                 source.value(given, "passkey type", "`device-bound`", |word| {
                     (word == "device-bound").then_some(())
@@ -117,9 +117,9 @@ impl Groups {
     }
 
     /// Adds a passkey to an approver, and returns the approver's new number of passkeys.
-    pub(super) fn enrol(&mut self, name: &PersonName, passkey: &Passkey) -> usize {
+    pub(super) fn enrol(&mut self, name: &ApproverName, passkey: &Passkey) -> usize {
         self.keyless.remove(name);
-        self.persons.get_mut(name).map_or(0, |person| {
+        self.approvers.get_mut(name).map_or(0, |person| {
             person.passkeys.push(passkey.clone());
             person.passkeys.len()
         })
@@ -131,28 +131,28 @@ impl Groups {
     }
 
     /// The groups that an approver belongs to.
-    pub(crate) fn of(&self, person: &PersonName) -> BTreeSet<String> {
+    pub(crate) fn groups_of(&self, person: &ApproverName) -> BTreeSet<String> {
         self.groups.iter().filter(|(_, persons)| persons.contains(person)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns one of the approver's groups that forbids synced passkeys.
-    pub(super) fn device_bound_group_of(&self, person: &PersonName) -> Option<&str> {
+    pub(super) fn device_bound_group_of(&self, person: &ApproverName) -> Option<&str> {
         let has = |group: &&String| self.group(group).is_some_and(|persons| persons.contains(person));
         self.device_bound.iter().find(has).map(String::as_str)
     }
 
     /// Looks up an approver by name.
-    pub(crate) fn person(&self, name: &PersonName) -> Option<&Person> {
-        self.persons.get(name)
+    pub(crate) fn approver(&self, name: &ApproverName) -> Option<&Approver> {
+        self.approvers.get(name)
     }
 
     /// All approvers.
-    pub(crate) fn persons(&self) -> impl Iterator<Item = (&PersonName, &Person)> {
-        self.persons.iter()
+    pub(crate) fn approvers(&self) -> impl Iterator<Item = (&ApproverName, &Approver)> {
+        self.approvers.iter()
     }
 
     /// The members of a group.
-    pub(crate) fn group(&self, name: &str) -> Option<&BTreeSet<PersonName>> {
+    pub(crate) fn group(&self, name: &str) -> Option<&BTreeSet<ApproverName>> {
         self.groups.get(name)
     }
 
@@ -161,13 +161,13 @@ impl Groups {
         self.groups.iter().map(|(name, persons)| (name.clone(), persons.len())).collect()
     }
 
-    fn members(&self, source: &Source<'_>, row: &GroupToml) -> Result<BTreeSet<PersonName>, BundleError> {
+    fn members(&self, source: &Source<'_>, row: &GroupToml) -> Result<BTreeSet<ApproverName>, BundleError> {
         let mut members = BTreeSet::new();
         for given in row.persons.get_ref() {
             let name = given.get_ref();
-            let known = "approvers are defined in groups.toml";
-            let unknown = || Problem::UnknownName { what: "approver", name: name.clone(), known };
-            let person = self.persons.keys().find(|p| p.as_str() == name);
+            let hint = "approvers are defined in groups.toml";
+            let unknown = || Problem::UnknownName { what: "approver", name: name.clone(), known: hint };
+            let person = self.approvers.keys().find(|p| p.as_str() == name);
             let person = person.ok_or_else(|| source.error(given, unknown()))?;
             if !members.insert(person.clone()) {
                 return Err(source.error(given, Problem::Duplicate { what: "approver", value: name.clone() }));
@@ -179,14 +179,14 @@ impl Groups {
 
 fn person(
     source: &Source<'_>,
-    row: &PersonToml,
+    row: &ApproverToml,
     roster: &Roster,
-    taken: &mut BTreeSet<String>,
-) -> Result<Person, BundleError> {
+    used_keys: &mut BTreeSet<String>,
+) -> Result<Approver, BundleError> {
     let mut keys = Vec::new();
     for given in row.keys.get_ref() {
         let key = source.value(given, "approver public key", KEY_FORM, ed25519)?;
-        if !taken.insert(key.to_string()) {
+        if !used_keys.insert(key.to_string()) {
             return Err(source.error(given, Problem::Duplicate { what: "public key", value: key.to_string() }));
         }
         keys.push(key);
@@ -195,11 +195,11 @@ fn person(
     for given in &row.clients {
         let name = given.get_ref();
         let client = roster.clients.iter().find(|c| c.id.as_str() == name);
-        let known = "clients are defined in roster.toml";
-        let unknown = || Problem::UnknownName { what: "client", name: name.clone(), known };
+        let hint = "clients are defined in roster.toml";
+        let unknown = || Problem::UnknownName { what: "client", name: name.clone(), known: hint };
         clients.insert(client.ok_or_else(|| source.error(given, unknown()))?.id.clone());
     }
-    Ok(Person { keys, passkeys: Vec::new(), clients })
+    Ok(Approver { keys, passkeys: Vec::new(), clients })
 }
 
 fn ed25519(text: &str) -> Option<VerifyingKey> {

@@ -16,10 +16,10 @@ pub const BUNDLE_TYPE: &str = "application/vnd.tally.bundle.v1+protobuf";
 pub const VALIDITY_MAX_MS: u64 = 30 * DAY_MS;
 
 /// The default time lock on a permissive change (S-2.3).
-pub const LOOSENING_DELAY_DEFAULT_MS: u64 = 24 * HOUR_MS;
+pub const TIME_LOCK_DEFAULT_MS: u64 = 24 * HOUR_MS;
 
 /// The minimum time lock. With less, no operator would see a permissive change in time to veto it.
-pub const LOOSENING_DELAY_MIN_MS: u64 = HOUR_MS;
+pub const TIME_LOCK_MIN_MS: u64 = HOUR_MS;
 
 /// The maximum version increase from one bundle to the next. Each vetoed or superseded proposal uses up a number, but a
 /// typo must not exhaust them all.
@@ -40,7 +40,7 @@ pub struct Header {
     /// When it may be used; none for a bundle that was loaded from a directory, which only development does.
     pub validity: Option<Validity>,
     /// The time lock on a permissive change to this bundle.
-    pub loosening_delay_ms: u64,
+    pub time_lock_ms: u64,
 }
 
 /// A bundle's validity period.
@@ -82,10 +82,10 @@ pub(super) struct FileBody {
 }
 
 /// The contents of `bundle.toml`.
-pub(super) struct Stated {
+pub(super) struct BundleSettings {
     pub(super) version: u64,
     pub(super) edition: Edition,
-    pub(super) loosening_delay_ms: u64,
+    pub(super) time_lock_ms: u64,
 }
 
 #[derive(serde::Deserialize)]
@@ -96,7 +96,7 @@ struct BundleToml {
     loosening_delay: Option<toml::Spanned<String>>,
 }
 
-impl Stated {
+impl BundleSettings {
     pub(super) fn load(text: &str) -> Result<Self, BundleError> {
         let file: BundleToml = reading::toml(BUNDLE, text)?;
         let source = Source { file: BUNDLE, text };
@@ -106,12 +106,12 @@ impl Stated {
             return Err(source.error(&file.version, problem));
         }
         let edition = file.edition.map_or(Ok(Edition::One), |number| edition(&source, &number))?;
-        let range = LOOSENING_DELAY_MIN_MS..=VALIDITY_MAX_MS;
-        let loosening_delay_ms = match &file.loosening_delay {
+        let range = TIME_LOCK_MIN_MS..=VALIDITY_MAX_MS;
+        let time_lock_ms = match &file.loosening_delay {
             Some(delay) => spans::read(&source, delay, "time lock", range, "1h to 30d")?,
-            None => LOOSENING_DELAY_DEFAULT_MS,
+            None => TIME_LOCK_DEFAULT_MS,
         };
-        Ok(Self { version, edition, loosening_delay_ms })
+        Ok(Self { version, edition, time_lock_ms })
     }
 }
 
@@ -141,7 +141,7 @@ impl Header {
             previous: self.previous.map(|d| d.0.to_vec()).unwrap_or_default(),
             not_before_ms: self.validity.map_or(0, |v| v.not_before.0),
             not_after_ms: self.validity.map_or(0, |v| v.not_after.0),
-            loosening_delay_ms: self.loosening_delay_ms,
+            loosening_delay_ms: self.time_lock_ms,
             files: files.iter().map(file).collect(),
         };
         Envelope { payload: body.encode_to_vec(), payload_type: BUNDLE_TYPE.into(), signatures: Vec::new() }

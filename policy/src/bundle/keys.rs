@@ -5,7 +5,7 @@ use crate::error::Problem;
 use std::collections::BTreeMap;
 
 /// The shortest name that is checked for typos. Two-letter names are all too similar.
-const SLIP_MIN_BYTES: usize = 3;
+const TYPO_MIN_BYTES: usize = 3;
 
 /// The key names, and how often each occurs.
 #[derive(Default)]
@@ -22,16 +22,16 @@ impl KeyNames {
     }
 
     /// Returns another name that differs only in case.
-    pub(crate) fn in_other_case(&self, name: &str) -> Option<&str> {
+    pub(crate) fn case_variant(&self, name: &str) -> Option<&str> {
         self.0.keys().map(String::as_str).find(|other| *other != name && other.eq_ignore_ascii_case(name))
     }
 
     /// Warns about a name that occurs once and is one typo away from another.
-    pub(crate) fn slip(&self, name: &str) -> Option<Problem> {
+    pub(crate) fn likely_typo(&self, name: &str) -> Option<Problem> {
         if self.0.get(name) != Some(&1) {
             return None;
         }
-        let near = self.0.iter().filter(|(other, _)| is_slip(name, other));
+        let near = self.0.iter().filter(|(other, _)| is_typo(name, other));
         let (other, _) = near.max_by_key(|(_, times)| **times)?;
         Some(Problem::MistypedKey { given: name.to_owned(), other: other.clone() })
     }
@@ -39,13 +39,13 @@ impl KeyNames {
 
 /// Whether one letter is missing, added or changed, or two are swapped. Siblings such as `hot-1` and `hot-2` are taken
 /// as intentional.
-fn is_slip(name: &str, other: &str) -> bool {
+fn is_typo(name: &str, other: &str) -> bool {
     let (short, long) = if name.len() <= other.len() { (name, other) } else { (other, name) };
-    if long.len() < SLIP_MIN_BYTES || long.len() - short.len() > 1 || short.eq_ignore_ascii_case(long) {
+    if long.len() < TYPO_MIN_BYTES || long.len() - short.len() > 1 || short.eq_ignore_ascii_case(long) {
         return false;
     }
-    let same = short.bytes().zip(long.bytes()).take_while(|(a, b)| a == b).count();
-    let near = match (short.as_bytes().get(same..), long.as_bytes().get(same..)) {
+    let common_prefix = short.bytes().zip(long.bytes()).take_while(|(a, b)| a == b).count();
+    let near = match (short.as_bytes().get(common_prefix..), long.as_bytes().get(common_prefix..)) {
         (Some([a, b, rest @ ..]), Some([c, d, others @ ..])) if (a, b) == (d, c) && rest == others => true,
         (Some([_, rest @ ..]), Some([_, others @ ..])) if rest == others => true,
         (Some(rest), Some([_, others @ ..])) => rest == others,
@@ -57,9 +57,9 @@ fn is_slip(name: &str, other: &str) -> bool {
 /// The name without what tells siblings apart: digits, and letters that stand alone, as in `vault-a`.
 fn stem(name: &str) -> String {
     let parts = name.split_inclusive(['-', '_', '.']);
-    let kept = parts.flat_map(|part| {
-        let alone = part.chars().filter(char::is_ascii_alphabetic).count() == 1;
-        part.chars().filter(move |c| !(c.is_ascii_digit() || alone && c.is_ascii_alphabetic()))
+    let chars = parts.flat_map(|part| {
+        let is_single_letter = part.chars().filter(char::is_ascii_alphabetic).count() == 1;
+        part.chars().filter(move |c| !(c.is_ascii_digit() || is_single_letter && c.is_ascii_alphabetic()))
     });
-    kept.collect()
+    chars.collect()
 }

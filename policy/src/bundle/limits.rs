@@ -9,9 +9,9 @@ use super::LIMITS;
 use super::address;
 use super::assets::Assets;
 use super::contracts::CALLS;
-use super::doubts::Doubts;
+use super::doubts::Warnings;
 use super::lists::{ACCOUNT_FORM, Lists, iban, is_meant_as_address};
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use super::spans::{self, DAY_MS};
 use crate::error::{BundleError, Problem};
 use crate::vocabulary::Vocabulary;
@@ -32,7 +32,7 @@ const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 
 /// The actions that limits apply to: those that use keys, and those that disclose something about cards. Only rules
 /// govern creating, changing and freezing keys, and deleting cards.
-const LIMITED: [&str; 15] = [
+const LIMITED_ACTIONS: [&str; 15] = [
     "sign",
     CALLS,
     "sign_allowance",
@@ -60,10 +60,10 @@ const BY_FORM: &str = "`key`, `domain`, `client`, `asset`, `to` or `action`";
 pub(crate) struct Limit {
     pub(crate) id: LimitId,
     pub(crate) scope: Scope,
-    pub(crate) most: Most,
+    pub(crate) cap: Cap,
     pub(crate) window_ms: u64,
     /// The fields by which it counts separately.
-    pub(crate) by: Vec<By>,
+    pub(crate) by: Vec<GroupBy>,
 }
 
 /// Which requests and movements a limit is for.
@@ -97,14 +97,14 @@ impl Scope {
 
 /// How much a limit allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Most {
+pub(crate) enum Cap {
     /// An amount in accounting units. Ten to the power of `decimals` of them make one whole unit.
     Amount { units: u128, decimals: u8 },
     /// This many movements, cards, or requests that move nothing.
     Count(u64),
 }
 
-impl Most {
+impl Cap {
     /// The budget of each of the limit's buckets.
     pub(crate) fn units(self) -> u128 {
         match self {
@@ -116,7 +116,7 @@ impl Most {
 
 /// A field by which a limit can count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum By {
+pub(crate) enum GroupBy {
     Key,
     Domain,
     Client,
@@ -125,7 +125,7 @@ pub(crate) enum By {
     Action,
 }
 
-impl By {
+impl GroupBy {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -144,12 +144,12 @@ impl By {
 }
 
 /// The parts of the bundle that a limit can refer to.
-pub(super) struct Known<'a> {
+pub(super) struct Definitions<'a> {
     pub(super) roster: &'a Roster,
     pub(super) lists: &'a Lists,
     pub(super) assets: &'a Assets,
     pub(super) vocabulary: &'a Vocabulary,
-    pub(super) doubts: &'a Doubts,
+    pub(super) warnings: &'a Warnings,
 }
 
 #[derive(serde::Deserialize)]
@@ -178,15 +178,15 @@ struct LimitToml {
 }
 
 /// Reads the file.
-pub(super) fn load(file: &str, text: &str, known: &Known<'_>) -> Result<Vec<Limit>, BundleError> {
+pub(super) fn load(file: &str, text: &str, definitions: &Definitions<'_>) -> Result<Vec<Limit>, BundleError> {
     let source = Source { file, text };
     let rows: LimitsToml = reading::toml(file, text)?;
-    if let Some(first_too_many) = rows.limit.get(LIMITS_MAX) {
+    if let Some(first_excess) = rows.limit.get(LIMITS_MAX) {
         let problem = Problem::TooLarge { what: "the number of limits", limit: LIMITS_MAX };
-        return Err(source.error(&first_too_many.id, problem));
+        return Err(source.error(&first_excess.id, problem));
     }
     let mut ids = BTreeSet::new();
-    let reader = Reader { source, known };
+    let reader = Reader { source, definitions };
     let limits = rows.limit.iter().map(|row| {
         let limit = reader.limit(row)?;
         if !ids.insert(limit.id.clone()) {
@@ -210,7 +210,7 @@ pub(crate) fn numbers(text: &str) -> Result<Vec<Range<usize>>, BundleError> {
 
 struct Reader<'a> {
     source: Source<'a>,
-    known: &'a Known<'a>,
+    definitions: &'a Definitions<'a>,
 }
 
 impl Reader<'_> {
@@ -220,36 +220,36 @@ impl Reader<'_> {
         }
         let id = self.source.value(&row.id, "limit id", NAME_FORM, |s| LimitId::parse(s).ok())?;
         let scope = self.scope(row)?;
-        if let Some(action) = row.action.as_ref().filter(|action| !LIMITED.contains(&action.get_ref().as_str())) {
+        if let Some(action) = row.action.as_ref().filter(|action| !LIMITED_ACTIONS.contains(&action.get_ref().as_str())) {
             let given = action.get_ref().clone();
             return Err(self
                 .source
                 .error(action, Problem::Value { what: "action for a limit", given, want: ACTION_FORM }));
         }
-        if let Some(why) = applies::why_never(&scope, self.known) {
-            self.known.doubts.refuse(self.source.error(&row.id, Problem::NeverApplies { why }))?;
+        if let Some(why) = applies::why_never_applies(&scope, self.definitions) {
+            self.definitions.warnings.error_or_warn(self.source.error(&row.id, Problem::NeverApplies { why }))?;
         }
-        let most = self.most(row)?;
+        let cap = self.cap(row)?;
         let windows = WINDOW_MIN_MS..=WINDOW_MAX_MS;
         let window_ms = spans::read(&self.source, &row.per, "limit window", windows, "1m to 366d")?;
-        let by = row.by.iter().map(|b| self.source.value(b, "field to count by", BY_FORM, By::parse));
-        let by: Vec<By> = by.collect::<Result<_, _>>()?;
-        let distinct: BTreeSet<By> = by.iter().copied().collect();
+        let by = row.by.iter().map(|b| self.source.value(b, "field to count by", BY_FORM, GroupBy::parse));
+        let by: Vec<GroupBy> = by.collect::<Result<_, _>>()?;
+        let distinct: BTreeSet<GroupBy> = by.iter().copied().collect();
         match row.by.last() {
             Some(last) if distinct.len() < by.len() => {
                 let problem = Problem::Duplicate { what: "field to count by", value: last.get_ref().clone() };
                 Err(self.source.error(last, problem))
             }
             // Sorted, so that reordering the fields does not create a different limit bucket.
-            _ => Ok(Limit { id, scope, most, window_ms, by: distinct.into_iter().collect() }),
+            _ => Ok(Limit { id, scope, cap, window_ms, by: distinct.into_iter().collect() }),
         }
     }
 
     fn scope(&self, row: &LimitToml) -> Result<Scope, BundleError> {
-        let Known { roster, lists, assets, vocabulary, doubts } = self.known;
-        let named = |given: &Option<Spanned<String>>, what, known, exists: &dyn Fn(&str) -> bool| match given {
+        let Definitions { roster, lists, assets, vocabulary, warnings } = self.definitions;
+        let named = |given: &Option<Spanned<String>>, what, hint, exists: &dyn Fn(&str) -> bool| match given {
             Some(given) if !exists(given.get_ref()) => {
-                let problem = Problem::UnknownName { what, name: given.get_ref().clone(), known };
+                let problem = Problem::UnknownName { what, name: given.get_ref().clone(), known: hint };
                 Err(self.source.error(given, problem))
             }
             given => Ok(given.as_ref().map(|g| g.get_ref().clone())),
@@ -260,8 +260,8 @@ impl Reader<'_> {
             given.as_ref().map(|g| self.source.value(g, what, want, read)).transpose()
         };
         Ok(Scope {
-            key: optional(&row.key, "key name", NAME_FORM, plain_name)?,
-            domain: optional(&row.domain, "token domain name", NAME_FORM, plain_name)?,
+            key: optional(&row.key, "key name", NAME_FORM, valid_name)?,
+            domain: optional(&row.domain, "token domain name", NAME_FORM, valid_name)?,
             client: named(&row.client, "client", "clients are defined in roster.toml", &is_client)?,
             asset: named(
                 &row.asset,
@@ -271,7 +271,7 @@ impl Reader<'_> {
             )?,
             to: match &row.to {
                 Some(to) if to.get_ref().starts_with("0x") || is_meant_as_address(to.get_ref()) => {
-                    Some(address::read_any(&self.source, to, "address", doubts)?)
+                    Some(address::read_any(&self.source, to, "address", warnings)?)
                 }
                 _ => optional(&row.to, "bank account", ACCOUNT_FORM, account)?,
             },
@@ -284,28 +284,28 @@ impl Reader<'_> {
         })
     }
 
-    fn most(&self, row: &LimitToml) -> Result<Most, BundleError> {
+    fn cap(&self, row: &LimitToml) -> Result<Cap, BundleError> {
         match (&row.max, &row.count) {
             (Some(max), None) => {
                 let Some(asset) = &row.asset else { return Err(self.source.error(max, Problem::MaxWithoutAsset)) };
-                let decimals = decimals(self.known.assets, asset.get_ref()).unwrap_or_default();
+                let decimals = decimals(self.definitions.assets, asset.get_ref()).unwrap_or_default();
                 let number = || Problem::Value { what: "max", given: max.get_ref().clone(), want: MAX_FORM };
-                let (whole, part) = digits(max.get_ref()).ok_or_else(|| self.source.error(max, number()))?;
-                let units = units(&whole, &part, decimals)
+                let (whole, fraction) = digits(max.get_ref()).ok_or_else(|| self.source.error(max, number()))?;
+                let units = units(&whole, &fraction, decimals)
                     .ok_or_else(|| self.source.error(max, Problem::MaxOutOfRange { decimals }))?;
-                if let Some(problem) = thousands(max.get_ref()) {
-                    self.known.doubts.warn(self.source.error(max, problem));
+                if let Some(problem) = thousands_warning(max.get_ref()) {
+                    self.definitions.warnings.warn(self.source.error(max, problem));
                 }
                 match units {
                     0 => Err(self.source.error(max, number())),
-                    units => Ok(Most::Amount { units, decimals }),
+                    units => Ok(Cap::Amount { units, decimals }),
                 }
             }
             (None, Some(count)) if *count.get_ref() == 0 => {
                 let problem = Problem::Value { what: "count", given: "0".into(), want: "a whole number from 1" };
                 Err(self.source.error(count, problem))
             }
-            (None, Some(count)) => Ok(Most::Count(*count.get_ref())),
+            (None, Some(count)) => Ok(Cap::Count(*count.get_ref())),
             (None, None) | (Some(_), Some(_)) => {
                 Err(self.source.error(&row.id, Problem::MaxOrCount { id: row.id.get_ref().clone() }))
             }
@@ -324,33 +324,33 @@ fn account(text: &str) -> Option<String> {
 
 /// Converts a number such as `2_000_000.50` to units with `decimals` places, if the result is exact.
 pub(crate) fn exact_units(text: &str, decimals: u8) -> Option<u128> {
-    let (whole, part) = digits(text)?;
-    units(&whole, &part, decimals)
+    let (whole, fraction) = digits(text)?;
+    units(&whole, &fraction, decimals)
 }
 
 /// The digits before and after the point of a number such as `2_000_000.50`. A `_` stands between digits.
 fn digits(text: &str) -> Option<(String, String)> {
-    let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let plain = |s: &str| {
         let grouped = s.split('_').all(|g| !g.is_empty() && g.bytes().all(|b| b.is_ascii_digit()));
         grouped.then(|| s.replace('_', ""))
     };
-    Some((plain(whole)?, plain(part)?))
+    Some((plain(whole)?, plain(fraction)?))
 }
 
 /// Warns about a number such as `1.000`, which means 1 here but a thousand in many locales.
-fn thousands(given: &str) -> Option<Problem> {
-    let (whole, part) = given.split_once('.')?;
-    let is_group = (1..=3).contains(&whole.len()) && !whole.starts_with('0') && part.len() == 3;
+fn thousands_warning(given: &str) -> Option<Problem> {
+    let (whole, fraction) = given.split_once('.')?;
+    let is_group = (1..=3).contains(&whole.len()) && !whole.starts_with('0') && fraction.len() == 3;
     let value = given.trim_end_matches('0').trim_end_matches('.').to_owned();
-    is_group.then(|| Problem::Thousands { given: given.to_owned(), value, thousands: format!("{whole}_{part}") })
+    is_group.then(|| Problem::Thousands { given: given.to_owned(), value, thousands: format!("{whole}_{fraction}") })
 }
 
 /// Converts the number to accounting units. Returns `None` if the result is fractional or overflows.
-fn units(whole: &str, part: &str, decimals: u8) -> Option<u128> {
-    let part = part.trim_end_matches('0');
-    let missing = usize::from(decimals).checked_sub(part.len())?;
-    format!("{whole}{part}{}", "0".repeat(missing)).parse().ok()
+fn units(whole: &str, fraction: &str, decimals: u8) -> Option<u128> {
+    let fraction = fraction.trim_end_matches('0');
+    let missing = usize::from(decimals).checked_sub(fraction.len())?;
+    format!("{whole}{fraction}{}", "0".repeat(missing)).parse().ok()
 }
 
 #[cfg(test)]

@@ -6,24 +6,24 @@ mod lines;
 
 pub(super) use alike::is_base58_or_bech32 as is_meant_as_address;
 
-use super::address::{address_in, any_address, is_mistyped, no_address};
-use super::doubts::Doubts;
-use super::reading::{self, is_invisible, odd_character, plain_name};
+use super::address::{address_in, any_address, has_bad_checksum, address_problem};
+use super::doubts::Warnings;
+use super::reading::{self, is_invisible, confusable_character, valid_name};
 use crate::error::{BundleError, Problem};
-use lines::{Field, after_headings, fields, whole};
+use lines::{Field, after_headings, fields, single_field};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::account::Agent;
 use tally_domain::{Account, Edition};
 
 /// Lists by name.
-pub(crate) type Lists = BTreeMap<String, BTreeSet<Listed>>;
+pub(crate) type Lists = BTreeMap<String, BTreeSet<ListEntry>>;
 
 /// The names of payees.
-pub(crate) type Names = BTreeMap<Listed, String>;
+pub(crate) type PayeeNames = BTreeMap<ListEntry, String>;
 
 /// An entry of a list.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Listed {
+pub(crate) enum ListEntry {
     /// An address, in the form that facts use.
     Address(String),
     /// A bank account.
@@ -45,14 +45,14 @@ const NUMBER_DIGITS: usize = 8;
 
 /// The name of the list in the file of this path.
 pub(crate) fn name_of(path: &str) -> Option<String> {
-    plain_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
+    valid_name(path.strip_prefix("lists/")?.strip_suffix(".txt")?)
 }
 
 /// All lists of a bundle, and the names in them.
-pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, doubts: &Doubts) -> Result<(Lists, Names), BundleError> {
-    let (mut lists, mut names) = (Lists::new(), Names::new());
+pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -> Result<(Lists, PayeeNames), BundleError> {
+    let (mut lists, mut names) = (Lists::new(), PayeeNames::new());
     for (path, name) in files.keys().filter_map(|path| Some((path, name_of(path)?))) {
-        let file = File { path, text: reading::text(files, path)?, doubts };
+        let file = File { path, text: reading::text(files, path)?, warnings };
         lists.insert(name, file.load(&mut names)?);
     }
     Ok((lists, names))
@@ -67,7 +67,7 @@ pub(crate) fn iban(text: &str) -> Option<Account> {
 struct File<'a> {
     path: &'a str,
     text: &'a str,
-    doubts: &'a Doubts,
+    warnings: &'a Warnings,
 }
 
 impl File<'_> {
@@ -75,20 +75,20 @@ impl File<'_> {
         BundleError::at(self.path, self.text, byte, problem)
     }
 
-    fn load(&self, names: &mut Names) -> Result<BTreeSet<Listed>, BundleError> {
+    fn load(&self, names: &mut PayeeNames) -> Result<BTreeSet<ListEntry>, BundleError> {
         if let Some(byte) = self.text.find('\r').filter(|_| !self.text.contains('\n')) {
-            self.doubts.refuse(self.error(byte, Problem::CarriageReturns))?;
+            self.warnings.error_or_warn(self.error(byte, Problem::CarriageReturns))?;
         }
-        let tables = self.doubts.edition() >= Edition::Two;
-        let begins = if tables { after_headings(self.text) } else { 0 };
+        let allow_tables = self.warnings.edition() >= Edition::Two;
+        let data_start = if allow_tables { after_headings(self.text) } else { 0 };
         let (mut entries, mut next) = (BTreeSet::new(), 0);
         for line in self.text.split_inclusive('\n') {
             let start = next;
             next += line.len();
-            if start < begins {
+            if start < data_start {
                 continue;
             }
-            let fields = if tables { fields(line, &|text| self.read(text).is_some()) } else { Ok(whole(line)) };
+            let fields = if allow_tables { fields(line, &|text| self.read(text).is_some()) } else { Ok(single_field(line)) };
             let fields = fields.map_err(|at| self.error(start + at, Problem::HashInName))?;
             let fields: Vec<Field<'_>> = fields.into_iter().map(|(at, field)| (start + at, field)).collect();
             if fields.is_empty() {
@@ -104,20 +104,20 @@ impl File<'_> {
     }
 
     /// The entry of a line, and its name where it has one; either may come first.
-    fn entry<'a>(&self, fields: &[Field<'a>]) -> Result<(Listed, Option<Field<'a>>), BundleError> {
+    fn entry<'a>(&self, fields: &[Field<'a>]) -> Result<(ListEntry, Option<Field<'a>>), BundleError> {
         let found = fields.iter().enumerate().find_map(|(at, (byte, text))| Some((at, *byte, *text, self.read(text)?)));
-        let Some((at, byte, given, entry)) = found else { return Err(self.no_entry(fields)) };
-        if is_mistyped(given) {
-            self.doubts.refuse(self.error(byte, Problem::Checksum { given: given.into() }))?;
+        let Some((at, byte, given, entry)) = found else { return Err(self.invalid_entry_error(fields)) };
+        if has_bad_checksum(given) {
+            self.warnings.error_or_warn(self.error(byte, Problem::Checksum { given: given.into() }))?;
         }
         let others = fields.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
         // A second payee on the line must not be taken for a name, or it would be missing from the list.
-        if let Some((byte, _)) = others.iter().find(|(_, text)| alike::count(text) > 0) {
+        if let Some((byte, _)) = others.iter().find(|(_, text)| alike::count_payees(text) > 0) {
             return Err(self.error(*byte, Problem::TwoEntries));
         }
         // An IBAN already identifies its bank, so an accompanying BIC is ignored.
-        if others.len() > 1 && matches!(&entry, Listed::Account(account) if account.is_iban()) {
+        if others.len() > 1 && matches!(&entry, ListEntry::Account(account) if account.is_iban()) {
             others.retain(|(_, text)| Agent::bic(text).is_none());
         }
         match others.as_slice() {
@@ -128,18 +128,18 @@ impl File<'_> {
     }
 
     /// The error for a line without an entry. It points at the field that was meant as one, if there is such a field.
-    fn no_entry(&self, fields: &[Field<'_>]) -> BundleError {
-        let meant = fields.iter().find(|(_, text)| alike::count(text) > 0);
-        let (byte, text) = meant.or(fields.first()).copied().unwrap_or_default();
+    fn invalid_entry_error(&self, fields: &[Field<'_>]) -> BundleError {
+        let candidate = fields.iter().find(|(_, text)| alike::count_payees(text) > 0);
+        let (byte, text) = candidate.or(fields.first()).copied().unwrap_or_default();
         let given = text.to_owned();
         let entry = |given| Problem::Value { what: "address or bank account", given, want: ENTRY_FORM };
-        let problem = match (odd_character(text), alike::count(text)) {
-            (Some((_, character)), _) => Problem::OddCharacter { character },
-            _ if any_address(text).is_some() => no_address(self.doubts.edition(), "address", text),
-            _ if self.doubts.edition() < Edition::Two => entry(given),
+        let problem = match (confusable_character(text), alike::count_payees(text)) {
+            (Some((_, character)), _) => Problem::ConfusableCharacter { character },
+            _ if any_address(text).is_some() => address_problem(self.warnings.edition(), "address", text),
+            _ if self.warnings.edition() < Edition::Two => entry(given),
             (None, 2..) => Problem::TwoEntries,
             (None, 1) if text.starts_with("0x") || alike::is_base58_or_bech32(text) => {
-                no_address(Edition::Two, "address", text)
+                address_problem(Edition::Two, "address", text)
             }
             _ => match alike::bad_iban(text) {
                 Some(why) => Problem::Iban { given, why: Box::new(why) },
@@ -149,16 +149,16 @@ impl File<'_> {
         self.error(byte, problem)
     }
 
-    fn read(&self, text: &str) -> Option<Listed> {
-        let grouped = || iban(text).filter(|_| self.doubts.edition() >= Edition::Two);
-        let account = || Account::parse(text).or_else(grouped).map(Listed::Account);
-        address_in(self.doubts.edition(), text).map(Listed::Address).or_else(account)
+    fn read(&self, text: &str) -> Option<ListEntry> {
+        let grouped = || iban(text).filter(|_| self.warnings.edition() >= Edition::Two);
+        let account = || Account::parse(text).or_else(grouped).map(ListEntry::Account);
+        address_in(self.warnings.edition(), text).map(ListEntry::Address).or_else(account)
     }
 
-    fn name(&self, names: &mut Names, entry: &Listed, byte: usize, name: &str) -> Result<(), BundleError> {
+    fn name(&self, names: &mut PayeeNames, entry: &ListEntry, byte: usize, name: &str) -> Result<(), BundleError> {
         // `;` ends a line in the text that approvers see.
-        let shows = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
-        if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(shows) {
+        let is_visible = |c: char| !c.is_control() && !is_invisible(c) && c != ';';
+        if name.chars().count() > NAME_MAX_CHARS || !name.chars().all(is_visible) {
             let want = "up to 140 visible characters, without `;`";
             return Err(self.error(byte, Problem::Value { what: "payee name", given: name.into(), want }));
         }
@@ -168,17 +168,17 @@ impl File<'_> {
         }
         // Use the same form as facts. Every edition that supports payee names also canonicalizes accounts.
         let payee = match entry {
-            Listed::Account(account) => Listed::Account(account.by_one_name()),
-            Listed::Address(_) => entry.clone(),
+            ListEntry::Account(account) => ListEntry::Account(account.canonical()),
+            ListEntry::Address(_) => entry.clone(),
         };
         match names.insert(payee, name.into()) {
-            Some(other) if other != name => Err(self.error(byte, Problem::TwoNames { name: name.into(), other })),
+            Some(other) if other != name => Err(self.error(byte, Problem::ConflictingPayeeNames { name: name.into(), other })),
             _ => Ok(()),
         }
     }
 }
 
-impl Listed {
+impl ListEntry {
     /// Reads an address or an account as facts write it.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         any_address(text).map(Self::Address).or_else(|| Account::parse(text).map(Self::Account))

@@ -3,9 +3,9 @@
 
 use super::address::solana_address;
 use super::assets::Assets;
-use super::doubts::Doubts;
+use super::doubts::Warnings;
 use super::keys::KeyNames;
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use crate::rules::spelling;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,41 +57,41 @@ struct KeyToml {
 }
 
 impl Networks {
-    /// Reads the file. `named` holds the key names in rules and limits, to detect typos: a key whose name is mistyped
+    /// Reads the file. `key_names` holds the key names in rules and limits, to detect typos: a key whose name is mistyped
     /// here would stay on the main network.
     pub(crate) fn load(
         file: &str,
         text: &str,
-        named: &KeyNames,
+        key_names: &KeyNames,
         assets: &Assets,
-        doubts: &Doubts,
+        warnings: &Warnings,
     ) -> Result<Self, BundleError> {
-        if doubts.edition() < Edition::Two {
-            return Err(BundleError::whole(file, Problem::LaterEdition { what: "this file" }));
+        if warnings.edition() < Edition::Two {
+            return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
         }
         let (source, rows) = (Source { file, text }, reading::toml::<NetworksToml>(file, text)?.key);
-        let named = named.with(rows.iter().map(|row| row.name.get_ref().as_str()));
+        let key_names = key_names.with(rows.iter().map(|row| row.name.get_ref().as_str()));
         let mut keys = BTreeMap::new();
         for row in &rows {
-            let name = source.value(&row.name, "key name", NAME_FORM, plain_name)?;
-            if let Some(other) = named.in_other_case(&name) {
-                return Err(source.error(&row.name, Problem::TwoSpellings { given: name.clone(), other: other.into() }));
+            let name = source.value(&row.name, "key name", NAME_FORM, valid_name)?;
+            if let Some(other) = key_names.case_variant(&name) {
+                return Err(source.error(&row.name, Problem::KeyCaseConflict { given: name.clone(), other: other.into() }));
             }
-            named.slip(&name).into_iter().for_each(|problem| doubts.warn(source.error(&row.name, problem)));
-            let own = key(&source, row)?;
-            if assets.find(&own.chain, &AssetRef::Native).is_none() {
+            key_names.likely_typo(&name).into_iter().for_each(|problem| warnings.warn(source.error(&row.name, problem)));
+            let settings = key(&source, row)?;
+            if assets.find(&settings.chain, &AssetRef::Native).is_none() {
                 let why = "assets.toml does not have this network's coin, so all its transactions are opaque";
                 let given = row.network.get_ref().clone();
-                doubts.warn(source.error(&row.network, Problem::Unlikely { given, why }));
+                warnings.warn(source.error(&row.network, Problem::PossibleTypo { given, why }));
             }
-            if keys.insert(name.clone(), own).is_some() {
+            if keys.insert(name.clone(), settings).is_some() {
                 return Err(source.error(&row.name, Problem::Duplicate { what: "key", value: name }));
             }
         }
         Ok(Self(keys))
     }
 
-    pub(crate) fn of(&self, key: &str) -> Option<&KeyNetwork> {
+    pub(crate) fn get(&self, key: &str) -> Option<&KeyNetwork> {
         self.0.get(key)
     }
 
@@ -103,8 +103,8 @@ impl Networks {
 impl fmt::Display for KeyNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(Network::of_chain(&self.chain).map_or(&self.chain, |network| network.name()))?;
-        for (setting, most) in [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate)] {
-            most.iter().try_for_each(|most| write!(f, ", {setting} {most}"))?;
+        for (setting, cap) in [("max_fee", self.max_fee), ("max_fee_rate", self.max_fee_rate)] {
+            cap.iter().try_for_each(|cap| write!(f, ", {setting} {cap}"))?;
         }
         for (role, all) in [("sponsor", &self.sponsors), ("program owner", &self.program_owners)] {
             all.iter().try_for_each(|address| write!(f, ", {role} {address}"))?;

@@ -1,10 +1,10 @@
 //! `@approvals("2 of treasury, 1 of risk")`: the number of approvers required from each group.
 
 use super::groups::Groups;
-use super::reading::plain_name;
+use super::reading::valid_name;
 use crate::error::Problem;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::PersonName;
+use tally_domain::ApproverName;
 
 /// The maximum number of groups that one rule can require.
 const QUORUMS_MAX: usize = 8;
@@ -26,29 +26,29 @@ pub struct Quorum {
 /// Parses the annotation. Checks that the groups exist and have enough members to meet all quorums simultaneously.
 pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem> {
     let quorums: Option<Vec<Quorum>> = text.split(',').map(quorum).collect();
-    let fits = |q: &Vec<Quorum>| {
+    let is_valid = |q: &Vec<Quorum>| {
         let distinct: BTreeSet<_> = q.iter().map(|q| &q.group).collect();
-        let persons = q.iter().fold(0usize, |sum, q| sum.saturating_add(q.needed));
-        distinct.len() == q.len() && q.len() <= QUORUMS_MAX && persons <= APPROVALS_MAX
+        let members = q.iter().fold(0usize, |sum, q| sum.saturating_add(q.needed));
+        distinct.len() == q.len() && q.len() <= QUORUMS_MAX && members <= APPROVALS_MAX
     };
-    let quorums = quorums.filter(fits).ok_or_else(|| Problem::Value {
+    let quorums = quorums.filter(is_valid).ok_or_else(|| Problem::Value {
         what: "list of approvals",
         given: text.into(),
         want: FORM,
     })?;
     for quorum in &quorums {
         let group = &quorum.group;
-        let persons = groups.group(group).ok_or_else(|| Problem::UnknownName {
+        let members = groups.group(group).ok_or_else(|| Problem::UnknownName {
             what: "approver group",
             name: group.clone(),
             known: "approver groups are defined in groups.toml",
         })?;
-        if persons.len() < quorum.needed {
-            let (needed, persons) = (quorum.needed, persons.len());
-            return Err(Problem::GroupTooSmall { group: group.clone(), needed, persons });
+        if members.len() < quorum.needed {
+            let (needed, members) = (quorum.needed, members.len());
+            return Err(Problem::GroupTooSmall { group: group.clone(), needed, persons: members });
         }
     }
-    let everyone: BTreeSet<&PersonName> = quorums.iter().filter_map(|q| groups.group(&q.group)).flatten().collect();
+    let everyone: BTreeSet<&ApproverName> = quorums.iter().filter_map(|q| groups.group(&q.group)).flatten().collect();
     if missing(&quorums, groups, &everyone).is_empty() {
         Ok(quorums)
     } else {
@@ -60,37 +60,37 @@ pub(crate) fn parse(text: &str, groups: &Groups) -> Result<Vec<Quorum>, Problem>
 ///
 /// An approver in several groups counts for only one, the one where it helps most. Approvers are assigned to seats by
 /// augmenting paths (Kuhn's algorithm for bipartite matching).
-pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&PersonName>) -> Vec<Quorum> {
+pub(crate) fn missing(quorums: &[Quorum], groups: &Groups, approved: &BTreeSet<&ApproverName>) -> Vec<Quorum> {
     let seats: Vec<&str> = quorums.iter().flat_map(|q| std::iter::repeat_n(q.group.as_str(), q.needed)).collect();
-    let mut seated: BTreeMap<usize, &PersonName> = BTreeMap::new();
-    for person in approved {
+    let mut assigned: BTreeMap<usize, &ApproverName> = BTreeMap::new();
+    for approver in approved {
         let mut tried = BTreeSet::new();
-        seat(person, &seats, groups, &mut seated, &mut tried);
+        assign_seat(approver, &seats, groups, &mut assigned, &mut tried);
     }
-    let taken = |group: &str| seats.iter().enumerate().filter(|(i, g)| **g == group && seated.contains_key(i)).count();
-    let short = quorums.iter().map(|q| Quorum { group: q.group.clone(), needed: q.needed - taken(&q.group) });
-    short.filter(|q| q.needed > 0).collect()
+    let filled = |group: &str| seats.iter().enumerate().filter(|(i, g)| **g == group && assigned.contains_key(i)).count();
+    let shortfall = quorums.iter().map(|q| Quorum { group: q.group.clone(), needed: q.needed - filled(&q.group) });
+    shortfall.filter(|q| q.needed > 0).collect()
 }
 
 /// Finds a seat for the approver, reassigning others if that frees one.
-fn seat<'a>(
-    person: &'a PersonName,
+fn assign_seat<'a>(
+    approver: &'a ApproverName,
     seats: &[&str],
     groups: &Groups,
-    seated: &mut BTreeMap<usize, &'a PersonName>,
+    assigned: &mut BTreeMap<usize, &'a ApproverName>,
     tried: &mut BTreeSet<usize>,
 ) -> bool {
     for (at, group) in seats.iter().enumerate() {
-        let member = groups.group(group).is_some_and(|persons| persons.contains(person));
+        let member = groups.group(group).is_some_and(|members| members.contains(approver));
         if !member || !tried.insert(at) {
             continue;
         }
-        let free = match seated.get(&at).copied() {
+        let free = match assigned.get(&at).copied() {
             None => true,
-            Some(other) => seat(other, seats, groups, seated, tried),
+            Some(other) => assign_seat(other, seats, groups, assigned, tried),
         };
         if free {
-            seated.insert(at, person);
+            assigned.insert(at, approver);
             return true;
         }
     }
@@ -102,5 +102,5 @@ fn quorum(part: &str) -> Option<Quorum> {
     let (number, of, group) = (words.next()?, words.next()?, words.next()?);
     let plain = number.bytes().all(|b| b.is_ascii_digit()) && !number.starts_with('0');
     let needed = number.parse().ok().filter(|_| plain && of == "of" && words.next().is_none())?;
-    Some(Quorum { group: plain_name(group)?, needed })
+    Some(Quorum { group: valid_name(group)?, needed })
 }

@@ -7,26 +7,26 @@ use toml::Spanned;
 
 /// A file's text.
 pub(crate) fn text<'a>(files: &'a BTreeMap<String, Vec<u8>>, path: &str) -> Result<&'a str, BundleError> {
-    let content = files.get(path).ok_or_else(|| BundleError::whole(path, Problem::Missing))?;
-    std::str::from_utf8(content).map_err(|_| BundleError::whole(path, Problem::NotUtf8))
+    let content = files.get(path).ok_or_else(|| BundleError::in_file(path, Problem::Missing))?;
+    std::str::from_utf8(content).map_err(|_| BundleError::in_file(path, Problem::NotUtf8))
 }
 
 /// A TOML file's content.
 pub(crate) fn toml<T: serde::de::DeserializeOwned>(file: &str, text: &str) -> Result<T, BundleError> {
     ::toml::from_str(text).map_err(|e| {
-        let problem = Problem::Toml { message: for_people(e.message()) };
+        let problem = Problem::Toml { message: simplify_message(e.message()) };
         match e.span() {
-            Some(span) => match odd_before(text, span.start, "#") {
-                Some((byte, character)) => BundleError::at(file, text, byte, Problem::OddCharacter { character }),
+            Some(span) => match confusable_in_line(text, span.start, "#") {
+                Some((byte, character)) => BundleError::at(file, text, byte, Problem::ConfusableCharacter { character }),
                 None => BundleError::at(file, text, span.start, problem),
             },
-            None => BundleError::whole(file, problem),
+            None => BundleError::in_file(file, problem),
         }
     })
 }
 
 /// Rewrites the parser's message, replacing Rust type names with plain words.
-fn for_people(message: &str) -> String {
+fn simplify_message(message: &str) -> String {
     let Some((what, kind)) = message.rsplit_once("expected ") else { return message.to_owned() };
     match kind {
         "u8" | "u32" | "u64" | "usize" => format!("{what}expected a whole number, without quotes"),
@@ -42,18 +42,18 @@ pub(crate) fn is_invisible(c: char) -> bool {
 
 /// Finds the first character that is invisible, or that only looks like an ASCII space or quote. Word processors and
 /// web pages insert these.
-pub(crate) fn odd_character(text: &str) -> Option<(usize, char)> {
-    let odd = |c: char| is_invisible(c) || !c.is_ascii() && c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}');
-    text.char_indices().find(|(_, c)| odd(*c))
+pub(crate) fn confusable_character(text: &str) -> Option<(usize, char)> {
+    let is_confusable = |c: char| is_invisible(c) || !c.is_ascii() && c.is_whitespace() || matches!(c, '\u{2018}'..='\u{201f}');
+    text.char_indices().find(|(_, c)| is_confusable(*c))
 }
 
-/// As [`odd_character`], in the line of an error at `byte`, outside of its comment.
-pub(crate) fn odd_before(text: &str, byte: usize, comment: &str) -> Option<(usize, char)> {
+/// As [`confusable_character`], in the line of an error at `byte`, outside of its comment.
+pub(crate) fn confusable_in_line(text: &str, byte: usize, comment: &str) -> Option<(usize, char)> {
     let (before, after) = text.split_at_checked(byte)?;
     let start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let end = after.find('\n').map_or(text.len(), |newline| byte + newline);
     let line = text.get(start..end)?.split(comment).next()?;
-    odd_character(line).map(|(at, character)| (start + at, character))
+    confusable_character(line).map(|(at, character)| (start + at, character))
 }
 
 /// A TOML file whose values are being validated.
@@ -79,7 +79,7 @@ impl Source<'_> {
         let text = given.get_ref();
         read(text).ok_or_else(|| {
             let problem = Problem::Value { what, given: text.clone(), want };
-            self.error(given, odd_character(text).map_or(problem, |(_, character)| Problem::OddCharacter { character }))
+            self.error(given, confusable_character(text).map_or(problem, |(_, character)| Problem::ConfusableCharacter { character }))
         })
     }
 }
@@ -88,7 +88,7 @@ impl Source<'_> {
 pub(crate) const NAME_FORM: &str = "1 to 64 characters out of a-z, A-Z, 0-9, `.`, `_`, `-`";
 
 /// Returns the name if it is safe to use in a log line, a path or a list of names.
-pub(crate) fn plain_name(name: &str) -> Option<String> {
+pub(crate) fn valid_name(name: &str) -> Option<String> {
     let fits = (1..=NAME_MAX_BYTES).contains(&name.len());
     let plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
     (fits && plain).then(|| name.to_owned())

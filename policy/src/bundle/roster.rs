@@ -5,13 +5,13 @@ mod edit;
 pub use edit::{earlier_entry, with_nodes, with_nodes_and_voting};
 
 use super::admins::{AdminToml, Admins};
-use super::reading::{self, NAME_FORM, Source, plain_name};
+use super::reading::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::boot::Believed;
+use tally_domain::boot::BootCertCache;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::quorum::{Quorum, Tolerance};
-use tally_domain::roster::{Earlier, NodeRole, Roster, RosterClient, RosterNode};
+use tally_domain::roster::{EarlierRoster, NodeRole, Roster, RosterClient, RosterNode};
 use tally_domain::{ClientId, ClusterId, KeyName, NodeName, Tenant};
 use toml::Spanned;
 
@@ -67,7 +67,7 @@ struct EarlierToml {
 }
 
 /// The contents of `roster.toml`.
-pub(crate) struct Loaded {
+pub(crate) struct RosterFile {
     pub(crate) roster: Roster,
     /// Every group that a rule can name: those of clients and those of the top-level `groups`.
     pub(crate) groups: BTreeSet<String>,
@@ -107,14 +107,14 @@ pub fn read_roster(text: &str) -> Result<Roster, BundleError> {
 }
 
 /// Reads the file.
-pub(crate) fn load(file: &str, text: &str) -> Result<Loaded, BundleError> {
+pub(crate) fn load(file: &str, text: &str) -> Result<RosterFile, BundleError> {
     let rows: RosterToml = reading::toml(file, text)?;
     let mut reader = Reader { source: Source { file, text }, seen: BTreeSet::new() };
     let cluster = reader.name(&rows.cluster, "cluster", |s| ClusterId::parse(s).ok())?;
     let nodes = rows.node.iter().map(|n| reader.node(n.get_ref())).collect::<Result<Vec<_>, _>>()?;
     let clients = rows.client.iter().map(|c| reader.client(c)).collect::<Result<Vec<_>, _>>()?;
-    let named = rows.groups.iter().map(|g| reader.name(g, "group", plain_name)).collect::<Result<Vec<_>, _>>()?;
-    let groups = clients.iter().flat_map(|c| c.groups.iter().cloned()).chain(named).collect();
+    let declared_groups = rows.groups.iter().map(|g| reader.name(g, "group", valid_name)).collect::<Result<Vec<_>, _>>()?;
+    let groups = clients.iter().flat_map(|c| c.groups.iter().cloned()).chain(declared_groups).collect();
     let tolerance = reader.tolerance(rows.voting.as_ref(), &nodes)?;
     if let Some(row) = rows.earlier.get(EARLIER_MAX) {
         let message = format!("a roster can have at most {EARLIER_MAX} `[[earlier]]` entries");
@@ -124,8 +124,8 @@ pub(crate) fn load(file: &str, text: &str) -> Result<Loaded, BundleError> {
     let needed = rows.admins_needed.as_ref();
     let admins = Admins::load(&Source { file, text }, &rows.admin, needed, |given| reader.key(given))?;
     let keys = reader.seen.into_iter().filter(|(what, _)| *what == PUBLIC_KEY).map(|(_, key)| key).collect();
-    Ok(Loaded {
-        roster: Roster { cluster, nodes, clients, tolerance, earlier, boots: Believed::default() },
+    Ok(RosterFile {
+        roster: Roster { cluster, nodes, clients, tolerance, earlier, boot_cache: BootCertCache::default() },
         groups,
         admins,
         keys,
@@ -141,7 +141,7 @@ impl Reader<'_> {
     fn node(&mut self, row: &NodeToml) -> Result<RosterNode, BundleError> {
         Ok(RosterNode {
             name: {
-                self.once("node", &row.name, row.name.get_ref())?;
+                self.check_unique("node", &row.name, row.name.get_ref())?;
                 self.name(&row.name, "node name", |s| NodeName::parse(s).ok())?
             },
             role: self.source.value(&row.role, "role", "`signer` or `witness`", NodeRole::parse)?,
@@ -152,20 +152,20 @@ impl Reader<'_> {
         })
     }
 
-    fn earlier(&self, row: &EarlierToml, cluster: &ClusterId) -> Result<Earlier, BundleError> {
+    fn earlier(&self, row: &EarlierToml, cluster: &ClusterId) -> Result<EarlierRoster, BundleError> {
         // Names and keys may repeat across entries, but not within one.
         let mut reader = Reader { source: Source { ..self.source }, seen: BTreeSet::new() };
         let mut nodes = Vec::new();
         for (role, table) in [(NodeRole::Signer, &row.signers), (NodeRole::Witness, &row.witnesses)] {
             for (name, identity) in table {
-                reader.once("node", name, name.get_ref())?;
+                reader.check_unique("node", name, name.get_ref())?;
                 let name = reader.name(name, "node name", |s| NodeName::parse(s).ok())?;
                 nodes.push(RosterNode::voter(name, role, reader.key(identity)?));
             }
         }
         let tolerance = Tolerance { faulty: row.faulty, restored: row.restored };
         let keys_lost = row.keys_lost.iter().map(|key| self.name(key, "key", |s| KeyName::parse(s).ok()));
-        Ok(Earlier {
+        Ok(EarlierRoster {
             roster: Roster::of_voters(cluster.clone(), nodes, tolerance),
             keys_lost: keys_lost.collect::<Result<_, _>>()?,
         })
@@ -175,7 +175,7 @@ impl Reader<'_> {
     /// key with a limit could then sign.
     fn tolerance(&self, row: Option<&Spanned<VotingToml>>, nodes: &[RosterNode]) -> Result<Tolerance, BundleError> {
         let signers = nodes.iter().filter(|n| n.role == NodeRole::Signer).count();
-        let Some(row) = row else { return Ok(Tolerance::usual(signers, nodes.len())) };
+        let Some(row) = row else { return Ok(Tolerance::default_for(signers, nodes.len())) };
         let (faulty, restored) = (*row.get_ref().faulty.get_ref(), *row.get_ref().restored.get_ref());
         let tolerance = Tolerance { faulty, restored };
         if Quorum::new(nodes.iter().map(|n| n.name.clone()).collect(), tolerance).spare().is_some() {
@@ -189,13 +189,13 @@ impl Reader<'_> {
     fn client(&mut self, row: &ClientToml) -> Result<RosterClient, BundleError> {
         Ok(RosterClient {
             id: {
-                self.once("client", &row.id, row.id.get_ref())?;
+                self.check_unique("client", &row.id, row.id.get_ref())?;
                 self.name(&row.id, "client", |s| ClientId::parse(s).ok())?
             },
             tenant: self.name(&row.tenant, "tenant", |s| Tenant::parse(s).ok())?,
             intent_key: self.key(&row.intent_key)?,
             tls_spki_sha256: row.tls_spki_sha256.iter().map(|s| self.spki(s)).collect::<Result<_, _>>()?,
-            groups: row.groups.iter().map(|g| self.name(g, "group", plain_name)).collect::<Result<_, _>>()?,
+            groups: row.groups.iter().map(|g| self.name(g, "group", valid_name)).collect::<Result<_, _>>()?,
             operators: Vec::new(),
         })
     }
@@ -212,7 +212,7 @@ impl Reader<'_> {
     fn key(&mut self, given: &Spanned<String>) -> Result<VerifyingKey, BundleError> {
         let key = self.source.value(given, PUBLIC_KEY, KEY_FORM, |s| VerifyingKey::parse(s).ok())?;
         // Compare keys in their canonical printed form.
-        self.once(PUBLIC_KEY, given, &key.to_string())?;
+        self.check_unique(PUBLIC_KEY, given, &key.to_string())?;
         Ok(key)
     }
 
@@ -220,11 +220,11 @@ impl Reader<'_> {
         let spki = self.source.value(given, "SHA-256", "64 hex digits", |s| {
             (s.len() == 64 && s.bytes().all(|b| b.is_ascii_hexdigit())).then(|| s.to_ascii_lowercase())
         })?;
-        self.once("TLS certificate", given, &spki)?;
+        self.check_unique("TLS certificate", given, &spki)?;
         Ok(spki)
     }
 
-    fn once(&mut self, what: &'static str, at: &Spanned<String>, value: &str) -> Result<(), BundleError> {
+    fn check_unique(&mut self, what: &'static str, at: &Spanned<String>, value: &str) -> Result<(), BundleError> {
         if self.seen.insert((what, value.to_owned())) {
             return Ok(());
         }

@@ -2,11 +2,11 @@
 
 use super::header::{BUNDLE_TYPE, Body, FORMAT, Header, VALIDITY_MAX_MS, VERSION_STEP_MAX, Validity};
 use super::{Admins, BUNDLE_MAX_BYTES, Bundle, FILES_MAX, Files, content};
-use crate::error::{BundleError, OpenError};
+use crate::error::{BundleError, BundleVerifyError};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest, pae};
-use tally_domain::passkey::Weight;
+use tally_domain::passkey::SignatureWeight;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 
@@ -43,16 +43,16 @@ impl SignedBundle {
     /// Packs files that load as a bundle. `previous` is the bundle that this one follows.
     ///
     /// # Errors
-    /// [`OpenError::Content`] if the files are not a valid bundle. Also any chain or validity error that
-    /// [`SignedBundle::open`] would report, so that no admin signs a bundle that the nodes would reject.
-    pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, OpenError> {
+    /// [`BundleVerifyError::Content`] if the files are not a valid bundle. Also any chain or validity error that
+    /// [`SignedBundle::verify`] would report, so that no admin signs a bundle that the nodes would reject.
+    pub fn pack(files: &Files, previous: Option<&Bundle>, validity: Validity) -> Result<Self, BundleVerifyError> {
         let loaded = Bundle::load(files)?;
         let header =
             Header { previous: previous.map(Bundle::digest), validity: Some(validity), ..loaded.header().clone() };
         check_validity(&header)?;
         let packed = Self { envelope: header.pack(files), header };
         if let Some(previous) = previous {
-            check_follows(&packed.header, packed.digest(), previous)?;
+            check_successor(&packed.header, packed.digest(), previous)?;
         }
         Ok(packed)
     }
@@ -60,14 +60,14 @@ impl SignedBundle {
     /// Parses an envelope, signed or not. Only the canonical encoding is accepted.
     ///
     /// # Errors
-    /// [`OpenError`]; no signature is checked.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, OpenError> {
+    /// [`BundleVerifyError`]; no signature is checked.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BundleVerifyError> {
         if bytes.len() > SIGNED_BUNDLE_MAX_BYTES {
-            return Err(OpenError::Oversized { limit: SIGNED_BUNDLE_MAX_BYTES });
+            return Err(BundleVerifyError::Oversized { limit: SIGNED_BUNDLE_MAX_BYTES });
         }
-        let envelope = Envelope::decode(bytes).map_err(|_| OpenError::NotCanonical)?;
+        let envelope = Envelope::decode(bytes).map_err(|_| BundleVerifyError::NotCanonical)?;
         if envelope.encode_to_vec() != bytes || envelope.payload_type != BUNDLE_TYPE {
-            return Err(OpenError::NotCanonical);
+            return Err(BundleVerifyError::NotCanonical);
         }
         let header = header(&body(&envelope.payload)?)?;
         Ok(Self { envelope, header })
@@ -91,8 +91,8 @@ impl SignedBundle {
     /// Its files, for showing and comparing.
     ///
     /// # Errors
-    /// [`OpenError::NotCanonical`] when two files have the same path.
-    pub fn files(&self) -> Result<Files, OpenError> {
+    /// [`BundleVerifyError::NotCanonical`] when two files have the same path.
+    pub fn files(&self) -> Result<Files, BundleVerifyError> {
         files(body(&self.envelope.payload)?)
     }
 
@@ -100,14 +100,14 @@ impl SignedBundle {
     /// consoles.
     ///
     /// # Errors
-    /// [`OpenError::Signature`] when a signature is by none of them or does not verify.
-    pub fn signers(&self, admins: &Admins) -> Result<BTreeSet<String>, OpenError> {
+    /// [`BundleVerifyError::Signature`] when a signature is by none of them or does not verify.
+    pub fn signers(&self, admins: &Admins) -> Result<BTreeSet<String>, BundleVerifyError> {
         let name = |s: &Signature| {
-            let wrong = || OpenError::Signature { key: s.key_id.clone() };
+            let invalid = || BundleVerifyError::Signature { key: s.key_id.clone() };
             // The key ID must be the key's exact text, so that no byte of a signed bundle is malleable.
-            let (name, key) = admins.by_key(&s.key_id).ok_or_else(wrong)?;
-            let weight = key.weigh(&self.envelope, &s.signature).ok_or_else(wrong)?;
-            Ok((weight == Weight::Full).then(|| name.to_owned()))
+            let (name, key) = admins.by_key(&s.key_id).ok_or_else(invalid)?;
+            let weight = key.verify(&self.envelope, &s.signature).ok_or_else(invalid)?;
+            Ok((weight == SignatureWeight::Full).then(|| name.to_owned()))
         };
         self.envelope.signatures.iter().map(name).filter_map(Result::transpose).collect()
     }
@@ -136,46 +136,46 @@ impl SignedBundle {
     /// Verifies the signatures, the link to the previous bundle and the validity period, and loads the bundle.
     ///
     /// # Errors
-    /// [`OpenError`].
-    pub fn open(&self, trust: Trust<'_>, now: UnixMillis) -> Result<Bundle, OpenError> {
+    /// [`BundleVerifyError`].
+    pub fn verify(&self, trust: Trust<'_>, now: UnixMillis) -> Result<Bundle, BundleVerifyError> {
         match trust {
             Trust::Pinned(digest) => {
-                self.is(digest)?;
+                self.check_digest(digest)?;
                 let bundle = self.load()?;
                 check_quorum(self, bundle.admins())?;
                 bundle.check_time(now)?;
                 Ok(bundle)
             }
             Trust::After(previous) => {
-                let bundle = self.after(previous)?;
+                let bundle = self.verify_successor(previous)?;
                 bundle.check_time(now)?;
                 Ok(bundle)
             }
-            Trust::Voted(previous) => self.after(previous),
+            Trust::Voted(previous) => self.verify_successor(previous),
             Trust::Reopened(digest) => {
-                self.is(digest)?;
+                self.check_digest(digest)?;
                 self.load()
             }
         }
     }
 
-    fn after(&self, previous: &Bundle) -> Result<Bundle, OpenError> {
+    fn verify_successor(&self, previous: &Bundle) -> Result<Bundle, BundleVerifyError> {
         check_quorum(self, previous.admins())?;
-        check_follows(&self.header, self.digest(), previous)?;
+        check_successor(&self.header, self.digest(), previous)?;
         self.load()
     }
 
-    fn is(&self, digest: Digest) -> Result<(), OpenError> {
+    fn check_digest(&self, digest: Digest) -> Result<(), BundleVerifyError> {
         if self.digest() == digest {
             return Ok(());
         }
-        Err(OpenError::OtherDigest { expected: digest, found: self.digest() })
+        Err(BundleVerifyError::OtherDigest { expected: digest, found: self.digest() })
     }
 
-    fn load(&self) -> Result<Bundle, OpenError> {
+    fn load(&self) -> Result<Bundle, BundleVerifyError> {
         check_validity(&self.header)?;
         let files = self.files()?;
-        content::load(&files, Some(self.header.clone())).map_err(OpenError::Content)
+        content::load(&files, Some(self.header.clone())).map_err(BundleVerifyError::Content)
     }
 }
 
@@ -183,93 +183,93 @@ impl Bundle {
     /// Whether it may be used at this moment; a bundle from a directory always may.
     ///
     /// # Errors
-    /// [`OpenError::NotYetValid`], [`OpenError::Expired`].
-    pub fn check_time(&self, now: UnixMillis) -> Result<(), OpenError> {
+    /// [`BundleVerifyError::NotYetValid`], [`BundleVerifyError::Expired`].
+    pub fn check_time(&self, now: UnixMillis) -> Result<(), BundleVerifyError> {
         let Some(Validity { not_before, not_after }) = self.header().validity else { return Ok(()) };
         if now.plus(CLOCK_TOLERANCE_MS) < not_before {
-            return Err(OpenError::NotYetValid { not_before });
+            return Err(BundleVerifyError::NotYetValid { not_before });
         }
         if now >= not_after.plus(CLOCK_TOLERANCE_MS) {
-            return Err(OpenError::Expired { not_after });
+            return Err(BundleVerifyError::Expired { not_after });
         }
         Ok(())
     }
 }
 
-impl From<BundleError> for OpenError {
+impl From<BundleError> for BundleVerifyError {
     fn from(e: BundleError) -> Self {
         Self::Content(e)
     }
 }
 
 /// Reads a body strictly. The layout of a later version has an error of its own.
-fn body(payload: &[u8]) -> Result<Body, OpenError> {
-    let body = Body::decode(payload).map_err(|_| OpenError::NotCanonical)?;
+fn body(payload: &[u8]) -> Result<Body, BundleVerifyError> {
+    let body = Body::decode(payload).map_err(|_| BundleVerifyError::NotCanonical)?;
     if body.format != FORMAT {
-        return Err(OpenError::UnknownFormat { found: body.format, known: FORMAT });
+        return Err(BundleVerifyError::UnknownFormat { found: body.format, known: FORMAT });
     }
     let sorted = body.files.is_sorted_by(|a, b| a.path < b.path);
     if !sorted || body.files.len() > FILES_MAX || body.encode_to_vec() != payload {
-        return Err(OpenError::NotCanonical);
+        return Err(BundleVerifyError::NotCanonical);
     }
     Ok(body)
 }
 
-fn header(body: &Body) -> Result<Header, OpenError> {
+fn header(body: &Body) -> Result<Header, BundleVerifyError> {
     let previous = match body.previous.as_slice() {
         [] => None,
-        bytes => Some(Digest::from_slice(bytes).ok_or(OpenError::NotCanonical)?),
+        bytes => Some(Digest::from_slice(bytes).ok_or(BundleVerifyError::NotCanonical)?),
     };
     let validity = Validity { not_before: UnixMillis(body.not_before_ms), not_after: UnixMillis(body.not_after_ms) };
     Ok(Header {
-        cluster: ClusterId::parse(&body.cluster).map_err(|_| OpenError::NotCanonical)?,
+        cluster: ClusterId::parse(&body.cluster).map_err(|_| BundleVerifyError::NotCanonical)?,
         version: body.version,
         previous,
         validity: Some(validity),
-        loosening_delay_ms: body.loosening_delay_ms,
+        time_lock_ms: body.loosening_delay_ms,
     })
 }
 
-fn files(body: Body) -> Result<Files, OpenError> {
+fn files(body: Body) -> Result<Files, BundleVerifyError> {
     let count = body.files.len();
     let files: Files = body.files.into_iter().map(|f| (f.path, f.content)).collect();
-    if files.len() == count { Ok(files) } else { Err(OpenError::NotCanonical) }
+    if files.len() == count { Ok(files) } else { Err(BundleVerifyError::NotCanonical) }
 }
 
-fn check_validity(header: &Header) -> Result<(), OpenError> {
+fn check_validity(header: &Header) -> Result<(), BundleVerifyError> {
     let Some(Validity { not_before, not_after }) = header.validity else { return Ok(()) };
     match not_after.0.checked_sub(not_before.0) {
         Some(1..=VALIDITY_MAX_MS) => Ok(()),
-        span => Err(OpenError::Validity { ms: span.unwrap_or_default(), most_ms: VALIDITY_MAX_MS }),
+        span => Err(BundleVerifyError::Validity { ms: span.unwrap_or_default(), most_ms: VALIDITY_MAX_MS }),
     }
 }
 
-fn check_quorum(signed: &SignedBundle, admins: &Admins) -> Result<(), OpenError> {
+fn check_quorum(signed: &SignedBundle, admins: &Admins) -> Result<(), BundleVerifyError> {
     let have = signed.signers(admins)?.len();
     match admins.needed() {
         Some(need) if have >= need => Ok(()),
-        Some(need) => Err(OpenError::TooFewSignatures { have, need }),
-        None => Err(OpenError::NoAdmins),
+        Some(need) => Err(BundleVerifyError::TooFewSignatures { have, need }),
+        None => Err(BundleVerifyError::NoAdmins),
     }
 }
 
-fn check_follows(header: &Header, digest: Digest, previous: &Bundle) -> Result<(), OpenError> {
+fn check_successor(header: &Header, digest: Digest, previous: &Bundle) -> Result<(), BundleVerifyError> {
     let (version, before) = (header.version, previous.version());
     if header.cluster != previous.header().cluster {
-        return Err(OpenError::OtherCluster {
+        return Err(BundleVerifyError::OtherCluster {
             expected: previous.header().cluster.clone(),
             found: header.cluster.clone(),
         });
     }
     if version < before {
-        return Err(OpenError::Downgraded { version, active: before });
+        return Err(BundleVerifyError::Downgraded { version, active: before });
     }
     if version == before {
         let same = digest == previous.digest();
-        return Err(if same { OpenError::Known } else { OpenError::Forked { version, active: previous.digest() } });
+        return Err(if same { BundleVerifyError::AlreadyActive } else { BundleVerifyError::Forked { version, active: previous.digest() } });
     }
     if version - before > VERSION_STEP_MAX || header.previous != Some(previous.digest()) {
-        return Err(OpenError::BrokenChain { version, active_version: before, active: previous.digest() });
+        return Err(BundleVerifyError::BrokenChain { version, active_version: before, active: previous.digest() });
     }
     Ok(())
 }

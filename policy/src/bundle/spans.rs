@@ -27,7 +27,7 @@ pub(crate) fn read(
 
 /// Formats milliseconds in the largest unit that is exact. One day is written `24h`, as in bundles, because it is not a
 /// calendar day.
-pub fn words(ms: u64) -> String {
+pub fn format_duration(ms: u64) -> String {
     let units = [("d", DAY_MS), ("h", HOUR_MS), ("m", MINUTE_MS)];
     let exact =
         units.into_iter().find(|(_, unit)| ms > 0 && ms.is_multiple_of(*unit) && (*unit, ms) != (DAY_MS, DAY_MS));
@@ -79,7 +79,7 @@ mod tests {
         for (ms, text) in
             [(600_000, "10m"), (DAY_MS, "24h"), (2 * DAY_MS, "2d"), (25 * HOUR_MS, "25h"), (1, "1 ms"), (0, "0 ms")]
         {
-            assert_eq!(words(ms), text);
+            assert_eq!(format_duration(ms), text);
         }
     }
 }

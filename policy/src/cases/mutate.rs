@@ -13,18 +13,18 @@ pub struct Threshold {
     /// The file.
     pub file: String,
     /// The location in the file.
-    pub place: SourceLocation,
+    pub location: SourceLocation,
     /// The current value.
-    pub is: String,
+    pub current: String,
     /// The changed value that no case detects.
-    pub could_be: String,
+    pub mutated: String,
 }
 
 /// Returns the threshold changes that no case detects. `cases` must pass with the unchanged files.
 ///
 /// # Errors
 /// [`BundleError`] when the files are not a valid bundle.
-pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, BundleError> {
+pub fn untested_thresholds(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, BundleError> {
     let mut numbers: Vec<(&str, Range<usize>)> =
         rule_numbers(file_text(files, POLICY)?).into_iter().map(|range| (POLICY, range)).collect();
     if files.contains_key(LIMITS) {
@@ -33,17 +33,17 @@ pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, Bundle
     let mut found = Vec::new();
     for (file, range) in numbers {
         let text = file_text(files, file)?;
-        let is = text.get(range.clone()).unwrap_or_default();
-        for could_be in steps(is) {
+        let current = text.get(range.clone()).unwrap_or_default();
+        for mutated in neighbours(current) {
             let mut changed = files.clone();
             let (before, after) = (text.get(..range.start), text.get(range.end..));
-            let text = format!("{}{could_be}{}", before.unwrap_or_default(), after.unwrap_or_default());
+            let text = format!("{}{mutated}{}", before.unwrap_or_default(), after.unwrap_or_default());
             changed.insert(file.into(), text.into_bytes());
             // A change that stops the bundle from loading cannot go unnoticed.
             let Ok(bundle) = Bundle::load(&changed) else { continue };
-            if cases.iter().all(|case| case.run(&bundle).wrong.is_none()) {
-                let place = SourceLocation::of_byte(file_text(files, file)?, range.start);
-                found.push(Threshold { file: file.into(), place, is: is.into(), could_be });
+            if cases.iter().all(|case| case.run(&bundle).mismatch.is_none()) {
+                let location = SourceLocation::of_byte(file_text(files, file)?, range.start);
+                found.push(Threshold { file: file.into(), location, current: current.into(), mutated });
             }
         }
     }
@@ -51,18 +51,18 @@ pub fn unnoticed(files: &Files, cases: &[Case]) -> Result<Vec<Threshold>, Bundle
 }
 
 /// Returns the number plus and minus one in its last decimal place.
-fn steps(number: &str) -> Vec<String> {
+fn neighbours(number: &str) -> Vec<String> {
     let places = number.split_once('.').map_or(0, |(_, part)| part.len());
     let digits: String = number.chars().filter(|c| c.is_ascii_digit()).collect();
     let Ok(n) = digits.parse::<u128>() else { return Vec::new() };
-    let shown = |n: u128| {
+    let render = |n: u128| {
         let text = format!("{n:0>width$}", width = places + 1);
         match text.split_at_checked(text.len() - places) {
             Some((whole, part)) if places > 0 => format!("{whole}.{part}"),
             _ => text,
         }
     };
-    n.checked_add(1).into_iter().chain(n.checked_sub(1)).map(shown).collect()
+    n.checked_add(1).into_iter().chain(n.checked_sub(1)).map(render).collect()
 }
 
 #[cfg(test)]
@@ -78,8 +78,8 @@ mod tests {
             ("1.00", "1.01", "0.99"),
             ("10", "11", "9"),
         ] {
-            assert_eq!(steps(number), [up, down]);
+            assert_eq!(neighbours(number), [up, down]);
         }
-        assert_eq!(steps("0"), ["1"]);
+        assert_eq!(neighbours("0"), ["1"]);
     }
 }

@@ -5,10 +5,10 @@ mod shares;
 mod spend;
 mod statements;
 
-use super::{Asked, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
+use super::{CaseAction, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
 use crate::bundle::{
-    ACCOUNT_FORM, Bundle, Doubts, Files, Most, NAME_FORM, Source, exact_units, file_text, plain_name, read_address,
+    ACCOUNT_FORM, Bundle, Warnings, Files, Cap, NAME_FORM, Source, exact_units, file_text, valid_name, read_address,
     read_toml,
 };
 use crate::error::{BundleError, Problem};
@@ -17,9 +17,9 @@ use tally_domain::facts::{
     Amount, CreditTransfer, Facts, MessageFacts, OpaqueFacts, PaymentBlock, PaymentFacts, PaymentTerms, RawFacts,
 };
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
+use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
 use tally_domain::{
-    Account, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, PersonName,
+    Account, Backing, ClientId, Currency, Edition, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, ApproverName,
     Purpose, Reason, Scheme, Threshold, UnixMillis,
 };
 use toml::Spanned;
@@ -31,7 +31,7 @@ const TIME_FORM: &str = "a UTC timestamp without quotes, such as 2026-11-21T12:0
 
 /// The name of the cases in the file of this path.
 pub(crate) fn name_of(path: &str) -> Option<String> {
-    plain_name(path.strip_prefix("tests/")?.strip_suffix(".case.toml")?)
+    valid_name(path.strip_prefix("tests/")?.strip_suffix(".case.toml")?)
 }
 
 #[derive(serde::Deserialize)]
@@ -68,7 +68,7 @@ struct CaseToml {
     #[serde(default)]
     rejected: Vec<Spanned<String>>,
     #[serde(default)]
-    statements: BTreeMap<Spanned<String>, statements::StatementToml>,
+    statements: BTreeMap<Spanned<String>, statements::AttestationToml>,
     expect: Spanned<String>,
     rule: Option<Spanned<String>>,
     reason: Option<Spanned<String>>,
@@ -154,27 +154,27 @@ impl Reader<'_> {
             name: row.name.get_ref().clone(),
             client: self.source.value(&row.client, "client", NAME_FORM, |s| ClientId::parse(s).ok())?,
             key: self.source.value(&row.key, "key name", NAME_FORM, |s| KeyName::parse(s).ok())?,
-            at: moment(row.at.get_ref()).ok_or_else(|| {
+            at: parse_utc(row.at.get_ref()).ok_or_else(|| {
                 let given = row.at.get_ref().to_string();
                 self.source.error(&row.at, Problem::Value { what: "time", given, want: TIME_FORM })
             })?,
-            asked: self.asked(row)?,
-            approvals: Approvals::supposed(self.persons(&row.approved)?, self.persons(&row.rejected)?),
-            statements: self.statements(row, &self.asked(row)?)?,
+            action: self.action(row)?,
+            approvals: Approvals::assumed(self.approvers(&row.approved)?, self.approvers(&row.rejected)?),
+            attestations: self.attestations(row, &self.action(row)?)?,
             expected: self.expected(row)?,
         })
     }
 
-    fn persons(&self, given: &[Spanned<String>]) -> Result<BTreeSet<PersonName>, BundleError> {
-        let person = |given: &Spanned<String>| {
-            let known = PersonName::parse(given.get_ref()).ok().filter(|p| self.bundle.groups.person(p).is_some());
+    fn approvers(&self, given: &[Spanned<String>]) -> Result<BTreeSet<ApproverName>, BundleError> {
+        let approver = |given: &Spanned<String>| {
+            let known = ApproverName::parse(given.get_ref()).ok().filter(|p| self.bundle.groups.approver(p).is_some());
             known.ok_or_else(|| self.unknown(given, "approver", "approvers are defined in groups.toml"))
         };
-        given.iter().map(person).collect()
+        given.iter().map(approver).collect()
     }
 
-    fn unknown(&self, given: &Spanned<String>, what: &'static str, known: &'static str) -> BundleError {
-        self.source.error(given, Problem::UnknownName { what, name: given.get_ref().clone(), known })
+    fn unknown(&self, given: &Spanned<String>, what: &'static str, hint: &'static str) -> BundleError {
+        self.source.error(given, Problem::UnknownName { what, name: given.get_ref().clone(), known: hint })
     }
 
     fn expected(&self, row: &CaseToml) -> Result<Expected, BundleError> {
@@ -207,9 +207,9 @@ impl Reader<'_> {
         let charge = |(id, amount): (&Spanned<String>, &Spanned<String>)| {
             let limit = self.bundle.limits.iter().find(|l| l.id.as_str() == id.get_ref());
             let limit = limit.ok_or_else(|| self.unknown(id, "limit", "limits are defined in limits.toml"))?;
-            let decimals = match limit.most {
-                Most::Amount { decimals, .. } => decimals,
-                Most::Count(_) => 0,
+            let decimals = match limit.cap {
+                Cap::Amount { decimals, .. } => decimals,
+                Cap::Count(_) => 0,
             };
             Ok((id.get_ref().clone(), self.units(amount, decimals)?))
         };
@@ -220,69 +220,69 @@ impl Reader<'_> {
         self.source.value(given, "amount", AMOUNT_FORM, |s| exact_units(s, decimals))
     }
 
-    fn asked(&self, row: &CaseToml) -> Result<Asked, BundleError> {
-        let mut asked = Vec::new();
+    fn action(&self, row: &CaseToml) -> Result<CaseAction, BundleError> {
+        let mut actions = Vec::new();
         if let Some(transfer) = &row.transfer {
-            asked.push(Asked::Sign(Facts::Transaction(self.transaction(transfer)?)));
+            actions.push(CaseAction::Sign(Facts::Transaction(self.transaction(transfer)?)));
         }
         if let Some(spend) = &row.spend {
-            asked.push(Asked::Sign(Facts::Spend(self.spend(spend)?)));
+            actions.push(CaseAction::Sign(Facts::Spend(self.spend(spend)?)));
         }
         if let Some(allowance) = &row.allowance {
-            asked.push(Asked::Sign(self.allowance(allowance)?));
+            actions.push(CaseAction::Sign(self.allowance(allowance)?));
         }
         if let Some(typed) = &row.typed_data {
-            asked.push(Asked::Sign(Facts::TypedData(self.typed_data(typed)?)));
+            actions.push(CaseAction::Sign(Facts::TypedData(self.typed_data(typed)?)));
         }
         if let Some(call) = &row.call {
-            asked.push(Asked::Sign(Facts::Opaque(self.call(call)?)));
+            actions.push(CaseAction::Sign(Facts::Opaque(self.call(call)?)));
         }
         if let Some(payment) = &row.payment {
-            asked.push(Asked::Sign(Facts::Payment(self.payment(payment)?)));
+            actions.push(CaseAction::Sign(Facts::Payment(self.payment(payment)?)));
         }
         if let Some(message) = &row.message {
-            asked.push(Asked::Sign(Facts::Message(MessageFacts {
+            actions.push(CaseAction::Sign(Facts::Message(MessageFacts {
                 bytes: message.bytes,
                 text: message.text,
                 on_behalf: None,
             })));
         }
         if let Some(raw) = &row.raw {
-            asked.push(Asked::Sign(Facts::Raw(RawFacts { bytes: raw.bytes })));
+            actions.push(CaseAction::Sign(Facts::Raw(RawFacts { bytes: raw.bytes })));
         }
         if let Some(opaque) = &row.opaque {
             let (chain, to) = (opaque.chain.clone(), self.address(&opaque.to)?);
-            asked.push(Asked::Sign(Facts::Opaque(OpaqueFacts { chain, to, why: "a case says so".into(), call: None })));
+            actions.push(CaseAction::Sign(Facts::Opaque(OpaqueFacts { chain, to, description: "a case says so".into(), call: None })));
         }
         if let Some(spec) = &row.create_key {
-            asked.push(Asked::CreateKey(self.key_shape(spec)?));
+            actions.push(CaseAction::CreateKey(self.key_shape(spec)?));
         }
-        for (end, key) in [(KeyEnd::Retire, &row.retire_key), (KeyEnd::Destroy, &row.destroy_key)] {
+        for (end, key) in [(KeyRetirement::Retire, &row.retire_key), (KeyRetirement::Destroy, &row.destroy_key)] {
             if let Some(key) = key {
                 let facts = KeyFacts { shape: self.key_shape(key)?, public_key: Vec::new(), evm_address: None };
-                asked.push(Asked::EndKey(end, facts));
+                actions.push(CaseAction::RetireKey(end, facts));
             }
         }
         for (action, row) in ShareChange::ACTIONS.into_iter().zip([&row.refresh_key, &row.repair_key, &row.reshare_key])
         {
             if let Some(row) = row {
-                asked.push(Asked::ChangeShares(self.shares(action, row)?));
+                actions.push(CaseAction::ChangeShares(self.shares(action, row)?));
             }
         }
-        match <[Asked; 1]>::try_from(asked) {
+        match <[CaseAction; 1]>::try_from(actions) {
             Ok([one]) => Ok(one),
-            Err(_) => Err(self.source.error(&row.name, Problem::CaseAsksOnce)),
+            Err(_) => Err(self.source.error(&row.name, Problem::CaseNeedsOneAction)),
         }
     }
 
     fn address(&self, given: &Spanned<String>) -> Result<String, BundleError> {
-        read_address(&self.source, given, "address", &Doubts::new(self.bundle.edition()))
+        read_address(&self.source, given, "address", &Warnings::new(self.bundle.edition()))
     }
 
     fn payment(&self, row: &PaymentToml) -> Result<PaymentFacts, BundleError> {
         let read = |text: &str| match self.bundle.edition() {
             Edition::One => Account::parse(text),
-            Edition::Two => Account::parse(text).map(|account| account.by_one_name()),
+            Edition::Two => Account::parse(text).map(|account| account.canonical()),
         };
         let account = |given| self.source.value(given, "bank account", ACCOUNT_FORM, read);
         let currency = "an ISO 4217 code such as `EUR`";
@@ -345,7 +345,7 @@ impl Reader<'_> {
 }
 
 /// Converts a UTC date and time to milliseconds since 1970. Returns `None` for any other kind of value.
-fn moment(at: &Datetime) -> Option<UnixMillis> {
+fn parse_utc(at: &Datetime) -> Option<UnixMillis> {
     let (date, time, offset) = (at.date?, at.time?, at.offset?);
     let midnight = UnixMillis::of_day(date.year.into(), date.month.into(), date.day.into())?;
     let seconds = u64::from(time.hour) * 3_600 + u64::from(time.minute) * 60 + u64::from(time.second);
@@ -371,7 +371,7 @@ mod tests {
             ("2026-11-21T22:01:00", None),
             ("2026-11-21", None),
         ] {
-            assert_eq!(moment(&text.parse().unwrap()), ms.map(UnixMillis), "{text}");
+            assert_eq!(parse_utc(&text.parse().unwrap()), ms.map(UnixMillis), "{text}");
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Decides about allowances, which let others move value, and about typed data.
 
-use super::exact::Exact;
-use super::{Case, Decision, Denied, Fields, in_units, inexpressible, text, unknown_asset, waiting};
-use crate::amount::MORE_THAN_ANY;
+use super::exact::ExactFields;
+use super::{Evaluator, Decision, Denial, Fields, in_units, deny_with_error, text, unknown_asset, waiting};
+use crate::amount::DECIMAL_MAX;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, Most, OpaqueFacts, TransactionFacts, TypedDataFacts,
+    Allowance, Amount, AssetRef, Authorization, AllowanceCap, OpaqueFacts, TransactionFacts, TypedDataFacts,
 };
 use tally_domain::{Edition, UnixMillis};
 
@@ -13,7 +13,7 @@ use tally_domain::{Edition, UnixMillis};
 const TRANSFER: &str = "transfer";
 
 /// The transaction or typed data that grants an allowance.
-struct Given<'a> {
+struct Grant<'a> {
     chain: &'a str,
     method: &'a str,
     contract: &'a str,
@@ -21,17 +21,17 @@ struct Given<'a> {
     fee: RestrictedExpression,
 }
 
-impl Case<'_> {
+impl Evaluator<'_> {
     pub(super) fn allowance_of_transaction(&self, tx: &TransactionFacts, allowance: &Allowance) -> Decision {
-        let contract = allowance.keeper.as_str();
-        let given = |fee| Given { chain: &tx.chain, method: &tx.method, contract, domain: "", fee };
+        let contract = allowance.registry.as_str();
+        let grant = |fee| Grant { chain: &tx.chain, method: &tx.method, contract, domain: "", fee };
         let Some(native) = self.native(&tx.chain) else {
             let unknown = unknown_asset(&tx.chain, &AssetRef::Native, &allowance.spender);
-            return self.uncounted(given(more_than_any()), allowance, &unknown);
+            return self.unknown_asset_allowance(grant(decimal_max()), allowance, &unknown);
         };
         match in_units("fee", &tx.fee_max, native) {
-            Ok(fee) => self.allowance(given(fee), allowance),
-            Err(too_large) => inexpressible(too_large),
+            Ok(fee) => self.allowance(grant(fee), allowance),
+            Err(too_large) => deny_with_error(too_large),
         }
     }
 
@@ -40,20 +40,20 @@ impl Case<'_> {
     /// cancellation of an authorization, is decided by its domain.
     pub(super) fn typed_data(&self, typed: &TypedDataFacts) -> Decision {
         if let Some(Authorization::Transfer { movement, .. }) = typed.authorization.as_deref() {
-            let exact = Exact::of_evm([movement.amount].into_iter(), 1, 0.into());
-            return self.moved(&typed.chain, TRANSFER, Ok(RestrictedExpression::new_decimal("0.0")), movement, &exact);
+            let exact = ExactFields::for_evm([movement.amount].into_iter(), 1, 0.into());
+            return self.decide_movement(&typed.chain, TRANSFER, Ok(RestrictedExpression::new_decimal("0.0")), movement, &exact);
         }
         let decisions = typed.allowances.iter().map(|allowance| {
-            let given = Given {
+            let grant = Grant {
                 chain: &typed.chain,
                 method: &typed.primary_type,
                 contract: &typed.contract,
                 domain: &typed.name,
                 fee: RestrictedExpression::new_decimal("0.0"),
             };
-            self.allowance(given, allowance)
+            self.allowance(grant, allowance)
         });
-        waiting::all(decisions).unwrap_or_else(|| self.unknown_typed_data(typed))
+        waiting::combine(decisions).unwrap_or_else(|| self.unknown_typed_data(typed))
     }
 
     fn unknown_typed_data(&self, typed: &TypedDataFacts) -> Decision {
@@ -67,42 +67,42 @@ impl Case<'_> {
             ("primary".into(), text(&typed.primary_type)),
             ("fields".into(), RestrictedExpression::new_set(fields)),
         ];
-        self.ask("sign_typed_data", "typed", record)
+        self.evaluate("sign_typed_data", "typed", record)
     }
 
-    fn allowance(&self, given: Given<'_>, allowance: &Allowance) -> Decision {
-        let Some(counted) = self.bundle.allowed(given.chain, allowance) else {
-            let unknown = unknown_asset(given.chain, &allowance.asset, &allowance.spender);
-            return self.uncounted(given, allowance, &unknown);
+    fn allowance(&self, grant: Grant<'_>, allowance: &Allowance) -> Decision {
+        let Some(resolved) = self.bundle.allowance_amount(grant.chain, allowance) else {
+            let unknown = unknown_asset(grant.chain, &allowance.asset, &allowance.spender);
+            return self.unknown_asset_allowance(grant, allowance, &unknown);
         };
-        let (amount, unlimited) = match allowance.most {
-            Most::Unlimited => (more_than_any(), true),
-            Most::UpTo(_) => match in_units("amount", &counted.amount, counted.asset) {
+        let (amount, unlimited) = match allowance.cap {
+            AllowanceCap::Unlimited => (decimal_max(), true),
+            AllowanceCap::UpTo(_) => match in_units("amount", &resolved.amount, resolved.asset) {
                 Ok(amount) => (amount, false),
-                Err(too_large) => return inexpressible(too_large),
+                Err(too_large) => return deny_with_error(too_large),
             },
         };
-        self.ask(
+        self.evaluate(
             "sign_allowance",
             "allowance",
-            self.record(given, allowance, (&counted.asset.symbol, &counted.item), amount, unlimited),
+            self.record(grant, allowance, (&resolved.asset.symbol, &resolved.item), amount, unlimited),
         )
     }
 
     /// Decides about an allowance for an asset that `assets.toml` does not name. It is opaque, but a forbid of
     /// allowances applies to it too. Its amount counts as unlimited, unless it is zero.
-    fn uncounted(&self, given: Given<'_>, allowance: &Allowance, unknown: &OpaqueFacts) -> Decision {
+    fn unknown_asset_allowance(&self, grant: Grant<'_>, allowance: &Allowance, unknown: &OpaqueFacts) -> Decision {
         if self.bundle.edition() == Edition::One {
             return self.opaque(unknown);
         }
-        let amount = match allowance.most {
-            Most::UpTo(none) if none == Amount::from(0) => RestrictedExpression::new_decimal("0.0"),
-            Most::UpTo(_) | Most::Unlimited => more_than_any(),
+        let amount = match allowance.cap {
+            AllowanceCap::UpTo(zero) if zero == Amount::from(0) => RestrictedExpression::new_decimal("0.0"),
+            AllowanceCap::UpTo(_) | AllowanceCap::Unlimited => decimal_max(),
         };
-        let unlimited = allowance.most == Most::Unlimited;
-        let record = self.record(given, allowance, ("", ""), amount, unlimited);
-        match self.ask("sign_allowance", "allowance", record) {
-            Decision::Deny(Denied { forbidden_by, .. }) if forbidden_by.is_empty() => self.opaque(unknown),
+        let unlimited = allowance.cap == AllowanceCap::Unlimited;
+        let record = self.record(grant, allowance, ("", ""), amount, unlimited);
+        match self.evaluate("sign_allowance", "allowance", record) {
+            Decision::Deny(Denial { forbidden_by, .. }) if forbidden_by.is_empty() => self.opaque(unknown),
             Decision::Permit { .. } | Decision::NeedsApproval(_) => self.opaque(unknown),
             forbidden => forbidden,
         }
@@ -110,39 +110,39 @@ impl Case<'_> {
 
     fn record(
         &self,
-        given: Given<'_>,
+        grant: Grant<'_>,
         allowance: &Allowance,
         (asset, item): (&str, &str),
         amount: RestrictedExpression,
         unlimited: bool,
     ) -> Fields {
-        let minutes = |moment| RestrictedExpression::new_long(minutes_until(self.now, moment));
+        let minutes = |timestamp| RestrictedExpression::new_long(minutes_until(self.now, timestamp));
         vec![
-            ("chain".into(), text(given.chain)),
-            ("method".into(), text(given.method)),
-            ("contract".into(), self.address(given.contract)),
-            ("domain".into(), text(given.domain)),
+            ("chain".into(), text(grant.chain)),
+            ("method".into(), text(grant.method)),
+            ("contract".into(), self.address(grant.contract)),
+            ("domain".into(), text(grant.domain)),
             ("asset".into(), text(asset)),
             ("item".into(), text(item)),
             ("amount".into(), amount),
             ("unlimited".into(), RestrictedExpression::new_bool(unlimited)),
             ("owner".into(), self.address(&allowance.owner)),
             ("spender".into(), self.address(&allowance.spender)),
-            ("deadline_minutes".into(), minutes(allowance.use_by)),
-            ("expires_minutes".into(), minutes(allowance.ends)),
-            ("fee".into(), given.fee),
+            ("deadline_minutes".into(), minutes(allowance.submit_by)),
+            ("expires_minutes".into(), minutes(allowance.expires_at)),
+            ("fee".into(), grant.fee),
         ]
     }
 }
 
-fn more_than_any() -> RestrictedExpression {
-    RestrictedExpression::new_decimal(MORE_THAN_ANY)
+fn decimal_max() -> RestrictedExpression {
+    RestrictedExpression::new_decimal(DECIMAL_MAX)
 }
 
 /// Returns the minutes until a Unix time in seconds, rounded up. Returns 0 if that time has passed, and `i64::MAX` if
 /// there is none.
-fn minutes_until(now: UnixMillis, moment: Option<u64>) -> i64 {
-    let Some(seconds) = moment else { return i64::MAX };
+fn minutes_until(now: UnixMillis, timestamp: Option<u64>) -> i64 {
+    let Some(seconds) = timestamp else { return i64::MAX };
     let ms = seconds.saturating_mul(1_000).saturating_sub(now.0);
     i64::try_from(ms.div_ceil(60_000)).unwrap_or(i64::MAX)
 }
@@ -154,8 +154,8 @@ mod tests {
     #[test]
     fn minutes_are_rounded_up_and_never_negative() {
         let now = UnixMillis(100_000);
-        for (moment, minutes) in [(Some(100), 0), (Some(99), 0), (Some(101), 1), (Some(160), 1), (Some(161), 2)] {
-            assert_eq!(minutes_until(now, moment), minutes);
+        for (timestamp, minutes) in [(Some(100), 0), (Some(99), 0), (Some(101), 1), (Some(160), 1), (Some(161), 2)] {
+            assert_eq!(minutes_until(now, timestamp), minutes);
         }
         assert_eq!(minutes_until(now, None), i64::MAX);
         assert!(minutes_until(now, Some(u64::MAX)) > 1 << 40);

@@ -1,13 +1,13 @@
 //! Calls of contracts whose ABI the bundle has.
 
-use super::{Case, Decision, Fields, in_units, inexpressible, text, unknown_asset, waiting};
-use crate::amount::MORE_THAN_ANY;
+use super::{Evaluator, Decision, Fields, in_units, deny_with_error, text, unknown_asset, waiting};
+use crate::amount::DECIMAL_MAX;
 use crate::bundle::{Call, Value};
 use crate::decide::decimal;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{Amount, AssetRef, Movement, TransactionFacts};
 
-impl Case<'_> {
+impl Evaluator<'_> {
     /// Decides a contract call. The call is one action, and any native coin sent with it is a movement. Both must be
     /// permitted.
     pub(super) fn call(&self, call: &Call<'_>) -> Decision {
@@ -18,16 +18,16 @@ impl Case<'_> {
         for (name, value) in &call.args {
             match self.value(value) {
                 Ok(expression) => args.push(((*name).to_owned(), expression)),
-                Err(too_large) => return inexpressible(format!("argument {name}: {too_large}")),
+                Err(too_large) => return deny_with_error(format!("argument {name}: {too_large}")),
             }
         }
         let expressed = (in_units("amount", &call.value, native), in_units("fee", &call.fee_max, native));
         let (value, fee) = match expressed {
             (Ok(value), Ok(fee)) => (value, fee),
-            (Err(too_large), _) | (_, Err(too_large)) => return inexpressible(too_large),
+            (Err(too_large), _) | (_, Err(too_large)) => return deny_with_error(too_large),
         };
         let Ok(args) = RestrictedExpression::new_record(args) else {
-            return inexpressible(format!("two arguments of {} have one name", call.action()));
+            return deny_with_error(format!("two arguments of {} have one name", call.action()));
         };
         let record = vec![
             ("chain".into(), text(call.chain)),
@@ -37,9 +37,9 @@ impl Case<'_> {
             ("value".into(), value),
             ("fee".into(), fee),
         ];
-        let called = self.ask(&call.action(), "tx", record);
-        let sent = sent_along(call).map(|tx| self.transaction(&tx));
-        waiting::all(std::iter::once(called).chain(sent)).unwrap_or_else(|| inexpressible("nothing is called".into()))
+        let call_decision = self.evaluate(&call.action(), "tx", record);
+        let sent = attached_value(call).map(|tx| self.transaction(&tx));
+        waiting::combine(std::iter::once(call_decision).chain(sent)).unwrap_or_else(|| deny_with_error("nothing is called".into()))
     }
 
     fn value(&self, value: &Value) -> Result<RestrictedExpression, String> {
@@ -50,10 +50,10 @@ impl Case<'_> {
             Value::Units { amount, symbol, decimals } => match decimal("amount", amount, symbol, *decimals) {
                 // Contracts take the largest number for "all" (Aave's `withdraw`, for one). Rules see it as an
                 // unlimited amount, so that a rule that bounds the argument does not permit it.
-                Err(_) if *amount == Amount::MAX => RestrictedExpression::new_decimal(MORE_THAN_ANY),
+                Err(_) if *amount == Amount::MAX => RestrictedExpression::new_decimal(DECIMAL_MAX),
                 other => other?,
             },
-            Value::Text(words) => text(words),
+            Value::Text(string) => text(string),
             Value::Set(all) => {
                 let all = all.iter().map(|one| self.value(one)).collect::<Result<Vec<_>, _>>()?;
                 RestrictedExpression::new_set(all)
@@ -68,7 +68,7 @@ impl Case<'_> {
 }
 
 /// The movement of the coins that are sent along with the call. They stay with the contract.
-pub(crate) fn sent_along(call: &Call<'_>) -> Option<TransactionFacts> {
+pub(crate) fn attached_value(call: &Call<'_>) -> Option<TransactionFacts> {
     let movement =
         Movement { asset: AssetRef::Native, amount: call.value, from: String::new(), to: call.to.to_owned() };
     (call.value != Amount::from(0)).then(|| TransactionFacts {

@@ -20,7 +20,7 @@ pub(crate) const FIELDS: [&str; 10] = [
 ];
 
 /// Facts about the whole transaction that contains a movement.
-pub(super) struct Exact<'a> {
+pub(super) struct ExactFields<'a> {
     /// The total of the movement's asset that goes to other parties.
     pub(super) total: Amount,
     pub(super) fee: Amount,
@@ -34,9 +34,9 @@ pub(super) struct Exact<'a> {
     pub(super) durable: bool,
 }
 
-impl Exact<'_> {
+impl ExactFields<'_> {
     /// Builds the facts for an EVM chain, which has no UTXOs, memos or lock times.
-    pub(super) fn of_evm(amounts: impl Iterator<Item = Amount>, payees: usize, fee: Amount) -> Self {
+    pub(super) fn for_evm(amounts: impl Iterator<Item = Amount>, payees: usize, fee: Amount) -> Self {
         let total = amounts.map(|amount| u128::from(units(&amount).unsigned_abs())).sum::<u128>().into();
         Self { total, fee, fee_rate: 0, change: 0.into(), inputs: 0, payees, lock_time: 0, memos: &[], durable: false }
     }

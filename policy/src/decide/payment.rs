@@ -2,8 +2,8 @@
 
 mod record;
 
-use super::{Case, Decision, inexpressible, waiting};
-use crate::bundle::{By, Limit};
+use super::{Evaluator, Decision, deny_with_error, waiting};
+use crate::bundle::{GroupBy, Limit};
 use crate::charges::is_payee_of;
 use record::{Record, Terms};
 use std::collections::BTreeMap;
@@ -13,23 +13,23 @@ use tally_domain::{Account, Currency};
 
 /// The maximum number of combinations of account aliases and service levels that are evaluated for one transfer. A
 /// bundle with more aliases for an account must be fixed first.
-const NAMES_MAX: usize = 16;
+const COMBINATIONS_MAX: usize = 16;
 
-impl Case<'_> {
+impl Evaluator<'_> {
     /// Each transfer is decided alone, and all must be permitted.
     pub(super) fn payment(&self, payment: &PaymentFacts) -> Decision {
-        let (count, mut answers) = (payment.count(), BTreeMap::new());
+        let (count, mut cache) = (payment.count(), BTreeMap::new());
         let mut decide = |record| {
             let class = Record::class(&record, self.bundle, payment);
-            let ask = || match record.fields(self.bundle, payment, count) {
-                Ok(fields) => self.ask("sign_payment", "payment", fields),
-                Err(too_large) => inexpressible(too_large),
+            let evaluate = || match record.fields(self.bundle, payment, count) {
+                Ok(fields) => self.evaluate("sign_payment", "payment", fields),
+                Err(too_large) => deny_with_error(too_large),
             };
-            answers.entry(class).or_insert_with(ask).clone()
+            cache.entry(class).or_insert_with(evaluate).clone()
         };
         let transfers = payment.blocks.iter().flat_map(|block| block.transfers.iter().map(move |t| (block, t)));
         let decisions = transfers.map(|(block, transfer)| self.transfer(payment, block, transfer, &mut decide));
-        waiting::all(decisions).unwrap_or_else(|| inexpressible("the file has no transfers".into()))
+        waiting::combine(decisions).unwrap_or_else(|| deny_with_error("the file has no transfers".into()))
     }
 
     /// Decides one transfer. The rules are evaluated for every possible alias of its accounts in the bundle, and for
@@ -41,19 +41,19 @@ impl Case<'_> {
         transfer: &'a CreditTransfer,
         decide: impl FnMut(Record<'a>) -> Decision,
     ) -> Decision {
-        let names = |account| once(account).chain(self.bundle.accounts.other_names(account)).collect::<Vec<_>>();
+        let names = |account| once(account).chain(self.bundle.accounts.aliases(account)).collect::<Vec<_>>();
         let creditors = names(&transfer.creditor);
         let services = once(&transfer.terms.service).chain(&transfer.terms.other_services);
-        if let Some(limit) = self.bundle.limits.iter().find(|limit| self.is_unsure(limit, payment, &creditors)) {
-            let advice = transfer.creditor.better_name().unwrap_or("write the name that the policy has");
+        if let Some(limit) = self.bundle.limits.iter().find(|limit| self.is_ambiguous(limit, payment, &creditors)) {
+            let advice = transfer.creditor.naming_hint().unwrap_or("write the name that the policy has");
             let (id, account) = (&limit.id, &transfer.creditor);
-            return inexpressible(format!(
+            return deny_with_error(format!(
                 "limit `{id}` goes by account, and `{account}` may have another name: {advice}"
             ));
         }
         let accounts = &self.bundle.accounts;
-        let (debtors, creditors) = (accounts.names(&block.debtor), accounts.names(&transfer.creditor));
-        let seen = services.flat_map(|service| {
+        let (debtors, creditors) = (accounts.identifiers(&block.debtor), accounts.identifiers(&transfer.creditor));
+        let records = services.flat_map(|service| {
             let pairs = debtors.iter().flat_map(|debtor| creditors.iter().map(move |creditor| (*debtor, *creditor)));
             pairs.map(move |(debtor, creditor)| Record {
                 terms: Terms {
@@ -65,44 +65,44 @@ impl Case<'_> {
                     urgent: transfer.terms.urgent,
                 },
                 creditor,
-                written: &transfer.creditor,
+                creditor_in_file: &transfer.creditor,
                 bank: transfer.bank.as_ref(),
                 amount: &transfer.amount,
             })
         });
-        let seen: Vec<_> = seen.take(NAMES_MAX + 1).collect();
-        if seen.len() > NAMES_MAX {
-            return inexpressible(format!("the policy has too many names for the account `{}`", transfer.creditor));
+        let records: Vec<_> = records.take(COMBINATIONS_MAX + 1).collect();
+        if records.len() > COMBINATIONS_MAX {
+            return deny_with_error(format!("the policy has too many names for the account `{}`", transfer.creditor));
         }
-        let decided = waiting::all(seen.into_iter().map(decide));
-        match decided.unwrap_or_else(|| inexpressible("the transfer has no accounts".into())) {
+        let decision = waiting::combine(records.into_iter().map(decide));
+        match decision.unwrap_or_else(|| deny_with_error("the transfer has no accounts".into())) {
             Decision::Deny(mut denied) => {
-                denied.errors.extend([&debtors, &creditors].into_iter().filter_map(|names| doubt(names)));
+                denied.errors.extend([&debtors, &creditors].into_iter().filter_map(|names| alias_advice(names)));
                 Decision::Deny(denied)
             }
-            decided => decided,
+            decision => decision,
         }
     }
 
     /// Whether a limit would count one account separately under two aliases, or miss one of the aliases.
-    fn is_unsure(&self, limit: &Limit, payment: &PaymentFacts, creditors: &[&Account]) -> bool {
+    fn is_ambiguous(&self, limit: &Limit, payment: &PaymentFacts, creditors: &[&Account]) -> bool {
         let scope = &limit.scope;
-        let is = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
-        let asked = scope.domain.is_none()
-            && is(&scope.key, self.key)
-            && is(&scope.client, self.client.as_str())
-            && is(&scope.action, "sign_payment")
-            && is(&scope.asset, payment.currency.code());
+        let field_matches = |named: &Option<String>, value: &str| named.as_ref().is_none_or(|name| name == value);
+        let in_scope = scope.domain.is_none()
+            && field_matches(&scope.key, self.key)
+            && field_matches(&scope.client, self.client.as_str())
+            && field_matches(&scope.action, "sign_payment")
+            && field_matches(&scope.asset, payment.currency.code());
         let paid = || creditors.iter().filter(|account| is_payee_of(self.bundle, scope, account.as_str())).count();
-        let counted = || limit.by.contains(&By::To) && creditors.iter().any(|account| account.better_name().is_some());
-        asked && matches!(paid(), paid if paid > 0 && (paid < creditors.len() || counted()))
+        let counted = || limit.by.contains(&GroupBy::To) && creditors.iter().any(|account| account.naming_hint().is_some());
+        in_scope && matches!(paid(), paid if paid > 0 && (paid < creditors.len() || counted()))
     }
 }
 
 /// Returns advice for when the file and the policy may identify the same account differently.
-fn doubt(names: &[&Account]) -> Option<String> {
+fn alias_advice(names: &[&Account]) -> Option<String> {
     let [given, known, ..] = names else { return None };
-    let advice = match (given.better_name(), known.better_name()) {
+    let advice = match (given.naming_hint(), known.naming_hint()) {
         (Some(advice), _) => advice.to_owned(),
         (None, Some(advice)) => format!("in the policy, {advice}"),
         (None, None) => "write one of them in both".to_owned(),

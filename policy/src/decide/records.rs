@@ -37,13 +37,13 @@ pub(super) fn key_record(shape: &KeyShape) -> Fields {
     }
 }
 
-pub(super) fn shares_record(ChangeFacts { order, after, .. }: &ChangeFacts) -> Fields {
+pub(super) fn shares_record(ChangeFacts { params, after, .. }: &ChangeFacts) -> Fields {
     let set = |nodes: &[NodeName]| RestrictedExpression::new_set(nodes.iter().map(|node| text(node.as_str())));
     vec![
         ("t".into(), RestrictedExpression::new_long(after.threshold.t().into())),
         ("n".into(), RestrictedExpression::new_long(after.threshold.n().into())),
         ("nodes".into(), set(&after.nodes)),
-        ("repaired".into(), set(&order.change.repaired())),
+        ("repaired".into(), set(&params.change.repaired())),
     ]
 }
 

@@ -1,8 +1,8 @@
 //! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
 
-use super::exact::Exact;
-use super::{Case, Decision, Denied, in_units, inexpressible, unknown_asset, waiting};
-use crate::bundle::{KeyNetwork, Listed};
+use super::exact::ExactFields;
+use super::{Evaluator, Decision, Denial, in_units, deny_with_error, unknown_asset, waiting};
+use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{Network, Reason};
 
@@ -18,33 +18,33 @@ const FEE_RATE_MAX: u64 = 1_000;
 /// Highest fee of Solana without rent, 0.01 SOL: 2,000 times that of a plain transfer.
 const FEE_LAMPORTS: u64 = 10_000_000;
 
-impl Case<'_> {
+impl Evaluator<'_> {
     /// Refuses content for another network than the key's.
-    pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denied>> {
-        let (key, asked) = (self.key, facts.chain());
-        let own = match (self.bundle.networks.of(key), Network::of_chain(asked)) {
-            (Some(own), _) => own.chain.as_str(),
+    pub(super) fn check_network(&self, facts: &Facts) -> Result<(), Box<Denial>> {
+        let (key, requested) = (self.key, facts.chain());
+        let key_chain = match (self.bundle.networks.get(key), Network::of_chain(requested)) {
+            (Some(key_chain), _) => key_chain.chain.as_str(),
             (None, Some(network)) => network.main().chain(),
             (None, None) => return Ok(()),
         };
         let name = |chain| Network::of_chain(chain).map_or(chain, |network| network.name());
-        let asked_for = if asked.is_empty() { "no one network" } else { name(asked) };
-        let why = || format!("key {key} belongs to {} (networks.toml), and this is for {asked_for}", name(own));
-        if own == asked { Ok(()) } else { Err(refused(Reason::ChainMismatch, why())) }
+        let requested_name = if requested.is_empty() { "no one network" } else { name(requested) };
+        let why = || format!("key {key} belongs to {} (networks.toml), and this is for {requested_name}", name(key_chain));
+        if key_chain == requested { Ok(()) } else { Err(builtin_denial(Reason::ChainMismatch, why())) }
     }
 
     /// Decides each payout separately, and all must be permitted. A transaction without payouts is evaluated once, with
     /// a zero amount and no payee.
     pub(super) fn spend(&self, spend: &SpendFacts) -> Decision {
-        let usual = KeyNetwork::default();
-        let own = self.bundle.networks.of(self.key).unwrap_or(&usual);
-        let checked = check_fee(spend, own).and_then(|()| check_sponsors(spend, own));
+        let defaults = KeyNetwork::default();
+        let settings = self.bundle.networks.get(self.key).unwrap_or(&defaults);
+        let checked = check_fee(spend, settings).and_then(|()| check_sponsors(spend, settings));
         if let Err(denied) =
-            checked.and_then(|()| spend.payouts.iter().try_for_each(|one| self.check_payee(spend, own, one)))
+            checked.and_then(|()| spend.payouts.iter().try_for_each(|one| self.check_payee(spend, settings, one)))
         {
             return Decision::Deny(*denied);
         }
-        let nothing = Payout {
+        let empty_payout = Payout {
             method: spend.method_without_payee(),
             asset: AssetRef::Native,
             amount: 0,
@@ -52,19 +52,19 @@ impl Case<'_> {
             payee: Payee::Wallet,
             decimals: None,
         };
-        let payouts = if spend.payouts.is_empty() { std::slice::from_ref(&nothing) } else { &spend.payouts };
+        let payouts = if spend.payouts.is_empty() { std::slice::from_ref(&empty_payout) } else { &spend.payouts };
         let decide = |(payout, number): (&Payout, usize)| match self.payout(spend, payout) {
             Decision::Deny(denied) if !payout.to.is_empty() => {
-                Decision::Deny(Denied { payment: Some(format!("{number}, to {}", payout.to)), ..denied })
+                Decision::Deny(Denial { payment: Some(format!("{number}, to {}", payout.to)), ..denied })
             }
-            decided => decided,
+            decision => decision,
         };
-        match waiting::all(payouts.iter().zip(1..).map(decide)) {
+        match waiting::combine(payouts.iter().zip(1..).map(decide)) {
             Some(Decision::NeedsApproval(_)) if spend.expires() => {
                 let why = "persons must approve it, and its blockhash will not last until they have: build it with a durable nonce";
-                Decision::Deny(*refused(Reason::BlockhashExpired, why.into()))
+                Decision::Deny(*builtin_denial(Reason::BlockhashExpired, why.into()))
             }
-            decided => decided.unwrap_or_else(|| inexpressible("the transaction does nothing".into())),
+            decision => decision.unwrap_or_else(|| deny_with_error("the transaction does nothing".into())),
         }
     }
 
@@ -78,11 +78,11 @@ impl Case<'_> {
             SpendTerms::Solana { .. } => (0, 0),
         };
         let fee = Amount::from(u128::from(spend.fee));
-        let exact = Exact {
+        let exact = ExactFields {
             total: spend.paid(&payout.asset).into(),
             fee,
             fee_rate: spend.fee_rate,
-            change: spend.kept(&payout.asset).into(),
+            change: spend.retained(&payout.asset).into(),
             inputs,
             payees: spend.payouts.len(),
             lock_time,
@@ -91,12 +91,12 @@ impl Case<'_> {
         };
         let Payout { asset, amount, to, .. } = payout.clone();
         let movement = Movement { asset, amount: u128::from(amount).into(), from: String::new(), to };
-        self.moved(chain, payout.method, in_units("fee", &fee, native), &movement, &exact)
+        self.decide_movement(chain, payout.method, in_units("fee", &fee, native), &movement, &exact)
     }
 
-    fn check_payee(&self, spend: &SpendFacts, own: &KeyNetwork, payout: &Payout) -> Result<(), Box<Denied>> {
+    fn check_payee(&self, spend: &SpendFacts, settings: &KeyNetwork, payout: &Payout) -> Result<(), Box<Denial>> {
         let (to, asset) = (&payout.to, self.bundle.assets.find(spend.network.chain(), &payout.asset));
-        let is_listed = || self.bundle.lists.values().any(|list| list.contains(&Listed::Address(to.clone())));
+        let is_listed = || self.bundle.lists.values().any(|list| list.contains(&ListEntry::Address(to.clone())));
         let why = match (payout.payee, asset.zip(payout.decimals)) {
             (_, Some((asset, stated))) if asset.decimals != stated => {
                 format!(
@@ -109,54 +109,54 @@ impl Case<'_> {
                 "nothing shows whose token account {to} is: name its owner as a payee of the request (--payee), let the \
                  transaction create it if it is missing, or put it into a list"
             ),
-            (Payee::ProgramAddress, _) if !own.program_owners.contains(to) => format!(
+            (Payee::ProgramAddress, _) if !settings.program_owners.contains(to) => format!(
                 "nobody has a key for the payee {to}: if it is a token account, the tokens would be lost; if it is a \
                  program's address, name it under `program_owners` in networks.toml"
             ),
             _ => return Ok(()),
         };
-        Err(refused(Reason::TxUnsafe, why))
+        Err(builtin_denial(Reason::TxUnsafe, why))
     }
 }
 
-fn check_fee(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
-    let too_high = |what: &str, is: u64, most: u64, unit: &str, setting: &str| {
-        let why = format!("the {what} is {is} {unit}, and at most {most} are paid here (`{setting}` in networks.toml)");
-        if is > most { Err(refused(Reason::FeeTooHigh, why)) } else { Ok(()) }
+fn check_fee(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
+    let too_high = |what: &str, actual: u64, cap: u64, unit: &str, setting: &str| {
+        let why = format!("the {what} is {actual} {unit}, and at most {cap} are paid here (`{setting}` in networks.toml)");
+        if actual > cap { Err(builtin_denial(Reason::FeeTooHigh, why)) } else { Ok(()) }
     };
     match spend.terms {
         SpendTerms::Bitcoin { .. } => {
             let coin = &AssetRef::Native;
-            let sent = if spend.payouts.is_empty() { spend.kept(coin) } else { spend.paid(coin) };
-            let usual = u64::try_from(sent / FEE_SHARE).unwrap_or(u64::MAX).max(FEE_SATOSHIS);
-            too_high("fee", spend.fee, own.max_fee.unwrap_or(usual), "satoshis", "max_fee")?;
-            let most = own.max_fee_rate.unwrap_or(FEE_RATE_MAX);
-            too_high("fee rate", spend.fee_rate, most, "satoshis for a virtual byte", "max_fee_rate")
+            let sent = if spend.payouts.is_empty() { spend.retained(coin) } else { spend.paid(coin) };
+            let default_cap = u64::try_from(sent / FEE_SHARE).unwrap_or(u64::MAX).max(FEE_SATOSHIS);
+            too_high("fee", spend.fee, settings.max_fee.unwrap_or(default_cap), "satoshis", "max_fee")?;
+            let cap = settings.max_fee_rate.unwrap_or(FEE_RATE_MAX);
+            too_high("fee rate", spend.fee_rate, cap, "satoshis for a virtual byte", "max_fee_rate")
         }
         SpendTerms::Solana { rent, .. } => {
-            too_high("fee", spend.fee.saturating_sub(rent), own.max_fee.unwrap_or(FEE_LAMPORTS), "lamports", "max_fee")
+            too_high("fee", spend.fee.saturating_sub(rent), settings.max_fee.unwrap_or(FEE_LAMPORTS), "lamports", "max_fee")
         }
     }
 }
 
 /// Requires a third-party fee payer or nonce authority to be a listed sponsor. The fee payer signs last, and so chooses
 /// whether and when the transaction is sent. Only the nonce authority can cancel it.
-fn check_sponsors(spend: &SpendFacts, own: &KeyNetwork) -> Result<(), Box<Denied>> {
+fn check_sponsors(spend: &SpendFacts, settings: &KeyNetwork) -> Result<(), Box<Denial>> {
     let SpendTerms::Solana { fee_payer, nonce, .. } = &spend.terms else { return Ok(()) };
     let roles =
         [("fee payer", fee_payer.as_ref()), ("nonce's authority", nonce.as_ref().and_then(|n| n.authority.as_ref()))];
     for (role, account) in roles {
-        if let Some(account) = account.filter(|account| !own.sponsors.contains(*account)) {
+        if let Some(account) = account.filter(|account| !settings.sponsors.contains(*account)) {
             let why = format!(
                 "the {role} {account} is none of the paths that sign: name its path (--signer), or if it is somebody \
                  else's, name it under `sponsors` in networks.toml"
             );
-            return Err(refused(Reason::TxUnsafe, why));
+            return Err(builtin_denial(Reason::TxUnsafe, why));
         }
     }
     Ok(())
 }
 
-fn refused(reason: Reason, why: String) -> Box<Denied> {
-    Box::new(Denied { errors: vec![why], ..Denied::because(reason) })
+fn builtin_denial(reason: Reason, why: String) -> Box<Denial> {
+    Box::new(Denial { errors: vec![why], ..Denial::with_reason(reason) })
 }

@@ -1,17 +1,17 @@
 //! Builds the Cedar requests for token domains.
 
-use super::{Case, Decision, text};
+use super::{Evaluator, Decision, text};
 use cedar_policy::RestrictedExpression;
 use tally_domain::token::{DomainFacts, TokenFacts};
 
-impl Case<'_> {
+impl Evaluator<'_> {
     pub(super) fn token(&self, facts: &TokenFacts<'_>) -> Decision {
         let record = vec![
             ("purpose".into(), text(facts.purpose)),
             ("form".into(), text(facts.form)),
             ("rows".into(), RestrictedExpression::new_long(facts.rows.into())),
         ];
-        self.ask(facts.rule_action(), "token", record)
+        self.evaluate(facts.rule_action(), "token", record)
     }
 
     pub(super) fn manage_domain(&self, facts: &DomainFacts<'_>) -> Decision {
@@ -21,6 +21,6 @@ impl Case<'_> {
             ("mode".into(), text(facts.mode)),
             ("format".into(), text(facts.format)),
         ];
-        self.ask("manage_domain", "domain", record)
+        self.evaluate("manage_domain", "domain", record)
     }
 }

@@ -1,6 +1,6 @@
 //! Handles permits that require approval, and combines the decisions for a request with several parts.
 
-use super::{Case, Decision, Denied, inexpressible};
+use super::{Evaluator, Decision, Denial, deny_with_error};
 use crate::bundle::Quorum;
 use crate::rules::Rule;
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use tally_domain::Reason;
 /// The alternative ways to approve one part of a request, one per matching permit. The path with the fewest missing
 /// approvals comes first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Need {
+pub struct ApprovalRequirement {
     /// One of these paths is enough.
     pub paths: Vec<ApprovalPath>,
 }
@@ -25,10 +25,10 @@ pub struct ApprovalPath {
     pub missing: Vec<Quorum>,
 }
 
-impl Case<'_> {
+impl Evaluator<'_> {
     /// Chooses among the matching permits: the first in the file that needs no approval, or else the first that has
     /// enough approvals.
-    pub(super) fn approved(&self, permits: &[&Rule]) -> Decision {
+    pub(super) fn choose_permit(&self, permits: &[&Rule]) -> Decision {
         if let Some(rule) = permits.iter().find(|rule| rule.approvals.is_empty()) {
             return Decision::Permit { rule: rule.id.clone() };
         }
@@ -36,7 +36,7 @@ impl Case<'_> {
         let rejected: BTreeSet<_> = permits.iter().flat_map(rejected_by).cloned().collect();
         if !rejected.is_empty() {
             let rejected_by = rejected.into_iter().collect();
-            return Decision::Deny(Denied { rejected_by, ..Denied::because(Reason::Rejected) });
+            return Decision::Deny(Denial { rejected_by, ..Denial::with_reason(Reason::Rejected) });
         }
         let path = |rule: &&Rule| ApprovalPath {
             rule: rule.id.clone(),
@@ -47,16 +47,16 @@ impl Case<'_> {
         paths.sort_by_key(|path| path.missing.iter().map(|quorum| quorum.needed).sum::<usize>());
         match paths.first() {
             Some(met) if met.missing.is_empty() => Decision::Permit { rule: met.rule.clone() },
-            Some(_) => Decision::NeedsApproval(vec![Need { paths }]),
-            None => inexpressible("the deciding rule has no name".into()),
+            Some(_) => Decision::NeedsApproval(vec![ApprovalRequirement { paths }]),
+            None => deny_with_error("the deciding rule has no name".into()),
         }
     }
 }
 
 /// Combines the decisions about the parts of a request. The first denial denies it. Else it waits for all approvals
 /// that any part needs. Else it is permitted, by the rules of all parts, each named once. `None` if there are no parts.
-pub(super) fn all(decisions: impl Iterator<Item = Decision>) -> Option<Decision> {
-    let (mut rules, mut needs) = (Vec::<String>::new(), Vec::<Need>::new());
+pub(super) fn combine(decisions: impl Iterator<Item = Decision>) -> Option<Decision> {
+    let (mut rules, mut needs) = (Vec::<String>::new(), Vec::<ApprovalRequirement>::new());
     for decision in decisions {
         match decision {
             Decision::Permit { rule } if rules.contains(&rule) => {}

@@ -1,12 +1,12 @@
 //! Builds the Cedar requests for KEKs.
 
-use super::{Case, Decision, Fields, text};
+use super::{Evaluator, Decision, Fields, text};
 use cedar_policy::RestrictedExpression;
 use tally_domain::{KekChange, KekNumber, WrapFacts};
 
 const MS_PER_HOUR: u64 = 3_600 * 1_000;
 
-impl Case<'_> {
+impl Evaluator<'_> {
     pub(super) fn wrap(&self, facts: &WrapFacts<'_>) -> Decision {
         let pairs = facts.context.pairs().map(|(key, value)| text(&format!("{key}={value}")));
         let bytes = i64::try_from(facts.bytes).unwrap_or(i64::MAX);
@@ -16,11 +16,11 @@ impl Case<'_> {
             ("plaintext".into(), RestrictedExpression::new_bool(facts.plaintext)),
             ("version".into(), RestrictedExpression::new_long(facts.version.0.into())),
         ];
-        self.ask(facts.kind.as_str(), "wrap", record)
+        self.evaluate(facts.kind.as_str(), "wrap", record)
     }
 
     pub(super) fn create_kek(&self) -> Decision {
-        self.ask("create_kek", "kek", kek_record("create", KekNumber::FIRST, 0))
+        self.evaluate("create_kek", "kek", kek_record("create", KekNumber::FIRST, 0))
     }
 
     /// For a rotation, rules see the number of the new version. The delay is rounded down to hours, so a rule that
@@ -28,7 +28,7 @@ impl Case<'_> {
     pub(super) fn change_kek(&self, change: KekChange, version: KekNumber) -> Decision {
         let hours = change.delay_ms().unwrap_or(0) / MS_PER_HOUR;
         let hours = i64::try_from(hours).unwrap_or(i64::MAX);
-        self.ask("change_kek", "kek", kek_record(change.as_str(), version, hours))
+        self.evaluate("change_kek", "kek", kek_record(change.as_str(), version, hours))
     }
 }
 

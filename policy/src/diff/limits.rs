@@ -1,60 +1,60 @@
 //! Changes of limits.
 
 use super::{Change, Direction};
-use crate::bundle::{Bundle, By, LIMITS, Limit, Most, span_words};
-use crate::summary::exact;
+use crate::bundle::{Bundle, GroupBy, LIMITS, Limit, Cap, span_words};
+use crate::summary::format_amount;
 use tally_domain::ClientId;
 use tally_domain::facts::Amount;
 
-use Direction::{Looser, Tighter};
+use Direction::{Permissive, Restrictive};
 
 pub(super) fn changes(old: &Bundle, new: &Bundle) -> Vec<Change> {
     let find = |limits: &'_ [Limit], limit: &Limit| limits.iter().position(|l| l.id == limit.id);
-    let gone = old.limits.iter().filter(|limit| find(&new.limits, limit).is_none());
+    let removed = old.limits.iter().filter(|limit| find(&new.limits, limit).is_none());
     let deleted = |limit: &Limit| {
-        let left = |client: &String| new.roster().clients.iter().any(|c| c.id.as_str() == client);
-        let only = limit.scope.client.as_ref().filter(|client| !left(client));
-        let (direction, words) = match only {
-            Some(client) => (Tighter, format!("a limit is removed with {client}, the only client it applied to")),
-            None => (Looser, "a limit is removed".into()),
+        let remains = |client: &String| new.roster().clients.iter().any(|c| c.id.as_str() == client);
+        let only = limit.scope.client.as_ref().filter(|client| !remains(client));
+        let (direction, description) = match only {
+            Some(client) => (Restrictive, format!("a limit is removed with {client}, the only client it applied to")),
+            None => (Permissive, "a limit is removed".into()),
         };
         let only = only.and_then(|client| ClientId::parse(client).ok());
-        Change::new(direction, LIMITS, limit.id.as_str(), words).with(Some(shown(limit)), None).gone_with(only)
+        Change::new(direction, LIMITS, limit.id.as_str(), description).with(Some(describe(limit)), None).removed_with(only)
     };
-    let mut all: Vec<_> = gone.map(deleted).collect();
+    let mut all: Vec<_> = removed.map(deleted).collect();
     for limit in &new.limits {
-        let was = find(&old.limits, limit).and_then(|at| old.limits.get(at));
-        let (direction, words) = match was {
-            None => (Tighter, "a limit is added"),
-            Some(was) if was == limit => continue,
-            Some(was) if is_lower(was, limit) => (Tighter, "the limit is lower"),
-            Some(was) if is_lower(limit, was) => (Looser, "the limit is higher"),
-            Some(_) => (Looser, "the limit's scope or window has changed"),
+        let previous = find(&old.limits, limit).and_then(|at| old.limits.get(at));
+        let (direction, description) = match previous {
+            None => (Restrictive, "a limit is added"),
+            Some(previous) if previous == limit => continue,
+            Some(previous) if is_lower(previous, limit) => (Restrictive, "the limit is lower"),
+            Some(previous) if is_lower(limit, previous) => (Permissive, "the limit is higher"),
+            Some(_) => (Permissive, "the limit's scope or window has changed"),
         };
-        let change = Change::new(direction, LIMITS, limit.id.as_str(), words);
-        all.push(change.with(was.map(shown), Some(shown(limit))));
+        let change = Change::new(direction, LIMITS, limit.id.as_str(), description);
+        all.push(change.with(previous.map(describe), Some(describe(limit))));
     }
     all
 }
 
 /// Whether `new` differs from `old` only by a smaller budget in the same units.
 fn is_lower(old: &Limit, new: &Limit) -> bool {
-    let same_units = match (old.most, new.most) {
-        (Most::Amount { decimals: a, .. }, Most::Amount { decimals: b, .. }) => a == b,
-        (Most::Count(_), Most::Count(_)) => true,
-        (Most::Amount { .. }, Most::Count(_)) | (Most::Count(_), Most::Amount { .. }) => false,
+    let same_units = match (old.cap, new.cap) {
+        (Cap::Amount { decimals: a, .. }, Cap::Amount { decimals: b, .. }) => a == b,
+        (Cap::Count(_), Cap::Count(_)) => true,
+        (Cap::Amount { .. }, Cap::Count(_)) | (Cap::Count(_), Cap::Amount { .. }) => false,
     };
-    same_units && new.most.units() < old.most.units() && Limit { most: new.most, ..old.clone() } == *new
+    same_units && new.cap.units() < old.cap.units() && Limit { cap: new.cap, ..old.clone() } == *new
 }
 
 /// Formats a limit with the field names of its file.
-fn shown(limit: &Limit) -> String {
-    let most = match limit.most {
-        Most::Amount { units, decimals } => format!("max {}", exact(&Amount::from(units), decimals)),
-        Most::Count(count) => format!("count {count}"),
+fn describe(limit: &Limit) -> String {
+    let cap = match limit.cap {
+        Cap::Amount { units, decimals } => format!("max {}", format_amount(&Amount::from(units), decimals)),
+        Cap::Count(count) => format!("count {count}"),
     };
     let scope = limit.scope.fields().map(|(name, value)| format!(", {name} {value}")).collect::<String>();
-    let by: Vec<_> = limit.by.iter().copied().map(By::as_str).collect();
+    let by: Vec<_> = limit.by.iter().copied().map(GroupBy::as_str).collect();
     let by = if by.is_empty() { String::new() } else { format!(", by {}", by.join(" and ")) };
-    format!("{most} per {}{scope}{by}", span_words(limit.window_ms))
+    format!("{cap} per {}{scope}{by}", span_words(limit.window_ms))
 }

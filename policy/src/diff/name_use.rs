@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// A list of `lists/`, or a group of clients.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Named<'a> {
+pub(super) enum SetName<'a> {
     List(&'a str),
     Group(&'a str),
 }
@@ -16,7 +16,7 @@ pub(super) enum Named<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NameUse {
     /// By no rule.
-    Nowhere,
+    Unused,
     /// Only by permits that require membership. Removing an entry permits less.
     Allow,
     /// Only by forbids that require membership. Adding an entry forbids more.
@@ -28,25 +28,25 @@ pub(super) enum NameUse {
 impl NameUse {
     pub(super) fn and(self, other: Self) -> Self {
         match (self, other) {
-            (Self::Nowhere, used) | (used, Self::Nowhere) => used,
+            (Self::Unused, used) | (used, Self::Unused) => used,
             (a, b) if a == b => a,
             _ => Self::Mixed,
         }
     }
 }
 
-impl Named<'_> {
+impl SetName<'_> {
     /// How these rules use it.
     pub(super) fn used_by(self, rules: &[Rule]) -> NameUse {
-        rules.iter().map(|rule| by_rule(rule, self)).fold(NameUse::Nowhere, NameUse::and)
+        rules.iter().map(|rule| by_rule(rule, self)).fold(NameUse::Unused, NameUse::and)
     }
 
     /// Whether the rule names it at all.
-    pub(super) fn is_in(self, rule: &Rule) -> bool {
-        !mentions(&rule.meaning, self).is_empty()
+    pub(super) fn is_mentioned_in(self, rule: &Rule) -> bool {
+        !mentions(&rule.ast, self).is_empty()
     }
 
-    fn is(self, kind: Option<&str>, id: Option<&str>) -> bool {
+    fn matches(self, kind: Option<&str>, id: Option<&str>) -> bool {
         let (own_kind, name) = match self {
             Self::List(name) => ("List", name),
             Self::Group(name) => ("Group", name),
@@ -55,60 +55,60 @@ impl Named<'_> {
     }
 }
 
-fn by_rule(rule: &Rule, name: Named<'_>) -> NameUse {
-    let conditions = rule.meaning.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let sign = |condition: &Value| match condition.get("kind").and_then(Value::as_str) {
-        Some("when") => Sign::Plain,
-        _ => Sign::Other,
+fn by_rule(rule: &Rule, name: SetName<'_>) -> NameUse {
+    let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    let polarity = |condition: &Value| match condition.get("kind").and_then(Value::as_str) {
+        Some("when") => Polarity::Positive,
+        _ => Polarity::Other,
     };
-    let used = |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, sign(condition));
+    let used = |condition: &Value| uses(condition.get("body").unwrap_or(&Value::Null), name, polarity(condition));
     // The scope comes first. It holds only for clients that are in the group.
-    let scope = mentions(rule.meaning.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Sign::Plain);
-    let signs: Vec<Sign> = scope.chain(conditions.iter().flat_map(used)).collect();
+    let scope = mentions(rule.ast.get("principal").unwrap_or(&Value::Null), name).into_iter().map(|_| Polarity::Positive);
+    let polarities: Vec<Polarity> = scope.chain(conditions.iter().flat_map(used)).collect();
     match rule.effect {
-        _ if signs.is_empty() => NameUse::Nowhere,
-        _ if signs.contains(&Sign::Other) => NameUse::Mixed,
+        _ if polarities.is_empty() => NameUse::Unused,
+        _ if polarities.contains(&Polarity::Other) => NameUse::Mixed,
         // After an entry is removed, Cedar might skip a subexpression that fails, and so permit a request that the
         // failure denied.
-        Effect::Permit if can_fail(&rule.meaning) => NameUse::Mixed,
+        Effect::Permit if can_fail(&rule.ast) => NameUse::Mixed,
         Effect::Permit => NameUse::Allow,
         Effect::Forbid => NameUse::Deny,
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sign {
+enum Polarity {
     /// Membership can only help the condition to hold.
-    Plain,
+    Positive,
     /// Membership has the opposite or an unknown effect.
     Other,
 }
 
 /// Each use of the list or group in an expression.
-fn uses(expression: &Value, name: Named<'_>, sign: Sign) -> Vec<Sign> {
+fn uses(expression: &Value, name: SetName<'_>, polarity: Polarity) -> Vec<Polarity> {
     let Value::Object(fields) = expression else { return mentions(expression, name) };
-    let part = |of: &Value, side: &str| of.get(side).cloned().unwrap_or(Value::Null);
-    let found = fields.iter().flat_map(|(operator, of)| match operator.as_str() {
+    let part = |operands: &Value, side: &str| operands.get(side).cloned().unwrap_or(Value::Null);
+    let found = fields.iter().flat_map(|(operator, operands)| match operator.as_str() {
         "&&" | "||" => {
-            let mut both = uses(&part(of, "left"), name, sign);
-            both.extend(uses(&part(of, "right"), name, sign));
+            let mut both = uses(&part(operands, "left"), name, polarity);
+            both.extend(uses(&part(operands, "right"), name, polarity));
             both
         }
         "in" => {
-            let right = mentions(&part(of, "right"), name).into_iter().map(|_| sign);
-            right.chain(mentions(&part(of, "left"), name)).collect()
+            let right = mentions(&part(operands, "right"), name).into_iter().map(|_| polarity);
+            right.chain(mentions(&part(operands, "left"), name)).collect()
         }
-        _ => mentions(of, name),
+        _ => mentions(operands, name),
     });
     found.collect()
 }
 
 /// Each mention of the list or group, in any role.
-fn mentions(value: &Value, name: Named<'_>) -> Vec<Sign> {
+fn mentions(value: &Value, name: SetName<'_>) -> Vec<Polarity> {
     match value {
         Value::Object(fields) => {
             let text = |key: &str| fields.get(key).and_then(Value::as_str);
-            let own = name.is(text("type"), text("id")).then_some(Sign::Other);
+            let own = name.matches(text("type"), text("id")).then_some(Polarity::Other);
             own.into_iter().chain(fields.values().flat_map(|v| mentions(v, name))).collect()
         }
         Value::Array(items) => items.iter().flat_map(|v| mentions(v, name)).collect(),

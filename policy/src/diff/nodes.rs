@@ -2,7 +2,7 @@
 
 use super::{Change, Direction, changes};
 use crate::bundle::{Bundle, ROSTER};
-use crate::error::OpenError;
+use crate::error::BundleVerifyError;
 use tally_domain::quorum;
 use tally_domain::roster::{Roster, RosterNode};
 
@@ -10,37 +10,37 @@ use tally_domain::roster::{Roster, RosterNode};
 /// operators' consent cannot carry other changes.
 ///
 /// # Errors
-/// [`OpenError::Nodes`], [`OpenError::NodesAndMore`].
-pub fn node_change(old: &Bundle, new: &Bundle) -> Result<quorum::Change, OpenError> {
-    let change = quorum::may_follow(old.roster(), new.roster()).map_err(OpenError::Nodes)?;
+/// [`BundleVerifyError::Nodes`], [`BundleVerifyError::MixedNodeChange`].
+pub fn node_change(old: &Bundle, new: &Bundle) -> Result<quorum::RosterChange, BundleVerifyError> {
+    let change = quorum::check_successor(old.roster(), new.roster()).map_err(BundleVerifyError::Nodes)?;
     if change.is_empty() {
         return Ok(change);
     }
-    let own = described(old.roster(), new.roster());
-    match changes(old, new).into_iter().find(|other| !own.contains(other)) {
-        Some(other) => Err(OpenError::NodesAndMore { file: other.file, words: other.words }),
+    let node_changes = roster_changes(old.roster(), new.roster());
+    match changes(old, new).into_iter().find(|other| !node_changes.contains(other)) {
+        Some(other) => Err(BundleVerifyError::MixedNodeChange { file: other.file, words: other.description }),
         None => Ok(change),
     }
 }
 
-pub(super) fn described(old: &Roster, new: &Roster) -> Vec<Change> {
-    let node = |item: &str, words: &str| Change::new(Direction::Looser, ROSTER, item, words);
-    let gone = old.nodes.iter().filter(|was| new.node(&was.name).is_none());
+pub(super) fn roster_changes(old: &Roster, new: &Roster) -> Vec<Change> {
+    let node = |item: &str, description: &str| Change::new(Direction::Permissive, ROSTER, item, description);
+    let removed = old.nodes.iter().filter(|previous| new.node(&previous.name).is_none());
     let mut all: Vec<_> =
-        gone.map(|was| node(was.name.as_str(), "the node is removed").with(Some(entry(was)), None)).collect();
-    for is in &new.nodes {
-        let was = old.node(&is.name);
-        let words = match was {
+        removed.map(|previous| node(previous.name.as_str(), "the node is removed").with(Some(entry(previous)), None)).collect();
+    for current in &new.nodes {
+        let previous = old.node(&current.name);
+        let description = match previous {
             None => "the node is added",
-            Some(was) if was.identity != is.identity => "the node's machine is replaced",
-            Some(was) if was != is => "the node's address, role or TLS keys have changed",
+            Some(previous) if previous.identity != current.identity => "the node's machine is replaced",
+            Some(previous) if previous != current => "the node's address, role or TLS keys have changed",
             Some(_) => continue,
         };
-        all.push(node(is.name.as_str(), words).with(was.map(entry), Some(entry(is))));
+        all.push(node(current.name.as_str(), description).with(previous.map(entry), Some(entry(current))));
     }
     if old.tolerance != new.tolerance {
-        let of = |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
-        all.push(node("", "the fault tolerance of voting has changed").with(of(old), of(new)));
+        let tolerance = |r: &Roster| Some(format!("faulty = {}, restored = {}", r.tolerance.faulty, r.tolerance.restored));
+        all.push(node("", "the fault tolerance of voting has changed").with(tolerance(old), tolerance(new)));
     }
     let lost = new.earlier.iter().skip(old.earlier.len()).flat_map(|earlier| &earlier.keys_lost);
     all.extend(lost.map(|key| node(key.as_str(), "the key is declared lost")));

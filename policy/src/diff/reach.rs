@@ -9,26 +9,26 @@ use tally_domain::roster::RosterClient;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holds {
     Always,
-    Perhaps,
+    Maybe,
     Never,
 }
 
-use Holds::{Always, Never, Perhaps};
+use Holds::{Always, Never, Maybe};
 
 /// Whether the rule matches this client's requests for this action. Action groups are not expanded, so pass only an
 /// action that is in no group.
-pub(super) fn reach(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
-    let asked = Asked { client, action };
-    let scope = ["principal", "action", "resource"].map(|variable| asked.scope(variable, &rule.meaning));
-    let conditions = rule.meaning.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let parts = scope.into_iter().chain(conditions.iter().map(|condition| asked.condition(condition)));
+pub(super) fn rule_matches(rule: &Rule, client: &RosterClient, action: &str) -> Holds {
+    let request = PartialRequest { client, action };
+    let scope = ["principal", "action", "resource"].map(|variable| request.scope(variable, &rule.ast));
+    let conditions = rule.ast.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
+    let parts = scope.into_iter().chain(conditions.iter().map(|condition| request.condition(condition)));
     parts.fold((Always, false), and).0
 }
 
 /// Whether evaluation can fail. In strict mode only arithmetic can, by overflow. An error denies the request, so
 /// removing such a permit could allow more.
-pub(super) fn can_fail(meaning: &Value) -> bool {
-    match meaning {
+pub(super) fn can_fail(ast: &Value) -> bool {
+    match ast {
         Value::Object(fields) => {
             let arithmetic = fields.keys().any(|key| matches!(key.as_str(), "+" | "-" | "*" | "neg"));
             arithmetic || fields.values().any(can_fail)
@@ -46,87 +46,87 @@ fn and((before, failing): (Holds, bool), (part, fails): (Holds, bool)) -> (Holds
         (Never, _) => Never,
         (_, Never) if !failing => Never,
         (Always, Always) => Always,
-        _ => Perhaps,
+        _ => Maybe,
     };
     (both, failing || fails)
 }
 
-fn not(held: Holds) -> Holds {
-    match held {
+fn not(result: Holds) -> Holds {
+    match result {
         Always => Never,
-        Perhaps => Perhaps,
+        Maybe => Maybe,
         Never => Always,
     }
 }
 
-fn sure(held: bool) -> Holds {
-    if held { Always } else { Never }
+fn from_bool(result: bool) -> Holds {
+    if result { Always } else { Never }
 }
 
-struct Asked<'a> {
+struct PartialRequest<'a> {
     client: &'a RosterClient,
     action: &'a str,
 }
 
-impl Asked<'_> {
-    fn scope(&self, variable: &str, meaning: &Value) -> (Holds, bool) {
-        let Some(constraint) = meaning.get(variable) else { return (Perhaps, false) };
+impl PartialRequest<'_> {
+    fn scope(&self, variable: &str, ast: &Value) -> (Holds, bool) {
+        let Some(constraint) = ast.get(variable) else { return (Maybe, false) };
         let operator = constraint.get("op").and_then(Value::as_str).unwrap_or_default();
         let one = constraint.get("entity").map(|entity| self.is_in(variable, entity));
-        let held = match (operator, one, constraint.get("entities").and_then(Value::as_array)) {
+        let result = match (operator, one, constraint.get("entities").and_then(Value::as_array)) {
             ("All" | "all", ..) => Always,
-            ("==" | "in", Some(held), _) => held,
-            ("in", None, Some(several)) => any(several.iter().map(|entity| self.is_in(variable, entity))),
-            _ => Perhaps,
+            ("==" | "in", Some(result), _) => result,
+            ("in", None, Some(entities)) => any(entities.iter().map(|entity| self.is_in(variable, entity))),
+            _ => Maybe,
         };
-        (held, false)
+        (result, false)
     }
 
     fn condition(&self, condition: &Value) -> (Holds, bool) {
         let (Some(kind), Some(body)) = (condition.get("kind").and_then(Value::as_str), condition.get("body")) else {
-            return (Perhaps, true);
+            return (Maybe, true);
         };
-        let held = self.expression(body);
-        (if kind == "when" { held } else { not(held) }, can_fail(body))
+        let result = self.expression(body);
+        (if kind == "when" { result } else { not(result) }, can_fail(body))
     }
 
     fn expression(&self, expression: &Value) -> Holds {
         let only = expression.as_object().filter(|fields| fields.len() == 1).and_then(|fields| fields.iter().next());
-        let Some((operator, of)) = only else { return Perhaps };
-        let part = |side: &str| of.get(side).unwrap_or(&Value::Null);
+        let Some((operator, operands)) = only else { return Maybe };
+        let part = |side: &str| operands.get(side).unwrap_or(&Value::Null);
         let (left, right) = (part("left"), part("right"));
         let holds = |part: &Value| (self.expression(part), can_fail(part));
         match operator.as_str() {
-            "Value" => of.as_bool().map_or(Perhaps, sure),
+            "Value" => operands.as_bool().map_or(Maybe, from_bool),
             "&&" => and(holds(left), holds(right)).0,
             // By De Morgan: one of both holds unless neither does.
             "||" => {
-                let neither = |(held, fails)| (not(held), fails);
+                let neither = |(result, fails)| (not(result), fails);
                 not(and(neither(holds(left)), neither(holds(right))).0)
             }
             "!" => not(self.expression(part("arg"))),
             "if-then-else" => match self.expression(part("if")) {
                 Always => self.expression(part("then")),
                 Never => self.expression(part("else")),
-                Perhaps => Perhaps,
+                Maybe => Maybe,
             },
-            "==" => self.compared(left, right),
-            "!=" => not(self.compared(left, right)),
+            "==" => self.equality(left, right),
+            "!=" => not(self.equality(left, right)),
             "in" => match (variable(left), right.get("Set").and_then(Value::as_array)) {
-                (Some(variable), Some(several)) => {
-                    any(several.iter().map(|one| literal(one).map_or(Perhaps, |entity| self.is_in(variable, entity))))
+                (Some(variable), Some(entities)) => {
+                    any(entities.iter().map(|one| literal(one).map_or(Maybe, |entity| self.is_in(variable, entity))))
                 }
-                (Some(variable), None) => literal(right).map_or(Perhaps, |entity| self.is_in(variable, entity)),
-                (None, _) => Perhaps,
+                (Some(variable), None) => literal(right).map_or(Maybe, |entity| self.is_in(variable, entity)),
+                (None, _) => Maybe,
             },
-            _ => Perhaps,
+            _ => Maybe,
         }
     }
 
-    fn compared(&self, left: &Value, right: &Value) -> Holds {
+    fn equality(&self, left: &Value, right: &Value) -> Holds {
         match (variable(left), literal(right), variable(right), literal(left)) {
             (Some(variable), Some(entity), ..) | (_, _, Some(variable), Some(entity)) => self.is_in(variable, entity),
-            _ => Perhaps,
+            _ => Maybe,
         }
     }
 
@@ -135,10 +135,10 @@ impl Asked<'_> {
         let entity = entity.get("__entity").unwrap_or(entity);
         let text = |field: &str| entity.get(field).and_then(Value::as_str);
         match (variable, text("type"), text("id")) {
-            ("principal", Some("Client"), Some(id)) => sure(self.client.id.as_str() == id),
-            ("principal", Some("Group"), Some(id)) => sure(self.client.groups.iter().any(|group| group == id)),
-            ("action", Some("Action"), Some(id)) => sure(self.action == id),
-            _ => Perhaps,
+            ("principal", Some("Client"), Some(id)) => from_bool(self.client.id.as_str() == id),
+            ("principal", Some("Group"), Some(id)) => from_bool(self.client.groups.iter().any(|group| group == id)),
+            ("action", Some("Action"), Some(id)) => from_bool(self.action == id),
+            _ => Maybe,
         }
     }
 }
@@ -147,7 +147,7 @@ fn any(all: impl Iterator<Item = Holds>) -> Holds {
     all.fold(Never, |before, one| match (before, one) {
         (Always, _) | (_, Always) => Always,
         (Never, Never) => Never,
-        _ => Perhaps,
+        _ => Maybe,
     })
 }
 

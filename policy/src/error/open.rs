@@ -1,13 +1,13 @@
 //! Errors from verifying a signed bundle.
 
 use super::BundleError;
-use tally_domain::time::span_words;
+use tally_domain::time::format_duration;
 use tally_domain::{ClusterId, Digest, UnixMillis};
 
 /// Why a signed bundle fails verification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum OpenError {
+pub enum BundleVerifyError {
     /// The input is too large to be a signed bundle.
     #[error("the signed bundle is larger than {limit} bytes")]
     Oversized {
@@ -44,10 +44,10 @@ pub enum OpenError {
     NoAdmins,
     /// The change of nodes from the previous bundle is not allowed.
     #[error("{0}")]
-    Nodes(tally_domain::quorum::BadChange),
+    Nodes(tally_domain::quorum::BadRosterChange),
     /// It changes nodes and something else.
     #[error("a bundle that changes nodes must change nothing else; move this change to the next bundle: {file}: {words}")]
-    NodesAndMore {
+    MixedNodeChange {
         /// The file of the first other change.
         file: String,
         /// That change.
@@ -66,7 +66,7 @@ pub enum OpenError {
         not_before: UnixMillis,
     },
     /// Valid for too long, or never.
-    #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {}", span_words(*.ms), span_words(*.most_ms))]
+    #[error("the bundle is valid for {}; the validity period must be greater than zero and at most {}", format_duration(*.ms), format_duration(*.most_ms))]
     Validity {
         /// The length of the validity period.
         ms: u64,
@@ -91,7 +91,7 @@ pub enum OpenError {
     },
     /// The active bundle itself.
     #[error("this bundle is already active")]
-    Known,
+    AlreadyActive,
     /// The bundle is not a valid successor of the active one.
     #[error(
         "version {version} does not follow the active bundle: the next version must be {active_version} + 1 (or slightly higher, to skip vetoed versions) and name {active} as its predecessor"

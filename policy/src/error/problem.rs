@@ -18,7 +18,7 @@ pub enum Problem {
     UnknownFile,
     /// A stray file from an editor, a word processor or a file manager.
     #[error("this is a stray file from an editor or file manager, not part of the bundle; delete it")]
-    Leftover,
+    StrayFile,
     /// Over a limit of size or number.
     #[error("{what} is over the limit of {limit}; make it smaller")]
     TooLarge {
@@ -85,7 +85,7 @@ pub enum Problem {
     },
     /// A field that edition 1 does not have.
     #[error("`{field}` requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
-    FieldOfEditionTwo {
+    FieldNeedsEditionTwo {
         /// The field.
         field: &'static str,
     },
@@ -99,7 +99,7 @@ pub enum Problem {
     },
     /// An account in a non-canonical form, which no request uses.
     #[error("the account `{given}` is normalized to `{written}` in every request; use that form")]
-    OtherName {
+    NonCanonicalAccount {
         /// The account as written.
         given: String,
         /// Its canonical form.
@@ -117,7 +117,7 @@ pub enum Problem {
     },
     /// A character that is invisible or looks like another.
     #[error("there is {} (U+{:04X}) here; {}", odd(*.character).0, u32::from(*.character), odd(*.character).1)]
-    OddCharacter {
+    ConfusableCharacter {
         /// The character.
         character: char,
     },
@@ -138,7 +138,7 @@ pub enum Problem {
     },
     /// A value that never matches because it is not in canonical form.
     #[error("`{given}` never matches: this {what} is written `{written}`")]
-    Spelling {
+    NonCanonical {
         /// The kind of value.
         what: &'static str,
         /// The value as written.
@@ -146,12 +146,12 @@ pub enum Problem {
         /// The form that requests use.
         written: String,
     },
-    /// As `Spelling`, in typed data, where only the request says of which type a value is.
+    /// As `NonCanonical`, in typed data, where only the request says of which type a value is.
     #[error(
         "`{given}` does not match an address or a number: write `{written}`; if the value is bytes or text, match both forms with \
          `containsAny([\"{given}\", \"{written}\"])`"
     )]
-    TypedSpelling {
+    NonCanonicalTypedValue {
         /// The value as written.
         given: String,
         /// The form that requests use if the value is an address or a number.
@@ -169,7 +169,7 @@ pub enum Problem {
     },
     /// A value that is allowed but probably not intended.
     #[error("`{given}` may be mistyped: {why}")]
-    Unlikely {
+    PossibleTypo {
         /// The value as written.
         given: String,
         /// Why it is unlikely.
@@ -179,13 +179,13 @@ pub enum Problem {
     #[error(
         "a payment file may identify bank `{given}` differently, or only by the IBAN, and this condition would miss it; use `context.payment.banks.contains(...)`, which checks every identifier (requires bundle edition 2)"
     )]
-    BankByOneName {
+    SingleBankIdentifier {
         /// The identifier as written.
         given: String,
     },
     /// Two key names that differ only in case.
     #[error("key `{given}` is `{other}` elsewhere in the bundle, and key names are case-sensitive; use one spelling")]
-    TwoSpellings {
+    KeyCaseConflict {
         /// The name as written.
         given: String,
         /// The other spelling.
@@ -193,7 +193,7 @@ pub enum Problem {
     },
     /// A field that would have to equal two literals.
     #[error("`{field}` is never both `{one}` and `{other}`, so this condition never holds; use `||` to match either")]
-    TwoAtOnce {
+    Contradiction {
         /// The field.
         field: Box<str>,
         /// The first literal.
@@ -213,7 +213,7 @@ pub enum Problem {
     },
     /// A known type of typed data, with different capitalization.
     #[error("`{given}` may be mistyped: the known type is `{written}`, and type names are case-sensitive")]
-    TypeInOtherCase {
+    TypeCaseMismatch {
         /// The type as written.
         given: String,
         /// The type, as its standard writes it.
@@ -237,7 +237,7 @@ pub enum Problem {
     #[error(
         "this payee is called `{name}` here and `{other}` elsewhere; approvers see a single name, so use the same one everywhere"
     )]
-    TwoNames {
+    ConflictingPayeeNames {
         /// The name here.
         name: String,
         /// The other one.
@@ -272,10 +272,10 @@ pub enum Problem {
     #[error(
         "`also` names a contract that moves the same balance as a native coin; set it in the coin's own entry, together with `also_decimals`, the contract's decimals"
     )]
-    Also,
+    InvalidAlso,
     /// Something that nodes of the first release do not read.
     #[error("{what} requires bundle edition 2; write `edition = 2` in bundle.toml once every node supports it")]
-    LaterEdition {
+    NeedsEditionTwo {
         /// The feature.
         what: &'static str,
     },
@@ -284,7 +284,7 @@ pub enum Problem {
         "asset `{value}` appears twice; remove one, or if a native coin and a contract share one balance, name the contract in the coin's entry with \
          `also = \"0x...\"` and `also_decimals`"
     )]
-    TwoAssets {
+    DuplicateAsset {
         /// The asset.
         value: String,
     },
@@ -293,7 +293,7 @@ pub enum Problem {
         "a rule cannot test whether an attestation is present, nor use `context` as a whole; read a field such as \
          `context.risk.score`. If the attestation is missing, such a permit does not match, and such a forbid denies"
     )]
-    StatementTested,
+    AttestationPresenceTest,
     /// A duplicate of something that must be unique.
     #[error("{what} `{value}` appears twice; remove one")]
     Duplicate {
@@ -309,7 +309,7 @@ pub enum Problem {
     #[error(
         "the rule has @approvals but names action `{action}`, which cannot wait for approval and would always be denied; only signing, `reveal`, key retirement or destruction, and share changes can require approval"
     )]
-    ApprovalsOfAction {
+    ApprovalsUnsupported {
         /// The action.
         action: String,
     },
@@ -381,7 +381,7 @@ pub enum Problem {
         "a case must have exactly one of `transfer`, `spend`, `allowance`, `call`, `typed_data`, `payment`, `message`, `raw`, \
          `opaque`, `create_key`, `retire_key`, `destroy_key`, `refresh_key`, `repair_key` and `reshare_key`"
     )]
-    CaseAsksOnce,
+    CaseNeedsOneAction,
     /// A case's key has fields that do not fit its backing.
     #[error("a key with backing `threshold` takes `t` and `n`, and a key with backing `hsm` takes `home`")]
     CaseKeySpec,

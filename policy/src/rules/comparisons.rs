@@ -1,11 +1,11 @@
 //! Checks comparisons of request fields with literals. Each literal must be a possible value of the field.
 
-use super::ranges::{range, sign};
-use super::references::{Known, Wrong, named};
+use super::ranges::{range, canonical_operator};
+use super::references::{Definitions, Finding, entity_ids};
 use super::spelling;
-use crate::bundle::{Kind, Listed, is_invisible, is_mistyped};
+use crate::bundle::{Kind, ListEntry, is_invisible, has_bad_checksum};
 use crate::error::Problem;
-use crate::vocabulary::{Form, GIVING_LEAVE, METHODS, MOVING, SERVICES, SPENDING, TYPES, form_of};
+use crate::vocabulary::{Form, ALLOWANCE_METHODS, METHODS, TRANSFER_METHODS, SERVICES, SPEND_METHODS, TYPES, form_of};
 use serde_json::Value;
 use tally_domain::{Backing, Currency, Edition, HsmScheme, Network, Purpose, Scheme};
 
@@ -21,134 +21,134 @@ pub(super) enum Literal<'a> {
     Decimal(&'a str, i64),
 }
 
-impl Known<'_> {
+impl Definitions<'_> {
     /// Returns the problems in a comparison such as `context.tx.asset == "USDC"` or `["USDC",
     /// "DAI"].contains(context.tx.asset)`.
-    pub(super) fn comparison(&self, operator: &str, of: &Value) -> Vec<Wrong> {
-        let Some((left, right)) = sides(of) else { return Vec::new() };
-        let (path, other, turned) = match (path(left), path(right)) {
+    pub(super) fn comparison(&self, operator: &str, operands: &Value) -> Vec<Finding> {
+        let Some((left, right)) = sides(operands) else { return Vec::new() };
+        let (path, other, swapped) = match (path(left), path(right)) {
             (Some(path), None) => (path, right, false),
             (None, Some(path)) => (path, left, true),
             _ => return Vec::new(),
         };
         if operator == "in" {
-            return self.lists_of_others(&path, other);
+            return self.check_list_kinds(&path, other);
         }
         let literals = literals(operator, other);
         let texts: Vec<_> = literals.iter().filter_map(Literal::text).collect();
         // With `containsAny`, the field needs to match only one of the texts.
-        let or: &[&str] = if operator == "containsAny" { &texts } else { &[] };
+        let alternatives: &[&str] = if operator == "containsAny" { &texts } else { &[] };
         let forms = self.forms(&path);
         let check = |literal: &Literal<'_>| {
-            let wrong = forms.iter().map(|form| match literal {
-                Literal::Text(text) => self.text(*form, text, or),
-                number => range(*form, &path, operator, *number, turned),
+            let findings = forms.iter().map(|form| match literal {
+                Literal::Text(text) => self.text(*form, text, alternatives),
+                number => range(*form, &path, operator, *number, swapped),
             });
             // The literal is wrong only if no form fits: two contracts may call different things by one name.
-            wrong.collect::<Option<Vec<_>>>()?.into_iter().next()
+            findings.collect::<Option<Vec<_>>>()?.into_iter().next()
         };
         literals.iter().filter_map(check).collect()
     }
 
     /// Warns about lists that have no entry of the field's kind. This is not an error because, as with an empty list,
     /// entries may be added later.
-    fn lists_of_others(&self, path: &[&str], lists: &Value) -> Vec<Wrong> {
-        let is_of = |entry: &Listed| match self.forms(path).first() {
-            Some(Form::Address) => matches!(entry, Listed::Address(_)),
-            Some(Form::Account) => matches!(entry, Listed::Account(_)),
+    fn check_list_kinds(&self, path: &[&str], lists: &Value) -> Vec<Finding> {
+        let is_same_kind = |entry: &ListEntry| match self.forms(path).first() {
+            Some(Form::Address) => matches!(entry, ListEntry::Address(_)),
+            Some(Form::Account) => matches!(entry, ListEntry::Account(_)),
             _ => true,
         };
-        let of_others = |name: &&str| {
+        let is_wrong_kind = |name: &&str| {
             let entries = self.lists.get(*name);
-            entries.is_some_and(|entries| !entries.is_empty() && !entries.iter().any(is_of))
+            entries.is_some_and(|entries| !entries.is_empty() && !entries.iter().any(is_same_kind))
         };
         let why = "the list has no entries of this kind; blockchain requests use addresses, and payment files use bank accounts";
-        let names = named("List", lists).into_iter().filter(of_others);
-        names.map(|name| Wrong::unlikely(name, Problem::Unlikely { given: name.into(), why })).collect()
+        let names = entity_ids("List", lists).into_iter().filter(is_wrong_kind);
+        names.map(|name| Finding::warning(name, Problem::PossibleTypo { given: name.into(), why })).collect()
     }
 
     /// Returns the possible forms of the field at this path.
     fn forms(&self, path: &[&str]) -> Vec<Form> {
         let [record, field, of_field @ ..] = path else { return Vec::new() };
         match form_of(record, field) {
-            Some(Form::Args) => self.contracts.arguments(of_field).into_iter().filter_map(of_argument).collect(),
+            Some(Form::Args) => self.contracts.arguments(of_field).into_iter().filter_map(argument_form).collect(),
             form => form.into_iter().collect(),
         }
     }
 
-    fn text(&self, form: Form, text: &str, or: &[&str]) -> Option<Wrong> {
-        let among = |exists: bool, what, known, since| {
-            (!exists).then(|| Wrong::new(text, Problem::UnknownName { what, name: text.into(), known }, since))
+    fn text(&self, form: Form, text: &str, alternatives: &[&str]) -> Option<Finding> {
+        let require_known = |exists: bool, what, known, since| {
+            (!exists).then(|| Finding::new(text, Problem::UnknownName { what, name: text.into(), known }, since))
         };
-        let unlikely = |why| Wrong::unlikely(text, Problem::Unlikely { given: text.into(), why });
+        let unlikely = |why| Finding::warning(text, Problem::PossibleTypo { given: text.into(), why });
         match form {
             Form::Asset => {
-                among(self.assets.has_symbol(text), "asset", "assets are defined in assets.toml", Edition::One)
+                require_known(self.assets.has_symbol(text), "asset", "assets are defined in assets.toml", Edition::One)
             }
             Form::DecodedChain => {
-                let of_name = Network::parse(text).map(|network| network.chain().to_owned());
+                let by_name = Network::parse(text).map(|network| network.chain().to_owned());
                 let known = "decoded chains are defined in assets.toml";
-                let unknown = among(self.assets.has_chain(text), "chain", known, Edition::One)?;
-                let spelt = of_name.filter(|chain| chain != text).map(|written| Problem::Spelling {
+                let unknown = require_known(self.assets.has_chain(text), "chain", known, Edition::One)?;
+                let non_canonical = by_name.filter(|chain| chain != text).map(|written| Problem::NonCanonical {
                     what: "chain",
                     given: text.into(),
                     written,
                 });
-                Some(Wrong { problem: spelt.unwrap_or(unknown.problem), ..unknown })
+                Some(Finding { problem: non_canonical.unwrap_or(unknown.problem), ..unknown })
             }
-            Form::Method | Form::LeaveMethod => {
-                let of_spends = SPENDING.contains(&text) && self.doubts.edition() >= Edition::Two;
-                let decoded = METHODS.contains(&text) || of_spends || self.contracts.has_method(text);
+            Form::Method | Form::AllowanceMethod => {
+                let is_spend_method = SPEND_METHODS.contains(&text) && self.warnings.edition() >= Edition::Two;
+                let decoded = METHODS.contains(&text) || is_spend_method || self.contracts.has_method(text);
                 let known = "the decoded methods are `transfer`, `transferFrom`, `approve` and others (see the schema), and the functions of the contracts in contracts.toml";
-                among(decoded, "method", known, Edition::One).or_else(|| self.other_action(form, text))
+                require_known(decoded, "method", known, Edition::One).or_else(|| self.check_method_action(form, text))
             }
-            Form::Words(words) => among(words.all.contains(&text), words.what, words.known, words.since),
-            Form::Currency => among(
+            Form::Choices(choices) => require_known(choices.all.contains(&text), choices.what, choices.hint, choices.since),
+            Form::Currency => require_known(
                 Currency::parse(text).is_some(),
                 "currency",
                 "currencies are ISO 4217 codes such as `EUR`",
                 Edition::One,
             ),
-            Form::OwnCurrency => among(
+            Form::AccountCurrency => require_known(
                 text.is_empty() || Currency::parse(text).is_some(),
                 "currency",
                 "currencies are ISO 4217 codes such as `EUR`, or an empty string",
                 Edition::Two,
             ),
             Form::Backing | Form::Scheme | Form::Purpose => {
-                let (exists, what, known) = word_of_keys(form, text);
-                among(exists, what, known, Edition::One)
+                let (exists, what, known) = key_attribute(form, text);
+                require_known(exists, what, known, Edition::One)
             }
-            Form::Pairs => among(
+            Form::Pairs => require_known(
                 text.contains('='),
                 "pair",
                 "an encryption context pair is written `key=value`",
                 Edition::One,
             ),
             Form::Values => {
-                among(text.contains('='), "typed data value", "a value is written `path=value`", Edition::One)
-                    .or_else(|| value_of_typed_data(text, or))
+                require_known(text.contains('='), "typed data value", "a value is written `path=value`", Edition::One)
+                    .or_else(|| check_typed_value(text, alternatives))
             }
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
-                let of_network = Network::parse(text).map(|network| network.chain().to_owned());
-                check_spelling(text, "chain", of_network.or_else(|| spelling::chain(text)), want).or_else(|| {
+                let by_network = Network::parse(text).map(|network| network.chain().to_owned());
+                check_canonical(text, "chain", by_network.or_else(|| spelling::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
                     (!known).then(|| unlikely("assets.toml does not name this chain"))
                 })
             }
-            Form::Digits => check_spelling(text, "number", spelling::digits(text), "decimal digits"),
+            Form::Digits => check_canonical(text, "number", spelling::digits(text), "decimal digits"),
             Form::Salt | Form::Hex => {
-                check_spelling(text, "byte string", spelling::hex(text), "0x and two hex digits for each byte")
+                check_canonical(text, "byte string", spelling::hex(text), "0x and two hex digits for each byte")
             }
             Form::Bank => check_bank(text),
-            Form::Banks => check_spelling(
+            Form::Banks => check_canonical(
                 text,
                 "bank identifier",
                 spelling::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
                 "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as `USABA:021000021`",
             ),
-            Form::Type => self.known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
+            Form::Type => self.check_known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
             Form::Service | Form::Instrument | Form::Text => why_unlikely(form, text).map(unlikely),
             Form::Bool
             | Form::Address
@@ -161,31 +161,31 @@ impl Known<'_> {
     }
 }
 
-impl Known<'_> {
+impl Definitions<'_> {
     /// Refuses a method that belongs to another action: rules see movements under `sign`, and allowances under
     /// `sign_allowance`.
-    fn other_action(&self, form: Form, method: &str) -> Option<Wrong> {
+    fn check_method_action(&self, form: Form, method: &str) -> Option<Finding> {
         let (others, what, want) = match form {
             Form::Method => (
-                GIVING_LEAVE,
+                ALLOWANCE_METHODS,
                 "transfer method",
                 "it grants an allowance, so use `context.allowance.method` with the action `sign_allowance`",
             ),
-            _ => (MOVING, "allowance method", "it moves value, so use `context.tx.method` with the action `sign`"),
+            _ => (TRANSFER_METHODS, "allowance method", "it moves value, so use `context.tx.method` with the action `sign`"),
         };
         let wrong = others.contains(&method) && !self.contracts.has_method(method);
-        wrong.then(|| Wrong::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
+        wrong.then(|| Finding::new(method, Problem::Value { what, given: method.into(), want }, Edition::Two))
     }
 
     /// Warns about a known type of typed data that is misspelled, or is decided under another action.
-    fn known_type(&self, text: &str) -> Option<Wrong> {
+    fn check_known_type(&self, text: &str) -> Option<Finding> {
         let (written, action) = *TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text))?;
         let problem = match action {
-            Some(action) if self.doubts.edition() >= Edition::Two => Problem::TypeOfOtherAction { written, action },
-            _ if written != text => Problem::TypeInOtherCase { given: text.into(), written },
+            Some(action) if self.warnings.edition() >= Edition::Two => Problem::TypeOfOtherAction { written, action },
+            _ if written != text => Problem::TypeCaseMismatch { given: text.into(), written },
             _ => return None,
         };
-        Some(Wrong::unlikely(text, problem))
+        Some(Finding::warning(text, problem))
     }
 }
 
@@ -200,27 +200,27 @@ impl<'a> Literal<'a> {
 
 /// Checks that a text is in the canonical form that facts use. `canonical` is `None` if the text is not a valid value
 /// at all.
-fn check_spelling(text: &str, what: &'static str, canonical: Option<String>, want: &'static str) -> Option<Wrong> {
+fn check_canonical(text: &str, what: &'static str, canonical: Option<String>, want: &'static str) -> Option<Finding> {
     match canonical {
         Some(written) if written == text => None,
-        Some(written) => Some(Wrong::new(text, Problem::Spelling { what, given: text.into(), written }, Edition::Two)),
-        None => Some(Wrong::new(text, Problem::Value { what, given: text.into(), want }, Edition::Two)),
+        Some(written) => Some(Finding::new(text, Problem::NonCanonical { what, given: text.into(), written }, Edition::Two)),
+        None => Some(Finding::new(text, Problem::Value { what, given: text.into(), want }, Edition::Two)),
     }
 }
 
 /// Checks a bank that a rule matches by a single identifier. Even a correct one draws a warning, because a payment file
 /// may use another.
-fn check_bank(text: &str) -> Option<Wrong> {
+fn check_bank(text: &str) -> Option<Finding> {
     let want = "a BIC such as `DEUTDEFF`, its number in a clearing system such as `USABA:021000021`, or both joined \
                 by `+`";
-    check_spelling(text, "bank", spelling::bank(text), want).or_else(|| {
-        let by_one_name = Problem::BankByOneName { given: text.into() };
-        (!text.is_empty()).then(|| Wrong::unlikely(text, by_one_name))
+    check_canonical(text, "bank", spelling::bank(text), want).or_else(|| {
+        let by_one_name = Problem::SingleBankIdentifier { given: text.into() };
+        (!text.is_empty()).then(|| Finding::warning(text, by_one_name))
     })
 }
 
 /// Whether the text is a valid backing, scheme or purpose, with a description of the valid values.
-fn word_of_keys(form: Form, text: &str) -> (bool, &'static str, &'static str) {
+fn key_attribute(form: Form, text: &str) -> (bool, &'static str, &'static str) {
     match form {
         Form::Backing => (Backing::parse(text).is_ok(), "backing", "the backings are `threshold` and `hsm`"),
         Form::Scheme => (
@@ -253,23 +253,23 @@ fn why_unlikely(form: Form, text: &str) -> Option<&'static str> {
 
 /// Checks a `path=value` literal. Typed data declares each value's type, but a rule does not. So a value that looks
 /// like a non-canonical address or number must be listed together with its canonical form.
-fn value_of_typed_data(text: &str, or: &[&str]) -> Option<Wrong> {
+fn check_typed_value(text: &str, alternatives: &[&str]) -> Option<Finding> {
     let (path, value) = text.split_once('=')?;
     if path.contains(char::is_whitespace) {
         let want = "`path=value`, without spaces before the `=`";
         let problem = Problem::Value { what: "typed data value", given: text.into(), want };
-        return Some(Wrong::new(text, problem, Edition::Two));
+        return Some(Finding::new(text, problem, Edition::Two));
     }
-    if is_mistyped(value) {
-        return Some(Wrong::new(text, Problem::Checksum { given: value.into() }, Edition::Two));
+    if has_bad_checksum(value) {
+        return Some(Finding::new(text, Problem::Checksum { given: value.into() }, Edition::Two));
     }
-    let written = format!("{path}={}", spelling::of_typed_data(value)?);
-    let both = or.contains(&written.as_str());
-    (!both).then(|| Wrong::new(text, Problem::TypedSpelling { given: text.into(), written }, Edition::Two))
+    let written = format!("{path}={}", spelling::typed_data_value(value)?);
+    let both = alternatives.contains(&written.as_str());
+    (!both).then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
 }
 
 /// How rules see an argument of a call.
-fn of_argument(kind: &Kind) -> Option<Form> {
+fn argument_form(kind: &Kind) -> Option<Form> {
     match kind {
         Kind::Address => Some(Form::Address),
         Kind::Bool => Some(Form::Bool),
@@ -278,17 +278,17 @@ fn of_argument(kind: &Kind) -> Option<Form> {
         Kind::Units { .. } => Some(Form::Amount),
         Kind::Bytes => Some(Form::Hex),
         Kind::Text => Some(Form::Text),
-        Kind::Set(of) => of_argument(of),
+        Kind::Set(of) => argument_form(of),
         Kind::Long { signed: true } | Kind::Record(_) => None,
     }
 }
 
 /// Both sides of an operator or of a function of decimals, in Cedar's JSON.
-pub(super) fn sides(of: &Value) -> Option<(&Value, &Value)> {
-    match of.as_array().map(Vec::as_slice) {
+pub(super) fn sides(operands: &Value) -> Option<(&Value, &Value)> {
+    match operands.as_array().map(Vec::as_slice) {
         Some([left, right]) => Some((left, right)),
         Some(_) => None,
-        None => Some((of.get("left")?, of.get("right").or_else(|| of.get("pattern"))?)),
+        None => Some((operands.get("left")?, operands.get("right").or_else(|| operands.get("pattern"))?)),
     }
 }
 
@@ -312,7 +312,7 @@ fn literals<'a>(operator: &str, expression: &'a Value) -> Vec<Literal<'a>> {
             _ => Vec::new(),
         };
     }
-    if sign(operator, false).is_none() {
+    if canonical_operator(operator, false).is_none() {
         return Vec::new();
     }
     let set = expression.get("Set").and_then(Value::as_array).map(Vec::as_slice);
@@ -327,5 +327,5 @@ fn literal(expression: &Value) -> Option<Literal<'_>> {
         return Some(Literal::Number(negative.get("arg")?.get("Value")?.as_i64()?.checked_neg()?));
     }
     let text = expression.get("decimal")?.get(0)?.get("Value")?.as_str()?;
-    Some(Literal::Decimal(text, spelling::steps(text)?))
+    Some(Literal::Decimal(text, spelling::ten_thousandths(text)?))
 }

@@ -1,7 +1,7 @@
 //! The conditions of all rules, used to report which one failed. Rules share many conditions, so each is stored once
 //! and evaluated at most once per request.
 
-use super::source::{ConditionText, Readable};
+use super::source::{ConditionText, NormalizedText};
 use crate::error::Problem;
 use cedar_policy::{Entities, EvalResult, EvaluationError, Expression, Request, eval_expression};
 use std::collections::BTreeMap;
@@ -15,17 +15,17 @@ pub(super) struct Conditions {
 }
 
 struct Condition {
-    shown: String,
+    display: String,
     expression: Expression,
 }
 
 /// The cached evaluation results for one request.
-pub(super) struct Asked<'a> {
+pub(super) struct ConditionCache<'a> {
     conditions: &'a Conditions,
     request: &'a Request,
     entities: &'a Entities,
     /// The result of each condition, if it has been evaluated.
-    known: Vec<Option<bool>>,
+    results: Vec<Option<bool>>,
 }
 
 /// The attribute that a record lacked, if that is the error. Cedar has it only in the message; if that ever changes, the
@@ -38,28 +38,28 @@ pub(super) fn absent_attribute(error: &EvaluationError) -> Option<String> {
 impl Conditions {
     /// Adds a condition and returns its index.
     pub(super) fn add(&mut self, text: ConditionText) -> Result<usize, Problem> {
-        if let Some(known) = self.numbers.get(&text.shown) {
-            return Ok(*known);
+        if let Some(index) = self.numbers.get(&text.display) {
+            return Ok(*index);
         }
-        let expression = Expression::from_str(&Readable::new(&text.expression).text)
+        let expression = Expression::from_str(&NormalizedText::new(&text.expression).text)
             .map_err(|_| Problem::Internal { what: "condition of a rule" })?;
         let number = self.list.len();
-        self.numbers.insert(text.shown.clone(), number);
-        self.list.push(Condition { shown: text.shown, expression });
+        self.numbers.insert(text.display.clone(), number);
+        self.list.push(Condition { display: text.display, expression });
         Ok(number)
     }
 
     /// The condition of this number in the author's words.
-    pub(super) fn shown(&self, number: usize) -> &str {
-        self.list.get(number).map_or("", |condition| &condition.shown)
+    pub(super) fn display(&self, number: usize) -> &str {
+        self.list.get(number).map_or("", |condition| &condition.display)
     }
 
-    pub(super) fn ask<'a>(&'a self, request: &'a Request, entities: &'a Entities) -> Asked<'a> {
-        Asked { conditions: self, request, entities, known: vec![None; self.list.len()] }
+    pub(super) fn for_request<'a>(&'a self, request: &'a Request, entities: &'a Entities) -> ConditionCache<'a> {
+        ConditionCache { conditions: self, request, entities, results: vec![None; self.list.len()] }
     }
 }
 
-impl Asked<'_> {
+impl ConditionCache<'_> {
     /// Whether the condition of this number is false, or reads a record for which `is_missing` holds.
     pub(super) fn is_refuted(&self, number: usize, is_missing: impl Fn(&str) -> bool) -> bool {
         let Some(condition) = self.conditions.list.get(number) else { return false };
@@ -71,10 +71,10 @@ impl Asked<'_> {
 
     /// Whether the condition of this number holds. One that cannot be evaluated does not.
     pub(super) fn holds(&mut self, number: usize) -> bool {
-        let (Some(condition), Some(known)) = (self.conditions.list.get(number), self.known.get_mut(number)) else {
+        let (Some(condition), Some(cached)) = (self.conditions.list.get(number), self.results.get_mut(number)) else {
             return false;
         };
-        *known.get_or_insert_with(|| {
+        *cached.get_or_insert_with(|| {
             let value = eval_expression(self.request, self.entities, &condition.expression);
             matches!(value, Ok(EvalResult::Bool(true)))
         })

@@ -1,54 +1,54 @@
 //! Conditions that never hold, because one field would have to be two things at once.
 
 use super::comparisons::{path, sides};
-use super::references::Wrong;
+use super::references::Finding;
 use crate::error::Problem;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Reports each field that would have to equal two different literals, in a rule given as Cedar JSON.
-pub(super) fn contradictions(rule: &Value) -> Vec<Wrong> {
+pub(super) fn contradictions(rule: &Value) -> Vec<Finding> {
     let conditions = rule.get("conditions").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
     let is_when = |condition: &&Value| condition.get("kind").and_then(Value::as_str) == Some("when");
     let (when, unless): (Vec<&Value>, Vec<&Value>) = conditions.iter().partition(is_when);
     let mut found = Vec::new();
-    all_hold(when.into_iter().rev().filter_map(|condition| condition.get("body")).collect(), &mut found);
-    unless.into_iter().for_each(|condition| within(condition, &mut found));
+    check_conjunction(when.into_iter().rev().filter_map(|condition| condition.get("body")).collect(), &mut found);
+    unless.into_iter().for_each(|condition| find_conjunctions(condition, &mut found));
     found
 }
 
 /// Compares expressions that must all hold, the last one first.
-fn all_hold(mut expressions: Vec<&Value>, found: &mut Vec<Wrong>) {
+fn check_conjunction(mut expressions: Vec<&Value>, found: &mut Vec<Finding>) {
     let mut equal: BTreeMap<Vec<&str>, &Value> = BTreeMap::new();
     while let Some(expression) = expressions.pop() {
-        if let Some((left, right)) = both(expression) {
+        if let Some((left, right)) = conjunction(expression) {
             expressions.extend([right, left]);
         } else if let Some((field, value)) = equality(expression) {
             let name = format!("context.{}", field.join("."));
             let first = *equal.entry(field).or_insert(value);
             if first != value {
                 let problem =
-                    Problem::TwoAtOnce { field: name.into(), one: shown(first).into(), other: shown(value).into() };
-                found.push(Wrong::unlikely(&shown(value), problem));
+                    Problem::Contradiction { field: name.into(), one: literal_text(first).into(), other: literal_text(value).into() };
+                found.push(Finding::warning(&literal_text(value), problem));
             }
         } else {
-            within(expression, found);
+            find_conjunctions(expression, found);
         }
     }
 }
 
 /// Looks for conjunctions inside of an expression.
-fn within(expression: &Value, found: &mut Vec<Wrong>) {
+fn find_conjunctions(expression: &Value, found: &mut Vec<Finding>) {
     match expression {
-        _ if both(expression).is_some() => all_hold(vec![expression], found),
-        Value::Object(fields) => fields.values().for_each(|value| within(value, found)),
-        Value::Array(items) => items.iter().for_each(|value| within(value, found)),
+        _ if conjunction(expression).is_some() => check_conjunction(vec![expression], found),
+        Value::Object(fields) => fields.values().for_each(|value| find_conjunctions(value, found)),
+        Value::Array(items) => items.iter().for_each(|value| find_conjunctions(value, found)),
         _ => {}
     }
 }
 
 /// Both sides of `&&`.
-fn both(expression: &Value) -> Option<(&Value, &Value)> {
+fn conjunction(expression: &Value) -> Option<(&Value, &Value)> {
     expression.get("&&").and_then(sides)
 }
 
@@ -63,7 +63,7 @@ fn equality(expression: &Value) -> Option<(Vec<&str>, &Value)> {
 }
 
 /// A literal as `source::literal` finds it.
-fn shown(value: &Value) -> String {
+fn literal_text(value: &Value) -> String {
     let entity = value.get("__entity").unwrap_or(value);
     let text = value.as_str().or_else(|| entity.get("id")?.as_str());
     text.map_or_else(|| value.to_string(), str::to_owned)

@@ -11,15 +11,15 @@ pub(super) const ACTIONS: [&str; 5] = ["retire_key", "destroy_key", "refresh_key
 
 /// Whether a rule does not name these actions, and is valid for all others. It may then read facts that these lack; such an
 /// error denies the request.
-pub(super) fn is_valid_for_the_others(policy: &Policy, schema: &Schema) -> bool {
-    without_them(policy).is_some_and(|set| {
+pub(super) fn is_valid_for_other_actions(policy: &Policy, schema: &Schema) -> bool {
+    without_lifecycle_actions(policy).is_some_and(|set| {
         Validator::new(schema.clone()).validate(&set, ValidationMode::Strict).validation_passed_without_warnings()
     })
 }
 
-fn without_them(policy: &Policy) -> Option<PolicySet> {
+fn without_lifecycle_actions(policy: &Policy) -> Option<PolicySet> {
     let mut rule = policy.to_json().ok()?;
-    let names_one = references::named("Action", &rule).iter().any(|name| ACTIONS.contains(name));
+    let names_one = references::entity_ids("Action", &rule).iter().any(|name| ACTIONS.contains(name));
     if names_one || policy.action_constraint() != ActionConstraint::Any {
         return None;
     }

@@ -1,21 +1,21 @@
 //! Finds numeric comparisons that have the same result for every request.
 
 use super::comparisons::Literal;
-use super::references::Wrong;
+use super::references::Finding;
 use crate::error::Problem;
 use crate::vocabulary::Form;
 use tally_domain::Edition;
 
 /// Reports a comparison that is always true or always false over the field's range.
-pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<'_>, turned: bool) -> Option<Wrong> {
+pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<'_>, swapped: bool) -> Option<Finding> {
     let (from, to, range) = match form {
         Form::Number { from, to, range } => (from, to, range),
         Form::Amount => (0, i64::MAX, "0 or more"),
         _ => return None,
     };
-    let (n, shown) = match literal {
+    let (n, display) = match literal {
         Literal::Number(n) => (n, n.to_string()),
-        Literal::Decimal(text, steps) => (steps, text.strip_suffix(".0").unwrap_or(text).to_owned()),
+        Literal::Decimal(text, scaled) => (scaled, text.strip_suffix(".0").unwrap_or(text).to_owned()),
         Literal::Text(_) => return None,
     };
     let at_most = |n: Option<i64>| match n {
@@ -27,8 +27,8 @@ pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<
         Some(n) if n <= to => (n < from && !(n >= 0 && to == i64::MAX)).then_some("always"),
         _ => Some("never"),
     };
-    let sign = sign(operator, turned)?;
-    let holds = match sign {
+    let op = canonical_operator(operator, swapped)?;
+    let holds = match op {
         "<" => at_most(n.checked_sub(1)),
         "<=" => at_most(Some(n)),
         ">" => at_least(n.checked_add(1)),
@@ -36,13 +36,13 @@ pub(super) fn range(form: Form, path: &[&str], operator: &str, literal: Literal<
         "!=" => (!(from..=to).contains(&n)).then_some("always"),
         _ => (!(from..=to).contains(&n)).then_some("never"),
     }?;
-    let condition = format!("context.{} {sign} {shown}", path.join("."));
-    Some(Wrong::new(&shown, Problem::Range { condition, holds, range }, Edition::Two))
+    let condition = format!("context.{} {op} {display}", path.join("."));
+    Some(Finding::new(&display, Problem::Range { condition, holds, range }, Edition::Two))
 }
 
 /// Normalizes the operator so that the field is on its left.
-pub(super) fn sign(operator: &str, turned: bool) -> Option<&'static str> {
-    let sign = match operator {
+pub(super) fn canonical_operator(operator: &str, swapped: bool) -> Option<&'static str> {
+    let op = match operator {
         "<" | "lessThan" => "<",
         "<=" | "lessThanOrEqual" => "<=",
         ">" | "greaterThan" => ">",
@@ -51,11 +51,11 @@ pub(super) fn sign(operator: &str, turned: bool) -> Option<&'static str> {
         "==" | "contains" | "containsAll" | "containsAny" => "==",
         _ => return None,
     };
-    Some(match (sign, turned) {
+    Some(match (op, swapped) {
         ("<", true) => ">",
         ("<=", true) => ">=",
         (">", true) => "<",
         (">=", true) => "<=",
-        _ => sign,
+        _ => op,
     })
 }

@@ -3,8 +3,8 @@
 
 use super::contradictions::contradictions;
 use crate::bundle::{
-    ACCOUNT_FORM, Assets, Contracts, Doubts, Groups, KeyNames, Lists, NAME_FORM, Sources, address_in, iban,
-    is_mistyped, no_address, plain_name,
+    ACCOUNT_FORM, Assets, Contracts, Warnings, Groups, KeyNames, Lists, NAME_FORM, RiskProviders, address_in, iban,
+    has_bad_checksum, address_problem, valid_name,
 };
 use crate::error::Problem;
 use serde_json::Value;
@@ -13,57 +13,57 @@ use tally_domain::roster::Roster;
 use tally_domain::{Account, Edition};
 
 /// The parts of a bundle that rules can refer to.
-pub(crate) struct Known<'a> {
+pub(crate) struct Definitions<'a> {
     pub(crate) roster: &'a Roster,
     pub(crate) groups: &'a BTreeSet<String>,
     pub(crate) lists: &'a Lists,
     pub(crate) assets: &'a Assets,
     pub(crate) contracts: &'a Contracts,
-    pub(crate) sources: &'a Sources,
+    pub(crate) risk_providers: &'a RiskProviders,
     /// The approvers and their groups, which are distinct from client groups.
     pub(crate) approvers: &'a Groups,
     /// Keys that are named anywhere. They need not exist.
     pub(crate) keys: KeyNames,
-    pub(crate) doubts: &'a Doubts,
+    pub(crate) warnings: &'a Warnings,
 }
 
 /// A literal in a rule that can never match.
-pub(super) struct Wrong {
+pub(super) struct Finding {
     /// The literal as written in the rule, without quotes.
     pub(super) literal: String,
     pub(super) problem: Problem,
     /// The first edition in which this is an error. `None` if it is only a warning.
-    pub(super) since: Option<Edition>,
+    pub(super) error_since: Option<Edition>,
 }
 
 /// Returns all problems in a rule, given as Cedar JSON.
-pub(super) fn all_wrong(rule: &Value, known: &Known<'_>) -> Vec<Wrong> {
+pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Finding> {
     let mut found = contradictions(rule);
-    collect(rule, known, &mut found);
-    found.extend(super::sources::all_wrong(rule, known.sources));
+    collect(rule, definitions, &mut found);
+    found.extend(super::sources::findings(rule, definitions.risk_providers));
     found
 }
 
-fn collect(rule: &Value, known: &Known<'_>, found: &mut Vec<Wrong>) {
+fn collect(rule: &Value, definitions: &Definitions<'_>, found: &mut Vec<Finding>) {
     match rule {
         Value::Object(fields) => {
-            found.extend(entity_of(fields).and_then(|(kind, id)| known.entity(kind, id)));
-            fields.iter().for_each(|(operator, of)| found.extend(known.comparison(operator, of)));
-            fields.values().for_each(|value| collect(value, known, found));
+            found.extend(entity_of(fields).and_then(|(kind, id)| definitions.entity(kind, id)));
+            fields.iter().for_each(|(operator, of)| found.extend(definitions.comparison(operator, of)));
+            fields.values().for_each(|value| collect(value, definitions, found));
         }
-        Value::Array(items) => items.iter().for_each(|value| collect(value, known, found)),
+        Value::Array(items) => items.iter().for_each(|value| collect(value, definitions, found)),
         _ => {}
     }
 }
 
 /// The ids of all entities of that type.
-pub(super) fn named<'a>(kind: &str, rule: &'a Value) -> Vec<&'a str> {
+pub(super) fn entity_ids<'a>(kind: &str, rule: &'a Value) -> Vec<&'a str> {
     match rule {
         Value::Object(fields) => {
             let own = entity_of(fields).filter(|(of, _)| *of == kind).map(|(_, id)| id);
-            own.into_iter().chain(fields.values().flat_map(|value| named(kind, value))).collect()
+            own.into_iter().chain(fields.values().flat_map(|value| entity_ids(kind, value))).collect()
         }
-        Value::Array(items) => items.iter().flat_map(|value| named(kind, value)).collect(),
+        Value::Array(items) => items.iter().flat_map(|value| entity_ids(kind, value)).collect(),
         _ => Vec::new(),
     }
 }
@@ -73,10 +73,10 @@ fn entity_of(fields: &serde_json::Map<String, Value>) -> Option<(&str, &str)> {
     Some((fields.get("type")?.as_str()?, fields.get("id")?.as_str()?))
 }
 
-impl Known<'_> {
+impl Definitions<'_> {
     /// A literal such as `List::"vendors"`. Keys need not exist yet, and actions are the schema's.
-    fn entity(&self, kind: &str, id: &str) -> Option<Wrong> {
-        let (exists, what, known) = match kind {
+    fn entity(&self, kind: &str, id: &str) -> Option<Finding> {
+        let (exists, what, hint) = match kind {
             "List" => (self.lists.contains_key(id), "list", "lists are the files lists/*.txt of the bundle"),
             "Group" => {
                 (self.groups.contains(id), "group", "client groups are defined in roster.toml, on a client or in the top-level `groups`")
@@ -86,47 +86,47 @@ impl Known<'_> {
                 (exists, "client", "clients are defined in roster.toml")
             }
             "Address" => {
-                return address(self.doubts.edition(), id).map(|problem| Wrong::new(id, problem, Edition::One));
+                return address(self.warnings.edition(), id).map(|problem| Finding::new(id, problem, Edition::One));
             }
             "Account" => return account(id),
             // Nodes of the first release cannot load such a rule. Requiring edition 2 stops the bundle from locking
             // them out.
-            "Action" if super::key_ends::ACTIONS.contains(&id) && self.doubts.edition() < Edition::Two => {
-                let problem = Problem::LaterEdition { what: "a rule for `retire_key`, `destroy_key` or new shares" };
-                return Some(Wrong::new(id, problem, Edition::One));
+            "Action" if super::key_ends::ACTIONS.contains(&id) && self.warnings.edition() < Edition::Two => {
+                let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares" };
+                return Some(Finding::new(id, problem, Edition::One));
             }
             "Key" => return self.key(id),
-            "Domain" if plain_name(id).is_none() => {
+            "Domain" if valid_name(id).is_none() => {
                 let problem = Problem::Value { what: "token domain name", given: id.into(), want: NAME_FORM };
-                return Some(Wrong::new(id, problem, Edition::Two));
+                return Some(Finding::new(id, problem, Edition::Two));
             }
             _ => return None,
         };
-        let problem = || Problem::UnknownName { what, name: id.into(), known };
-        (!exists).then(|| Wrong::new(id, problem(), Edition::One))
+        let problem = || Problem::UnknownName { what, name: id.into(), known: hint };
+        (!exists).then(|| Finding::new(id, problem(), Edition::One))
     }
 
-    fn key(&self, id: &str) -> Option<Wrong> {
-        let everything = id == "*";
-        if !everything && plain_name(id).is_none() {
+    fn key(&self, id: &str) -> Option<Finding> {
+        let is_wildcard = id == "*";
+        if !is_wildcard && valid_name(id).is_none() {
             let problem = Problem::Value { what: "key name", given: id.into(), want: NAME_FORM };
-            return Some(Wrong::new(id, problem, Edition::Two));
+            return Some(Finding::new(id, problem, Edition::Two));
         }
-        let Some(other) = self.keys.in_other_case(id) else {
-            return self.keys.slip(id).map(|problem| Wrong::unlikely(id, problem));
+        let Some(other) = self.keys.case_variant(id) else {
+            return self.keys.likely_typo(id).map(|problem| Finding::warning(id, problem));
         };
-        let problem = Problem::TwoSpellings { given: id.into(), other: other.into() };
-        Some(Wrong::new(id, problem, Edition::Two))
+        let problem = Problem::KeyCaseConflict { given: id.into(), other: other.into() };
+        Some(Finding::new(id, problem, Edition::Two))
     }
 }
 
-impl Wrong {
-    pub(super) fn new(literal: &str, problem: Problem, since: Edition) -> Self {
-        Self { literal: literal.into(), problem, since: Some(since) }
+impl Finding {
+    pub(super) fn new(literal: &str, problem: Problem, error_since: Edition) -> Self {
+        Self { literal: literal.into(), problem, error_since: Some(error_since) }
     }
 
-    pub(super) fn unlikely(literal: &str, problem: Problem) -> Self {
-        Self { literal: literal.into(), problem, since: None }
+    pub(super) fn warning(literal: &str, problem: Problem) -> Self {
+        Self { literal: literal.into(), problem, error_since: None }
     }
 }
 
@@ -135,25 +135,25 @@ fn address(edition: Edition, id: &str) -> Option<Problem> {
     match address_in(edition, id) {
         _ if id.is_empty() => None,
         Some(address) if address == id => None,
-        Some(_) if is_mistyped(id) => Some(Problem::Checksum { given: id.into() }),
-        Some(written) => Some(Problem::Spelling { what: "address", given: id.into(), written }),
+        Some(_) if has_bad_checksum(id) => Some(Problem::Checksum { given: id.into() }),
+        Some(canonical) => Some(Problem::NonCanonical { what: "address", given: id.into(), written: canonical }),
         None if edition < Edition::Two || id.starts_with("0x") => {
-            Some(no_address(edition, "lower-case address", id))
+            Some(address_problem(edition, "lower-case address", id))
         }
-        None => Some(no_address(edition, "address", id)),
+        None => Some(address_problem(edition, "address", id)),
     }
 }
 
-fn account(id: &str) -> Option<Wrong> {
+fn account(id: &str) -> Option<Finding> {
     let spelling =
-        |written: Account| Problem::Spelling { what: "account", given: id.into(), written: written.to_string() };
+        |canonical: Account| Problem::NonCanonical { what: "account", given: id.into(), written: canonical.to_string() };
     match (Account::parse(id), iban(id)) {
         (Some(account), _) if account.as_str() == id => None,
-        (Some(account), _) => Some(Wrong::new(id, spelling(account), Edition::Two)),
-        (None, Some(account)) => Some(Wrong::new(id, spelling(account), Edition::One)),
+        (Some(account), _) => Some(Finding::new(id, spelling(account), Edition::Two)),
+        (None, Some(account)) => Some(Finding::new(id, spelling(account), Edition::One)),
         (None, None) => {
             let problem = Problem::Value { what: "bank account", given: id.into(), want: ACCOUNT_FORM };
-            Some(Wrong::new(id, problem, Edition::One))
+            Some(Finding::new(id, problem, Edition::One))
         }
     }
 }

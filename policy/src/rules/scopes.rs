@@ -39,21 +39,21 @@ struct Scope {
 
 /// Cedar's answer to a request.
 #[derive(Default)]
-pub(super) struct Matched {
+pub(super) struct MatchResult {
     /// Numbers of the scopes that match.
     pub(super) scopes: BTreeSet<usize>,
     /// The matching rules. If a forbid in a scope matches, that scope's permits are omitted.
     pub(super) rules: BTreeSet<String>,
     /// Rules that could not be evaluated.
-    pub(super) failed: Vec<Failed>,
+    pub(super) failed: Vec<RuleFailure>,
 }
 
 /// A rule that could not be evaluated.
-pub(super) struct Failed {
+pub(super) struct RuleFailure {
     pub(super) rule: String,
     pub(super) message: String,
     /// The missing attribute, if that caused the failure.
-    pub(super) absent: Option<String>,
+    pub(super) missing_attribute: Option<String>,
 }
 
 impl Scopes {
@@ -73,8 +73,8 @@ impl Scopes {
         let conditions = Template::new(whole.id.clone(), whole.effect, everything.0, everything.1, everything.2)
             .try_with_clauses(whole.clauses().iter().cloned())
             .map_err(|_| internal())?;
-        let known = self.list.iter().position(|scope| scope.permit == permit);
-        let number = known.map_or_else(|| self.new_scope(permit).ok_or_else(internal), Ok)?;
+        let existing = self.list.iter().position(|scope| scope.permit == permit);
+        let number = existing.map_or_else(|| self.new_scope(permit).ok_or_else(internal), Ok)?;
         let scope = self.list.get_mut(number).ok_or_else(internal)?;
         scope.rules.add(policy(conditions).ok_or_else(internal)?).map_err(|_| internal())?;
         Ok(number)
@@ -95,12 +95,12 @@ impl Scopes {
     }
 
     /// Evaluates all rules. `entities` are the bundle's, and so are the same on every call.
-    pub(super) fn ask(&self, request: &Request, entities: &Entities) -> Matched {
-        let mut matched = Matched::default();
+    pub(super) fn evaluate(&self, request: &Request, entities: &Entities) -> MatchResult {
+        let mut matched = MatchResult::default();
         let matching = || self.matching.lock().unwrap_or_else(PoisonError::into_inner);
-        let about = [request.principal(), request.action(), request.resource()].map(Option::<&_>::cloned);
-        let known = matching().get(&about).cloned();
-        let scopes = known.unwrap_or_else(|| {
+        let cache_key = [request.principal(), request.action(), request.resource()].map(Option::<&_>::cloned);
+        let cached = matching().get(&cache_key).cloned();
+        let scopes = cached.unwrap_or_else(|| {
             let scopes = self.find(&mut matched, request, entities);
             let mut matching = matching();
             if matching.len() >= MATCHING_MAX {
@@ -108,37 +108,37 @@ impl Scopes {
             }
             // Do not cache after an error, which must deny the next request too.
             if matched.failed.is_empty() {
-                matching.insert(about, scopes.clone());
+                matching.insert(cache_key, scopes.clone());
             }
             scopes
         });
         for scope in scopes.iter().filter_map(|number| self.list.get(*number)) {
-            let rules = matched.ask(request, &scope.rules, entities);
+            let rules = matched.evaluate(request, &scope.rules, entities);
             matched.rules.extend(rules.iter().map(ToString::to_string));
         }
-        Matched { scopes, ..matched }
+        MatchResult { scopes, ..matched }
     }
 
     /// The numbers of the scopes that match.
-    fn find(&self, matched: &mut Matched, request: &Request, entities: &Entities) -> BTreeSet<usize> {
+    fn find(&self, matched: &mut MatchResult, request: &Request, entities: &Entities) -> BTreeSet<usize> {
         let covers = |named: &EntityUid| {
-            request.action().is_none_or(|asked| named == asked || entities.is_ancestor_of(named, asked))
+            request.action().is_none_or(|requested| named == requested || entities.is_ancestor_of(named, requested))
         };
         let may_match =
             self.by_actions.iter().filter(|(named, _)| named.as_ref().is_none_or(|named| named.iter().any(covers)));
-        let ids = BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.ask(request, policies, entities)));
+        let ids = BTreeSet::from_iter(may_match.flat_map(|(_, policies)| matched.evaluate(request, policies, entities)));
         self.list.iter().enumerate().filter(|(_, scope)| ids.contains(&scope.id)).map(|(number, _)| number).collect()
     }
 }
 
-impl Matched {
+impl MatchResult {
     /// Records evaluation errors and returns the determining policies.
-    fn ask(&mut self, request: &Request, policies: &PolicySet, entities: &Entities) -> BTreeSet<PolicyId> {
+    fn evaluate(&mut self, request: &Request, policies: &PolicySet, entities: &Entities) -> BTreeSet<PolicyId> {
         let response = Authorizer::new().is_authorized(request, policies, entities);
         self.failed.extend(response.diagnostics().errors().map(|error| {
             let AuthorizationError::PolicyEvaluationError(failed) = error;
-            let (rule, absent) = (failed.policy_id().to_string(), absent_attribute(failed.inner()));
-            Failed { rule, message: error.to_string(), absent }
+            let (rule, missing_attribute) = (failed.policy_id().to_string(), absent_attribute(failed.inner()));
+            RuleFailure { rule, message: error.to_string(), missing_attribute }
         }));
         response.diagnostics().reason().cloned().collect()
     }

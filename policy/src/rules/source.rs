@@ -19,7 +19,7 @@ pub(super) enum Kind {
     /// A string, with its quotes.
     Quoted,
     /// `&&`, `||` or one other character.
-    Sign,
+    Punctuation,
 }
 
 impl Token<'_> {
@@ -32,10 +32,10 @@ impl Token<'_> {
     }
 
     /// How this token changes the depth of nesting.
-    fn step(&self) -> isize {
+    fn depth_delta(&self) -> isize {
         match (self.kind, self.text) {
-            (Kind::Sign, "(" | "[" | "{") => 1,
-            (Kind::Sign, ")" | "]" | "}") => -1,
+            (Kind::Punctuation, "(" | "[" | "{") => 1,
+            (Kind::Punctuation, ")" | "]" | "}") => -1,
             _ => 0,
         }
     }
@@ -48,8 +48,8 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut start = 0;
     while let Some(rest) = text.get(start..).filter(|r| !r.is_empty()) {
         let (length, kind) = next(rest);
-        if let (Some(kind), Some(piece)) = (kind, rest.get(..length)) {
-            found.push(Token { kind, text: piece, start });
+        if let (Some(kind), Some(slice)) = (kind, rest.get(..length)) {
+            found.push(Token { kind, text: slice, start });
         }
         start += length;
     }
@@ -66,8 +66,8 @@ fn next(rest: &str) -> (usize, Option<Kind>) {
         _ if rest.starts_with("//") => (until(&|c| c == '\n' || c == '\r'), None),
         Some(c) if word(c) => (until(&|c| !word(c)), Some(Kind::Word)),
         Some('"') => (quoted(rest), Some(Kind::Quoted)),
-        _ if rest.starts_with("&&") || rest.starts_with("||") => (2, Some(Kind::Sign)),
-        c => (c.map_or(1, char::len_utf8), Some(Kind::Sign)),
+        _ if rest.starts_with("&&") || rest.starts_with("||") => (2, Some(Kind::Punctuation)),
+        c => (c.map_or(1, char::len_utf8), Some(Kind::Punctuation)),
     }
 }
 
@@ -93,27 +93,27 @@ pub(super) fn depth(rule: &[Token<'_>]) -> usize {
     }
     let mut outer: Vec<Level> = Vec::new();
     let mut level = Level::default();
-    let (mut around, mut deepest) = (0, 0);
+    let (mut enclosing, mut deepest) = (0, 0);
     for token in rule {
         match (token.kind, token.text) {
-            (Kind::Sign, "." | "[") => level.links += 1,
-            (Kind::Sign, ",") => level = Level::default(),
-            (Kind::Sign, "&&" | "||" | "+" | "-" | "*" | "!") | (Kind::Word, "if" | "when" | "unless") => {
+            (Kind::Punctuation, "." | "[") => level.links += 1,
+            (Kind::Punctuation, ",") => level = Level::default(),
+            (Kind::Punctuation, "&&" | "||" | "+" | "-" | "*" | "!") | (Kind::Word, "if" | "when" | "unless") => {
                 level = Level { operators: level.operators + 1, links: 0 };
             }
-            (Kind::Sign, "=" | "<" | ">") | (Kind::Word, "then" | "else" | "in" | "has" | "like" | "is") => {
+            (Kind::Punctuation, "=" | "<" | ">") | (Kind::Word, "then" | "else" | "in" | "has" | "like" | "is") => {
                 level.links = 0
             }
             _ => {}
         }
-        if token.step() > 0 {
-            around += 2 + level.operators + level.links;
+        if token.depth_delta() > 0 {
+            enclosing += 2 + level.operators + level.links;
             outer.push(std::mem::take(&mut level));
-        } else if token.step() < 0 {
+        } else if token.depth_delta() < 0 {
             level = outer.pop().unwrap_or_default();
-            around = around.saturating_sub(2 + level.operators + level.links);
+            enclosing = enclosing.saturating_sub(2 + level.operators + level.links);
         }
-        deepest = deepest.max(around + level.operators + level.links);
+        deepest = deepest.max(enclosing + level.operators + level.links);
     }
     deepest
 }
@@ -175,7 +175,7 @@ pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
             text == content || text.strip_suffix(PLACES) == Some(content)
         }
         Kind::Word => t.text == number,
-        Kind::Sign => false,
+        Kind::Punctuation => false,
     };
     tokens.iter().find(is).map(|t| t.start)
 }
@@ -184,7 +184,7 @@ pub(super) fn literal(tokens: &[Token<'_>], content: &str) -> Option<usize> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ConditionText {
     /// As it is shown: the author's words on one line, without comments.
-    pub(super) shown: String,
+    pub(super) display: String,
     /// The same as an expression that is true when the condition holds.
     pub(super) expression: String,
 }
@@ -200,15 +200,15 @@ pub(super) fn conditions(rule: &[Token<'_>]) -> Vec<ConditionText> {
             let body = block(after);
             if token.is("when") {
                 found.extend(conjuncts(body).into_iter().map(|part| {
-                    let shown = one_line(part);
-                    ConditionText { expression: shown.clone(), shown }
+                    let display = one_line(part);
+                    ConditionText { expression: display.clone(), display }
                 }));
             } else {
                 let body = one_line(body);
-                found.push(ConditionText { shown: format!("unless {{ {body} }}"), expression: format!("!({body})") });
+                found.push(ConditionText { display: format!("unless {{ {body} }}"), expression: format!("!({body})") });
             }
         }
-        depth += token.step();
+        depth += token.depth_delta();
     }
     found
 }
@@ -219,7 +219,7 @@ fn block<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     let end = tokens
         .iter()
         .position(|t| {
-            depth += t.step();
+            depth += t.depth_delta();
             depth == 0
         })
         .unwrap_or(tokens.len());
@@ -232,7 +232,7 @@ fn conjuncts<'t, 'a>(body: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
     let outside: Vec<bool> = body
         .iter()
         .map(|t| {
-            depth += t.step();
+            depth += t.depth_delta();
             depth == 0
         })
         .collect();
@@ -257,7 +257,7 @@ fn one_line(tokens: &[Token<'_>]) -> String {
 }
 
 /// Text for Cedar's parser, with a mapping back to offsets in the author's text.
-pub(super) struct Readable {
+pub(super) struct NormalizedText {
     pub(super) text: String,
     /// The byte offsets in `text` at which [`PLACES`] was inserted, ascending.
     inserted: Vec<usize>,
@@ -266,7 +266,7 @@ pub(super) struct Readable {
 /// The suffix that makes `decimal("1000")` valid Cedar.
 const PLACES: &str = ".0";
 
-impl Readable {
+impl NormalizedText {
     /// Cedar demands digits on both sides of a decimal's point; people write whole units without one.
     pub(super) fn new(source: &str) -> Self {
         let mut text = String::with_capacity(source.len());
@@ -274,7 +274,7 @@ impl Readable {
         let mut copied = 0;
         for window in tokens(source).windows(4) {
             let [name, open, number, close] = window else { continue };
-            if name.is("decimal") && open.is("(") && close.is(")") && whole(number) {
+            if name.is("decimal") && open.is("(") && close.is(")") && is_integer_literal(number) {
                 let point = number.end() - 1;
                 text.push_str(source.get(copied..point).unwrap_or_default());
                 inserted.push(text.len());
@@ -292,7 +292,7 @@ impl Readable {
     }
 }
 
-fn whole(token: &Token<'_>) -> bool {
+fn is_integer_literal(token: &Token<'_>) -> bool {
     let number = token.text.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or_default();
     let digits = number.strip_prefix('-').unwrap_or(number);
     token.kind == Kind::Quoted && !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())
@@ -302,8 +302,8 @@ fn whole(token: &Token<'_>) -> bool {
 mod tests {
     use super::*;
 
-    fn shown(rule: &str) -> Vec<String> {
-        conditions(&tokens(rule)).into_iter().map(|c| c.shown).collect()
+    fn display(rule: &str) -> Vec<String> {
+        conditions(&tokens(rule)).into_iter().map(|c| c.display).collect()
     }
 
     #[test]
@@ -322,16 +322,16 @@ mod tests {
             "i || j && k",
             "if l then m else n && o",
         ];
-        assert_eq!(shown(rule), parts);
+        assert_eq!(display(rule), parts);
     }
 
     #[test]
     fn integer_decimals_get_a_point_and_source_locations_are_preserved() {
         let source = r#"decimal("5") decimal("5.5") decimal ( "-7" ) "decimal(\"5\")" x"#;
-        let readable = Readable::new(source);
-        assert_eq!(readable.text, r#"decimal("5.0") decimal("5.5") decimal ( "-7.0" ) "decimal(\"5\")" x"#);
-        assert_eq!(readable.original(readable.text.len() - 1), source.len() - 1);
-        assert_eq!(readable.original(9), 9);
+        let normalized = NormalizedText::new(source);
+        assert_eq!(normalized.text, r#"decimal("5.0") decimal("5.5") decimal ( "-7.0" ) "decimal(\"5\")" x"#);
+        assert_eq!(normalized.original(normalized.text.len() - 1), source.len() - 1);
+        assert_eq!(normalized.original(9), 9);
     }
 
     #[test]

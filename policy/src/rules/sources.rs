@@ -1,17 +1,17 @@
 //! Checks how rules use risk providers. A rule must not test whether an attestation is present, or compare it with a
 //! value that it can never have.
 
-use super::references::Wrong;
-use crate::bundle::{Sources, StatementSource};
+use super::references::Finding;
+use crate::bundle::{RiskProviders, RiskProvider};
 use crate::error::Problem;
 use serde_json::Value;
 use tally_domain::Edition;
 
 /// Returns all problems in a rule's use of risk providers. The rule is given as Cedar JSON.
-pub(super) fn all_wrong(rule: &Value, sources: &Sources) -> Vec<Wrong> {
+pub(super) fn findings(rule: &Value, providers: &RiskProviders) -> Vec<Finding> {
     let mut found = Vec::new();
-    if !sources.is_empty() {
-        collect(rule, sources, &mut found);
+    if !providers.is_empty() {
+        collect(rule, providers, &mut found);
     }
     found
 }
@@ -25,28 +25,28 @@ pub(super) fn tests_presence(expression: &Value) -> bool {
     }
 }
 
-fn collect(expression: &Value, sources: &Sources, found: &mut Vec<Wrong>) {
+fn collect(expression: &Value, providers: &RiskProviders, found: &mut Vec<Finding>) {
     if is_context(expression) {
         // Comparing the whole context, or putting it in a record, would reveal whether an attestation is present.
-        return found.push(Wrong::new("", Problem::StatementTested, Edition::Two));
+        return found.push(Finding::new("", Problem::AttestationPresenceTest, Edition::Two));
     }
     let fields = match expression {
         Value::Object(fields) => fields,
-        Value::Array(items) => return items.iter().for_each(|item| collect(item, sources, found)),
+        Value::Array(items) => return items.iter().for_each(|item| collect(item, providers, found)),
         _ => return,
     };
-    for (operator, of) in fields {
-        let is_of_context = of.get("left").is_some_and(is_context);
-        let attribute = of.get("attr").and_then(|path| path.get(0).unwrap_or(path).as_str());
+    for (operator, operands) in fields {
+        let is_of_context = operands.get("left").is_some_and(is_context);
+        let attribute = operands.get("attr").and_then(|path| path.get(0).unwrap_or(path).as_str());
         match operator.as_str() {
-            "has" if is_of_context && sources.keys().any(|name| Some(name.as_str()) == attribute) => {
-                found.push(Wrong::new("", Problem::StatementTested, Edition::Two));
+            "has" if is_of_context && providers.keys().any(|name| Some(name.as_str()) == attribute) => {
+                found.push(Finding::new("", Problem::AttestationPresenceTest, Edition::Two));
             }
             "has" | "." if is_of_context => {}
             _ => {
-                found.extend(compared(operator, of, sources));
-                found.extend(out_of_range(operator, of, sources));
-                collect(of, sources, found);
+                found.extend(unknown_literals(operator, operands, providers));
+                found.extend(out_of_range(operator, operands, providers));
+                collect(operands, providers, found);
             }
         }
     }
@@ -57,36 +57,36 @@ fn is_context(expression: &Value) -> bool {
 }
 
 /// Reports literals in a comparison that are not among a provider's verdicts or models.
-fn compared(operator: &str, of: &Value, sources: &Sources) -> Vec<Wrong> {
-    let (Some(left), Some(right), "==" | "!=" | "contains") = (of.get("left"), of.get("right"), operator) else {
+fn unknown_literals(operator: &str, operands: &Value, providers: &RiskProviders) -> Vec<Finding> {
+    let (Some(left), Some(right), "==" | "!=" | "contains") = (operands.get("left"), operands.get("right"), operator) else {
         return Vec::new();
     };
     let mut sides = [(left, right), (right, left)].into_iter();
-    let Some(((source, field), other)) = sides.find_map(|(one, other)| Some((field(one, sources)?, other))) else {
+    let Some(((provider, field), other)) = sides.find_map(|(one, other)| Some((field(one, providers)?, other))) else {
         return Vec::new();
     };
-    let words = other.get("Set").and_then(Value::as_array).map_or(std::slice::from_ref(other), Vec::as_slice);
-    let unknown = |what, word: &str| Problem::UnknownName { what, name: word.into(), known: "see sources.toml" };
-    let wrong = |word: &str| match field {
-        "verdict" if source.verdicts.iter().all(|known| known.as_str() != word) => {
-            Some(Wrong::new(word, unknown("verdict", word), Edition::Two))
+    let literals = other.get("Set").and_then(Value::as_array).map_or(std::slice::from_ref(other), Vec::as_slice);
+    let unknown = |what, literal: &str| Problem::UnknownName { what, name: literal.into(), known: "see sources.toml" };
+    let check = |literal: &str| match field {
+        "verdict" if provider.verdicts.iter().all(|known| known.as_str() != literal) => {
+            Some(Finding::new(literal, unknown("verdict", literal), Edition::Two))
         }
         // Only a warning, because it must be easy to withdraw a model.
-        "model" if source.models.iter().all(|known| known.as_str() != word) => {
-            Some(Wrong::unlikely(word, unknown("model", word)))
+        "model" if provider.models.iter().all(|known| known.as_str() != literal) => {
+            Some(Finding::warning(literal, unknown("model", literal)))
         }
         _ => None,
     };
-    words.iter().filter_map(|word| wrong(word.get("Value")?.as_str()?)).collect()
+    literals.iter().filter_map(|literal| check(literal.get("Value")?.as_str()?)).collect()
 }
 
 /// Reports a comparison that has the same result for all of a provider's scores, such as `> 700` when the maximum is
 /// 100.
-fn out_of_range(operator: &str, of: &Value, sources: &Sources) -> Option<Wrong> {
-    let (left, right) = (of.get("left")?, of.get("right")?);
-    let most = |side| field(side, sources).filter(|(_, field)| *field == "score")?.0.max_score.map(i64::from);
+fn out_of_range(operator: &str, operands: &Value, providers: &RiskProviders) -> Option<Finding> {
+    let (left, right) = (operands.get("left")?, operands.get("right")?);
+    let max = |side| field(side, providers).filter(|(_, field)| *field == "score")?.0.max_score.map(i64::from);
     let number = |side: &Value| side.get("Value")?.as_i64();
-    let (most, given) = most(left).zip(number(right)).or_else(|| most(right).zip(number(left)))?;
+    let (max, given) = max(left).zip(number(right)).or_else(|| max(right).zip(number(left)))?;
     let holds = |score: i64| {
         let (left, right) = (number(left).unwrap_or(score), number(right).unwrap_or(score));
         match operator {
@@ -97,17 +97,17 @@ fn out_of_range(operator: &str, of: &Value, sources: &Sources) -> Option<Wrong> 
         }
     };
     let at_zero = holds(0)?;
-    let is_constant = [given.clamp(0, most), most].into_iter().all(|score| holds(score) == Some(at_zero));
+    let is_constant = [given.clamp(0, max), max].into_iter().all(|score| holds(score) == Some(at_zero));
     let want = "the comparison has the same result for every score from 0 to the `max_score` in sources.toml";
     let problem = Problem::Value { what: "bound for a score", given: given.to_string(), want };
-    is_constant.then(|| Wrong::new(&given.to_string(), problem, Edition::Two))
+    is_constant.then(|| Finding::new(&given.to_string(), problem, Edition::Two))
 }
 
 /// The risk provider and field that `context.SOURCE.FIELD` refers to.
-fn field<'a>(expression: &'a Value, sources: &'a Sources) -> Option<(&'a StatementSource, &'a str)> {
+fn field<'a>(expression: &'a Value, providers: &'a RiskProviders) -> Option<(&'a RiskProvider, &'a str)> {
     let outer = expression.get(".")?;
     let inner = outer.get("left")?.get(".").filter(|inner| inner.get("left").is_some_and(is_context))?;
     let name = inner.get("attr")?.as_str()?;
-    let (_, source) = sources.iter().find(|(known, _)| known.as_str() == name)?;
-    Some((source, outer.get("attr")?.as_str()?))
+    let (_, provider) = providers.iter().find(|(known, _)| known.as_str() == name)?;
+    Some((provider, outer.get("attr")?.as_str()?))
 }

@@ -52,7 +52,7 @@ pub(crate) fn bank(text: &str) -> Option<String> {
     }
     let part = |part: &str| match part.split_once(':') {
         Some((system, member)) => {
-            let agent = Agent::numbered(Some(&system.to_ascii_uppercase()), None, member).ok()?;
+            let agent = Agent::normalized_clearing(Some(&system.to_ascii_uppercase()), None, member).ok()?;
             Some(agent.as_str().to_owned())
         }
         None => Agent::bic(&part.to_ascii_uppercase()).map(|agent| agent.as_str().to_owned()),
@@ -62,8 +62,8 @@ pub(crate) fn bank(text: &str) -> Option<String> {
 
 /// Returns the canonical form of a typed data value that looks like an address, a number, bytes or a boolean. Returns
 /// `None` if it is already canonical.
-pub(crate) fn of_typed_data(value: &str) -> Option<String> {
-    let written = match hex_digits(value) {
+pub(crate) fn typed_data_value(value: &str) -> Option<String> {
+    let normalized = match hex_digits(value) {
         Some(digits) if digits.len() == ADDRESS_DIGITS || digits.len() >= WORD_DIGITS => {
             format!("0x{}", digits.to_ascii_lowercase())
         }
@@ -72,11 +72,11 @@ pub(crate) fn of_typed_data(value: &str) -> Option<String> {
         None if value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false") => value.to_ascii_lowercase(),
         None => return None,
     };
-    (written != value).then_some(written)
+    (normalized != value).then_some(normalized)
 }
 
 /// A decimal of Cedar in ten-thousandths.
-pub(crate) fn steps(text: &str) -> Option<i64> {
+pub(crate) fn ten_thousandths(text: &str) -> Option<i64> {
     let (whole, part) = text.split_once('.')?;
     format!("{whole}{part:0<4}").parse().ok()
 }
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn values_normalize_to_one_canonical_form() {
-        let is = |written: Option<String>, want: Option<&str>| assert_eq!(written.as_deref(), want);
+        let is = |normalized: Option<String>, want: Option<&str>| assert_eq!(normalized.as_deref(), want);
         for (text, want) in [
             ("7", Some("7")),
             ("007", Some("7")),
@@ -130,7 +130,7 @@ mod tests {
         ] {
             is(bank(text), want);
         }
-        assert_eq!((steps("5.0"), steps("-0.25"), steps("1.2345")), (Some(50_000), Some(-2_500), Some(12_345)));
+        assert_eq!((ten_thousandths("5.0"), ten_thousandths("-0.25"), ten_thousandths("1.2345")), (Some(50_000), Some(-2_500), Some(12_345)));
     }
 
     #[test]
@@ -146,7 +146,7 @@ mod tests {
             ("Ship_it", None),
             ("0x5be21c7704d9a6f3e8810c4db7f59a2c6e3d1190", None),
         ] {
-            assert_eq!(of_typed_data(value).as_deref(), want, "{value}");
+            assert_eq!(typed_data_value(value).as_deref(), want, "{value}");
         }
     }
 }

@@ -1,23 +1,23 @@
 //! Summaries of allowances and typed data.
 
-use super::{amount_of, called, contract, moved, on_behalf, plain, safe};
+use super::{amount_of, payee_suffix, contract, movement_text, on_behalf, sanitize, safe};
 use crate::bundle::Bundle;
 use std::fmt::Write as _;
 use tally_domain::UnixMillis;
-use tally_domain::facts::{Allowance, AssetRef, Authorization, Most, TypedDataFacts};
+use tally_domain::facts::{Allowance, AssetRef, Authorization, AllowanceCap, TypedDataFacts};
 
 pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
-    let or = |text: &str, none: &str| if text.is_empty() { none.to_owned() } else { plain(text) };
+    let or = |text: &str, none: &str| if text.is_empty() { none.to_owned() } else { sanitize(text) };
     let mut text = format!(
         "typed data {} of {} for contract {} on {}",
-        plain(&typed.primary_type),
+        sanitize(&typed.primary_type),
         or(&typed.name, "a domain without a name"),
         or(&typed.contract, "of any address"),
         or(&typed.chain, "any chain")
     );
     if !typed.salt.is_empty() {
         // Writing to a string does not fail.
-        let _ = write!(text, " with salt {}", plain(&typed.salt));
+        let _ = write!(text, " with salt {}", sanitize(&typed.salt));
     }
     for allowance in &typed.allowances {
         // Writing to a string does not fail.
@@ -28,8 +28,8 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
     }
     match typed.authorization.as_deref() {
         Some(Authorization::Transfer { movement, after, before, .. }) => {
-            let _ = write!(text, "; {}", moved(bundle, &typed.chain, movement));
-            text.push_str(&handed_in(*after, *before));
+            let _ = write!(text, "; {}", movement_text(bundle, &typed.chain, movement));
+            text.push_str(&submission_window(*after, *before));
         }
         Some(Authorization::Cancelled) => text.push_str("; takes back an authorization, and moves nothing"),
         None if typed.allowances.is_empty() && typed.safe.is_none() => text.push_str("; what it moves is not known"),
@@ -37,67 +37,67 @@ pub(super) fn typed_data(bundle: &Bundle, typed: &TypedDataFacts) -> String {
     }
     text.push_str(&on_behalf(typed.on_behalf.as_deref()));
     for (path, value) in &typed.fields {
-        let _ = write!(text, "; {} = {}", plain(path), plain(value));
+        let _ = write!(text, "; {} = {}", sanitize(path), sanitize(value));
     }
     text
 }
 
 /// Describes the period in which a payment can be submitted. Both bounds are exclusive.
-fn handed_in(after: Option<u64>, before: Option<u64>) -> String {
-    let after = after.map(|at| format!(" after {}", moment(at))).unwrap_or_default();
-    let before = before.map_or_else(|| " at any time".to_owned(), |at| format!(" before {}", moment(at)));
+fn submission_window(after: Option<u64>, before: Option<u64>) -> String {
+    let after = after.map(|at| format!(" after {}", format_timestamp(at))).unwrap_or_default();
+    let before = before.map_or_else(|| " at any time".to_owned(), |at| format!(" before {}", format_timestamp(at)));
     format!(", if handed in{after}{before}")
 }
 
 pub(super) fn allowance(bundle: &Bundle, chain: &str, allowance: &Allowance) -> String {
     let revoked = bundle.revokes(chain, allowance);
-    let what = match (allowance.most, &allowance.asset) {
-        (Most::Unlimited, AssetRef::Collection(_)) => {
+    let what = match (allowance.cap, &allowance.asset) {
+        (AllowanceCap::Unlimited, AssetRef::Collection(_)) => {
             format!("all pieces of {}", name(bundle, chain, &allowance.asset))
         }
-        (Most::Unlimited, asset) => format!("any amount of {}", name(bundle, chain, asset)),
-        (Most::UpTo(_), AssetRef::Collection(_)) => {
+        (AllowanceCap::Unlimited, asset) => format!("any amount of {}", name(bundle, chain, asset)),
+        (AllowanceCap::UpTo(_), AssetRef::Collection(_)) => {
             format!("no more pieces of {}", name(bundle, chain, &allowance.asset))
         }
-        (Most::UpTo(amount), asset) if revoked => amount_of(bundle, chain, asset, amount),
-        (Most::UpTo(amount), asset) => format!("up to {}", amount_of(bundle, chain, asset, amount)),
+        (AllowanceCap::UpTo(amount), asset) if revoked => amount_of(bundle, chain, asset, amount),
+        (AllowanceCap::UpTo(amount), asset) => format!("up to {}", amount_of(bundle, chain, asset, amount)),
     };
     if revoked {
         return format!("nobody may move {what} any more");
     }
-    let spender = format!("{}{}", plain(&allowance.spender), called(bundle, &allowance.spender));
+    let spender = format!("{}{}", sanitize(&allowance.spender), payee_suffix(bundle, &allowance.spender));
     let mut text = format!("{spender} may move {what}");
     // Writing to a string does not fail.
     if !allowance.owner.is_empty() {
-        let _ = write!(text, " of {}", plain(&allowance.owner));
+        let _ = write!(text, " of {}", sanitize(&allowance.owner));
     }
-    match allowance.ends {
+    match allowance.expires_at {
         // Permit2's `approve` without an expiration.
-        Some(0) if allowance.use_by.is_none() => text.push_str(" within the block of this transaction alone"),
+        Some(0) if allowance.submit_by.is_none() => text.push_str(" within the block of this transaction alone"),
         Some(at) => {
-            let _ = write!(text, " until {}", moment(at));
+            let _ = write!(text, " until {}", format_timestamp(at));
         }
         None => text.push_str(" without end"),
     }
-    if let Some(at) = allowance.use_by {
-        let _ = write!(text, ", if handed in by {}", moment(at));
+    if let Some(at) = allowance.submit_by {
+        let _ = write!(text, ", if handed in by {}", format_timestamp(at));
     }
     text
 }
 
 /// The last second of the year 9999.
-const CALENDAR_ENDS_S: u64 = 253_402_300_799;
+const MAX_TIMESTAMP_S: u64 = 253_402_300_799;
 
 /// Formats a contract's timestamp in seconds. Contracts accept any number, including those beyond the calendar's range.
-fn moment(seconds: u64) -> String {
+fn format_timestamp(seconds: u64) -> String {
     match seconds {
-        ..=CALENDAR_ENDS_S => UnixMillis(seconds.saturating_mul(1_000)).to_string(),
+        ..=MAX_TIMESTAMP_S => UnixMillis(seconds.saturating_mul(1_000)).to_string(),
         _ => format!("the second {seconds} since 1970, after all calendars"),
     }
 }
 
 fn name(bundle: &Bundle, chain: &str, asset: &AssetRef) -> String {
     let contract = contract(asset);
-    let known = bundle.assets.counted(chain, asset, tally_domain::facts::Amount::from(0));
-    known.map_or(contract.clone(), |c| format!("{} ({contract})", c.asset.symbol))
+    let resolved = bundle.assets.resolve(chain, asset, tally_domain::facts::Amount::from(0));
+    resolved.map_or(contract.clone(), |c| format!("{} ({contract})", c.asset.symbol))
 }

@@ -1,7 +1,7 @@
 //! Summaries of Bitcoin and Solana transactions. Totals come first, because the audit log stores only the start of a
 //! long summary.
 
-use super::{amount_of, called, plain};
+use super::{amount_of, payee_suffix, sanitize};
 use crate::bundle::Bundle;
 use tally_domain::facts::{AssetRef, CANCEL_NONCE, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 
@@ -17,11 +17,11 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
         (1, _) => "1 payment".into(),
         (count, _) => format!("{count} payments"),
     };
-    let (fee, leaves) = (amount(coin, spend.fee.into()), amount(coin, spend.paid(coin) + u128::from(spend.fee)));
+    let (fee, total_out) = (amount(coin, spend.fee.into()), amount(coin, spend.paid(coin) + u128::from(spend.fee)));
     let mut parts = vec![format!("{what} on {network}")];
     match &spend.terms {
         SpendTerms::Bitcoin { inputs, lock_time, .. } => {
-            parts.push(format!("{leaves} leave in all, from {inputs} {}", if *inputs == 1 { "coin" } else { "coins" }));
+            parts.push(format!("{total_out} leave in all, from {inputs} {}", if *inputs == 1 { "coin" } else { "coins" }));
             parts.push(format!("fee {fee}, {} sat/vB", spend.fee_rate));
             parts.extend(match *lock_time {
                 0 => None,
@@ -41,19 +41,19 @@ pub(super) fn spend(bundle: &Bundle, spend: &SpendFacts) -> String {
         }
     }
     parts.extend(spend.payouts.iter().map(|one| payout(bundle, one, &amount(&one.asset, one.amount.into()))));
-    let kept = spend.kept.iter().map(|kept| (amount(&kept.asset, kept.amount.into()), &kept.path));
-    parts.extend(kept.map(|(amount, path)| format!("{amount} stay with the key, at {path}")));
-    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", plain(memo))));
+    let change = spend.retained.iter().map(|change| (amount(&change.asset, change.amount.into()), &change.path));
+    parts.extend(change.map(|(amount, path)| format!("{amount} stay with the key, at {path}")));
+    parts.extend(spend.memos.iter().map(|memo| format!("memo: {}", sanitize(memo))));
     parts.join("; ")
 }
 
 fn payout(bundle: &Bundle, payout: &Payout, amount: &str) -> String {
     let Payout { method, to, payee, .. } = payout;
-    let whose = match payee {
+    let payee_kind = match payee {
         Payee::Wallet => "",
         Payee::ProgramAddress => "the program's address ",
         Payee::TokenAccount => "the token account ",
     };
-    let how = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
-    format!("{amount} to {whose}{to}{}{how}", called(bundle, to))
+    let method_note = if *method == TRANSFER { String::new() } else { format!(" ({method})") };
+    format!("{amount} to {payee_kind}{to}{}{method_note}", payee_suffix(bundle, to))
 }

@@ -6,36 +6,36 @@ use tally_domain::Digest;
 
 /// The largest message that can be approved, because approvers see all of it. It is no larger than the display limit
 /// for typed data.
-pub const MESSAGE_SHOWN_MAX_BYTES: u64 = 64 * 1024;
+pub const MESSAGE_DISPLAY_MAX_BYTES: u64 = 64 * 1024;
 
 /// Binary messages up to this length are shown in hex, because they may be digests. Longer ones are identified by their
 /// hash.
-const BYTES_SHOWN_MAX: usize = 64;
+const HEX_DISPLAY_MAX_BYTES: usize = 64;
 
 /// Client-supplied text, shown in addition to the decoded facts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Words<'a> {
+pub struct ClientText<'a> {
     /// The message that is to be signed, if it is one.
     pub message: Option<&'a [u8]>,
     /// Why rules do not take the message for text, if they do not.
-    pub no_text: Option<String>,
+    pub why_not_text: Option<String>,
     /// The intent's human-readable note.
     pub note: &'a str,
 }
 
-impl Words<'_> {
+impl ClientText<'_> {
     /// Returns the lines to display below the decoded facts.
     pub(super) fn lines(&self) -> String {
         let mut lines = String::new();
         if let Some(message) = self.message {
             // Writing to a string does not fail.
             let _ = write!(lines, "\n  SHA-256 {}", Digest::of(message));
-            if let Some(why) = &self.no_text {
+            if let Some(why) = &self.why_not_text {
                 let _ = write!(lines, "\n  no text: {}", escaped(why));
             }
             match std::str::from_utf8(message) {
                 Ok(text) => lines.push_str(&quoted(text)),
-                Err(_) if message.len() <= BYTES_SHOWN_MAX => {
+                Err(_) if message.len() <= HEX_DISPLAY_MAX_BYTES => {
                     let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
                     let _ = write!(lines, "\n  > 0x{hex}");
                 }
@@ -51,14 +51,14 @@ impl Words<'_> {
 
 /// Each line of a text with a mark before it, and a note about its line ends, which cannot be seen.
 fn quoted(text: &str) -> String {
-    let by_windows = text.contains("\r\n") && !text.replace("\r\n", "").contains(['\r', '\n']);
-    let end = if by_windows { "\r\n" } else { "\n" };
-    let (body, ends) = text.strip_suffix(end).map_or((text, false), |body| (body, true));
+    let is_crlf = text.contains("\r\n") && !text.replace("\r\n", "").contains(['\r', '\n']);
+    let end = if is_crlf { "\r\n" } else { "\n" };
+    let (body, has_final_newline) = text.strip_suffix(end).map_or((text, false), |body| (body, true));
     let mut lines: String = body.split(end).map(|line| format!("\n  > {}", escaped(line))).collect();
-    if by_windows {
+    if is_crlf {
         lines.push_str("\n  its lines end with CR LF, as on Windows");
     }
-    if ends {
+    if has_final_newline {
         lines.push_str("\n  it ends with a newline");
     }
     lines
@@ -70,7 +70,7 @@ fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for (at, c) in text.char_indices() {
         let would_escape = c == '\\' && text.get(at..).is_some_and(|rest| rest.starts_with("\\u{"));
-        if would_escape || is_unseen(c) {
+        if would_escape || is_invisible(c) {
             // Writing to a string does not fail.
             let _ = write!(out, "\\u{{{:x}}}", u32::from(c));
         } else {
@@ -82,7 +82,7 @@ fn escaped(text: &str) -> String {
 
 /// Control characters, those that change the direction of what is around them, and what Unicode calls default ignorable
 /// (`DerivedCoreProperties.txt`), with the separators of lines and the anchors of annotations.
-fn is_unseen(c: char) -> bool {
+fn is_invisible(c: char) -> bool {
     c.is_control()
         || matches!(c,
             '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}'..='\u{1160}' | '\u{17b4}'..='\u{17b5}' | '\u{180b}'..='\u{180f}'
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     fn lines(message: &[u8]) -> String {
-        Words { message: Some(message), ..Words::default() }.lines().lines().skip(2).collect::<Vec<_>>().join("\n")
+        ClientText { message: Some(message), ..ClientText::default() }.lines().lines().skip(2).collect::<Vec<_>>().join("\n")
     }
 
     #[test]

@@ -26,13 +26,13 @@ pub(crate) enum Form {
     /// A whole number of this range.
     Number { from: i64, to: i64, range: &'static str },
     /// One of a fixed set of strings.
-    Words(&'static Words),
+    Choices(&'static Choices),
     /// A symbol of `assets.toml`.
     Asset,
     /// A method that moves value: mostly a function that is called.
     Method,
     /// A method that grants an allowance: a contract function, or a type of typed data.
-    LeaveMethod,
+    AllowanceMethod,
     /// A chain listed in `assets.toml`. Content for other chains is not decoded.
     DecodedChain,
     /// Any chain, or none.
@@ -58,7 +58,7 @@ pub(crate) enum Form {
     /// A currency.
     Currency,
     /// The currency of an account, or none.
-    OwnCurrency,
+    AccountCurrency,
     /// A service level of ISO 20022, or none.
     Service,
     /// A local instrument of ISO 20022, or none: there are hundreds.
@@ -73,22 +73,22 @@ pub(crate) enum Form {
 
 /// The fixed set of strings that a field can hold.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Words {
+pub(crate) struct Choices {
     /// The kind of value, for error messages.
     pub(crate) what: &'static str,
     pub(crate) all: &'static [&'static str],
     /// A human-readable list of the values.
-    pub(crate) known: &'static str,
+    pub(crate) hint: &'static str,
     /// The first edition that rejects a bundle with any other value.
     pub(crate) since: Edition,
 }
 
-const fn counted(from: i64, range: &'static str) -> Form {
+const fn at_least(from: i64, range: &'static str) -> Form {
     Form::Number { from, to: i64::MAX, range }
 }
 
-const COUNT: Form = counted(1, "1 or more");
-const LENGTH: Form = counted(0, "0 or more");
+const COUNT: Form = at_least(1, "1 or more");
+const LENGTH: Form = at_least(0, "0 or more");
 
 /// Every field of every context in the schema.
 pub(crate) const FIELDS: &[(&str, Form)] = &[
@@ -116,7 +116,7 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("tx.args", Form::Args),
     ("tx.value", Form::Amount),
     ("allowance.chain", Form::DecodedChain),
-    ("allowance.method", Form::LeaveMethod),
+    ("allowance.method", Form::AllowanceMethod),
     ("allowance.contract", Form::Address),
     ("allowance.domain", Form::Text),
     ("allowance.asset", Form::Asset),
@@ -136,7 +136,7 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("typed.primary", Form::Type),
     ("typed.fields", Form::Values),
     ("payment.debtor", Form::Account),
-    ("payment.debtor_currency", Form::OwnCurrency),
+    ("payment.debtor_currency", Form::AccountCurrency),
     ("payment.creditor", Form::Account),
     ("payment.bank", Form::Bank),
     ("payment.banks", Form::Banks),
@@ -146,7 +146,7 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("payment.count", COUNT),
     ("payment.service", Form::Service),
     ("payment.instrument", Form::Instrument),
-    ("payment.charges", Form::Words(&CHARGES)),
+    ("payment.charges", Form::Choices(&CHARGES)),
     ("payment.urgent", Form::Bool),
     ("message.bytes", LENGTH),
     ("message.text", Form::Bool),
@@ -171,24 +171,24 @@ pub(crate) const FIELDS: &[(&str, Form)] = &[
     ("wrap.bytes", LENGTH),
     ("wrap.plaintext", Form::Bool),
     ("wrap.version", COUNT),
-    ("kek.change", Form::Words(&KEK_CHANGES)),
+    ("kek.change", Form::Choices(&KEK_CHANGES)),
     ("kek.version", COUNT),
     ("kek.delay_hours", LENGTH),
     ("token.purpose", Form::Text),
-    ("token.form", Form::Words(&TOKEN_FORMS)),
+    ("token.form", Form::Choices(&TOKEN_FORMS)),
     ("token.rows", COUNT),
-    ("domain.change", Form::Words(&CHANGES)),
-    ("domain.key", Form::Words(&DOMAIN_KEYS)),
-    ("domain.mode", Form::Words(&DOMAIN_MODES)),
+    ("domain.change", Form::Choices(&CHANGES)),
+    ("domain.key", Form::Choices(&DOMAIN_KEYS)),
+    ("domain.mode", Form::Choices(&DOMAIN_MODES)),
     ("domain.format", Form::Text),
-    ("freeze.scope", Form::Words(&SCOPES)),
+    ("freeze.scope", Form::Choices(&SCOPES)),
     ("bundle.version", COUNT),
 ];
 
 /// Methods that move value and give no allowance, and methods that give an allowance and move nothing. A `multicall`
 /// can do both.
-pub(crate) const MOVING: &[&str] = &["transfer", "transferFrom", "safeTransferFrom", "safeBatchTransferFrom"];
-pub(crate) const GIVING_LEAVE: &[&str] = &[
+pub(crate) const TRANSFER_METHODS: &[&str] = &["transfer", "transferFrom", "safeTransferFrom", "safeBatchTransferFrom"];
+pub(crate) const ALLOWANCE_METHODS: &[&str] = &[
     "approve",
     "permit",
     "setApprovalForAll",
@@ -226,53 +226,53 @@ pub(crate) const SERVICES: &[&str] = &[
 ];
 
 /// Who can bear the charges of a payment (ISO 20022 `ChargeBearerType1Code`), or none where the file does not say.
-const CHARGES: Words = Words {
+const CHARGES: Choices = Choices {
     what: "charge bearer",
     all: &["CRED", "DEBT", "SHAR", "SLEV", ""],
-    known: "the valid values are `CRED`, `DEBT`, `SHAR`, `SLEV`, or an empty string",
+    hint: "the valid values are `CRED`, `DEBT`, `SHAR`, `SLEV`, or an empty string",
     since: Edition::One,
 };
 
 /// The changes that a KEK can go through.
-const KEK_CHANGES: Words = Words {
+const KEK_CHANGES: Choices = Choices {
     what: "KEK change",
     all: &["create", "rotate", "disable", "enable", "destroy", "cancel", "replicate"],
-    known: "the valid values are `create`, `rotate`, `disable`, `enable`, `destroy`, `cancel` and `replicate`",
+    hint: "the valid values are `create`, `rotate`, `disable`, `enable`, `destroy`, `cancel` and `replicate`",
     since: Edition::One,
 };
 
-const TOKEN_FORMS: Words = Words {
+const TOKEN_FORMS: Choices = Choices {
     what: "form",
     all: tally_domain::token::FORMS,
-    known: "the valid values are `full`, `masked`, `bin-last4`, and `` where nothing is revealed",
+    hint: "the valid values are `full`, `masked`, `bin-last4`, and `` where nothing is revealed",
     since: Edition::One,
 };
 
-const CHANGES: Words = Words {
+const CHANGES: Choices = Choices {
     what: "token domain change",
     all: tally_domain::token::DOMAIN_CHANGES,
-    known: "the valid values are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and `delete`",
+    hint: "the valid values are `create`, `rotate`, `shred`, `pause`, `continue`, `retire`, `suspend`, `resume` and `delete`",
     since: Edition::One,
 };
 
 /// The key that a change of a token domain is about ([`tally_domain::token::DomainFacts`]).
-const DOMAIN_KEYS: Words = Words {
+const DOMAIN_KEYS: Choices = Choices {
     what: "token domain key",
     all: &["kek", "data", "index", ""],
-    known: "the valid values are `kek`, `data`, `index`, and `` if the change involves no key",
+    hint: "the valid values are `kek`, `data`, `index`, and `` if the change involves no key",
     since: Edition::Two,
 };
 
-const DOMAIN_MODES: Words = Words {
+const DOMAIN_MODES: Choices = Choices {
     what: "token domain mode",
     all: tally_domain::token::MODES,
-    known: "the valid values are `strict`, `hybrid` and `one-way`",
+    hint: "the valid values are `strict`, `hybrid` and `one-way`",
     since: Edition::One,
 };
 
 /// The scopes of a freeze ([`tally_domain::Scope::as_str`]).
-const SCOPES: Words =
-    Words { what: "scope", all: &["key", "all"], known: "the scopes are `key` and `all`", since: Edition::One };
+const SCOPES: Choices =
+    Choices { what: "scope", all: &["key", "all"], hint: "the scopes are `key` and `all`", since: Edition::One };
 
 #[cfg(test)]
 mod tests {
@@ -283,7 +283,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     /// Each field of the schema and its type, with the name that an entity, an extension or a primitive has there.
-    fn of_schema() -> BTreeMap<String, String> {
+    fn schema_fields() -> BTreeMap<String, String> {
         let (fragment, _) = SchemaFragment::from_cedarschema_str(SCHEMA).unwrap();
         let json = fragment.to_json_value().unwrap();
         let mut found = BTreeMap::new();
@@ -307,11 +307,11 @@ mod tests {
 
     #[test]
     fn every_schema_field_has_a_format_matching_its_type() {
-        let schema = of_schema();
+        let schema = schema_fields();
         assert!(schema.len() > 50, "{schema:?}");
         for (field, kind) in &schema {
             let (_, form) = FIELDS.iter().find(|(name, _)| name == field).unwrap_or_else(|| panic!("no form: {field}"));
-            let of_kind = match form {
+            let expected_type = match form {
                 Form::Bool => "Bool",
                 Form::Number { .. } => "Long",
                 Form::Amount => "decimal",
@@ -320,7 +320,7 @@ mod tests {
                 Form::Values | Form::Pairs | Form::Banks | Form::Nodes => "Set",
                 _ => "String",
             };
-            assert!(kind.ends_with(of_kind), "{field}: {kind}");
+            assert!(kind.ends_with(expected_type), "{field}: {kind}");
         }
     }
 }

@@ -1,26 +1,26 @@
 //! Allowances, NFTs and typed data: how rules and limits treat them, and what approvers are shown.
 
 use crate::common::bundle::*;
-use crate::common::treasury::{DAVE, Desk, change, treasury};
+use crate::common::treasury::{DAVE, ApprovalFixture, change, treasury};
 use tally_domain::approval::Verdict::{Approve, Reject};
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, Facts, MessageFacts, Most, Movement, OnBehalf, TransactionFacts,
+    Allowance, Amount, AssetRef, Authorization, Facts, MessageFacts, AllowanceCap, Movement, OnBehalf, TransactionFacts,
     TypedDataFacts,
 };
 use tally_domain::{ClientId, Edition, KeyName, LimitId, Reason, UnixMillis};
-use tally_policy::{Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, charges, happens_once, lines, summary};
+use tally_policy::{Bundle, Decision, DecisionRequest, OverLimit, PolicyAction, charges, single_use_id, buckets, summary};
 
 const DEED: &str = "0x00000000000000000000000000000000000deed5";
 /// Thirteen hours before the example's rules for the night.
 const NOON: UnixMillis = UnixMillis(1_795_262_400_000);
 
-fn allowance(asset: AssetRef, most: Most) -> Allowance {
+fn allowance(asset: AssetRef, most: AllowanceCap) -> Allowance {
     let keeper = asset.contract().unwrap().to_owned();
-    Allowance { asset, most, owner: String::new(), keeper, spender: VENDOR.into(), use_by: None, ends: None }
+    Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender: VENDOR.into(), submit_by: None, expires_at: None }
 }
 
 fn usdc_allowance(units: u128) -> Allowance {
-    allowance(AssetRef::Contract(USDC.into()), Most::UpTo(amount(units)))
+    allowance(AssetRef::Contract(USDC.into()), AllowanceCap::UpTo(amount(units)))
 }
 
 fn tx(method: &str, allowances: Vec<Allowance>) -> Facts {
@@ -44,7 +44,7 @@ fn typed(allowances: Vec<Allowance>) -> TypedDataFacts {
     }
 }
 
-fn decided(bundle: &Bundle, facts: &Facts) -> Decision {
+fn decision_for(bundle: &Bundle, facts: &Facts) -> Decision {
     sign_as(bundle, "payout-service", "hot", facts, NOON)
 }
 
@@ -56,7 +56,7 @@ fn charged(bundle: &Bundle, facts: &Facts) -> Result<Vec<(String, u128)>, OverLi
             client: &client,
             key: &key,
             action: PolicyAction::Sign(facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         },
     )?;
     let mut all: Vec<_> = all.into_iter().map(|c| (c.limit.to_string(), c.amount)).collect();
@@ -65,7 +65,7 @@ fn charged(bundle: &Bundle, facts: &Facts) -> Result<Vec<(String, u128)>, OverLi
 }
 
 /// The example with its rules replaced.
-fn ruled(rules: &str) -> Bundle {
+fn with_rules(rules: &str) -> Bundle {
     let mut files = treasury();
     files.insert("policy.cedar".into(), rules.into());
     bundle(&files)
@@ -76,12 +76,12 @@ const ANYTHING_ALLOWED: &str = r#"@id("any") permit (principal, action == Action
 
 #[test]
 fn sign_rules_never_permit_allowances_and_vice_versa() {
-    let (moves, lets) = (payout(1), tx("approve", vec![usdc_allowance(1)]));
-    let (signs, allows) = (ruled(ANYTHING_SIGNED), ruled(ANYTHING_ALLOWED));
-    assert_eq!(decided(&signs, &moves), permit("any"));
-    assert_eq!(decided(&allows, &lets), permit("any"));
-    for (bundle, facts) in [(&signs, &lets), (&allows, &moves)] {
-        assert_eq!(denied(decided(bundle, facts)).reason, Reason::PolicyDenied);
+    let (moves, grants) = (payout(1), tx("approve", vec![usdc_allowance(1)]));
+    let (signs, allows) = (with_rules(ANYTHING_SIGNED), with_rules(ANYTHING_ALLOWED));
+    assert_eq!(decision_for(&signs, &moves), permit("any"));
+    assert_eq!(decision_for(&allows, &grants), permit("any"));
+    for (bundle, facts) in [(&signs, &grants), (&allows, &moves)] {
+        assert_eq!(denied(decision_for(bundle, facts)).reason, Reason::PolicyDenied);
     }
     // Coins sent with an `approve` call are a transfer. Both the transfer and the allowance must be permitted.
     let eth = tally_domain::facts::Movement {
@@ -91,49 +91,49 @@ fn sign_rules_never_permit_allowances_and_vice_versa() {
         to: USDC.into(),
     };
     let both = Facts::Transaction(TransactionFacts { allowances: vec![usdc_allowance(1)], ..transfer(vec![eth]) });
-    assert!(matches!(decided(&signs, &both), Decision::Deny(_)));
-    assert!(matches!(decided(&allows, &both), Decision::Deny(_)));
+    assert!(matches!(decision_for(&signs, &both), Decision::Deny(_)));
+    assert!(matches!(decision_for(&allows, &both), Decision::Deny(_)));
     assert_eq!(
-        decided(&ruled(&[ANYTHING_SIGNED, &ANYTHING_ALLOWED.replace("any", "too")].concat()), &both),
+        decision_for(&with_rules(&[ANYTHING_SIGNED, &ANYTHING_ALLOWED.replace("any", "too")].concat()), &both),
         permit("any,too")
     );
     // A transaction with no known effect is denied.
-    assert!(matches!(decided(&signs, &tx("transfer", vec![])), Decision::Deny(_)));
+    assert!(matches!(decision_for(&signs, &tx("transfer", vec![])), Decision::Deny(_)));
 }
 
 #[test]
 fn unlimited_allowance_exceeds_any_amount() {
     let usdc = |most| tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), most)]);
-    let bounded = ruled(
+    let bounded = with_rules(
         r#"@id("bounded") permit (principal, action == Action::"sign_allowance", resource)
            when { context.allowance.amount.lessThanOrEqual(decimal("922337203685477.5806")) };"#,
     );
-    assert!(matches!(decided(&bounded, &usdc(Most::Unlimited)), Decision::Deny(_)));
-    assert_eq!(denied(decided(&bounded, &usdc(Most::Unlimited))).near_misses.len(), 1);
+    assert!(matches!(decision_for(&bounded, &usdc(AllowanceCap::Unlimited)), Decision::Deny(_)));
+    assert_eq!(denied(decision_for(&bounded, &usdc(AllowanceCap::Unlimited))).near_misses.len(), 1);
     let mut files = treasury();
     let rule = ANYTHING_ALLOWED.replace("resource);", "resource) when { context.allowance.unlimited };");
     files.insert("policy.cedar".into(), rule.into());
     // An amount limit always denies an unlimited allowance, whatever the rules say. Without limits, the rules decide.
-    let over = denied(decided(&bundle(&files), &usdc(Most::Unlimited)));
+    let over = denied(decision_for(&bundle(&files), &usdc(AllowanceCap::Unlimited)));
     assert_eq!((over.reason, over.limit), (Reason::VelocityLimit, Some(LimitId::parse("hot-usdc-day").unwrap())));
     files.remove("limits.toml");
-    assert_eq!(decided(&bundle(&files), &usdc(Most::Unlimited)), permit("any"));
+    assert_eq!(decision_for(&bundle(&files), &usdc(AllowanceCap::Unlimited)), permit("any"));
     // A bounded amount that is too large for a rule to express is rejected, not rounded.
-    let near_all = denied(decided(&bundle(&files), &usdc(Most::UpTo(Amount::MAX))));
+    let near_all = denied(decision_for(&bundle(&files), &usdc(AllowanceCap::UpTo(Amount::MAX))));
     assert!(near_all.errors[0].contains("more than a rule can express"), "{near_all:?}");
 }
 
 #[test]
 fn limits_count_an_allowance_as_if_it_were_spent() {
     let b = bundle(&treasury());
-    let line = |limit: &str, n| (limit.to_owned(), n);
+    let charge = |limit: &str, n| (limit.to_owned(), n);
     let twice = tx("multicall", vec![usdc_allowance(5), usdc_allowance(7)]);
-    assert_eq!(charged(&b, &twice), Ok(vec![line("hot-usdc-day", 12), line("vendor-hour", 2)]));
+    assert_eq!(charged(&b, &twice), Ok(vec![charge("hot-usdc-day", 12), charge("vendor-hour", 2)]));
     let permitted = Facts::TypedData(typed(vec![usdc_allowance(5)]));
-    assert_eq!(charged(&b, &permitted), Ok(vec![line("hot-usdc-day", 5), line("vendor-hour", 1)]));
-    assert_eq!(charged(&b, &tx("approve", vec![usdc_allowance(0)])), Ok(vec![line("vendor-hour", 1)]));
+    assert_eq!(charged(&b, &permitted), Ok(vec![charge("hot-usdc-day", 5), charge("vendor-hour", 1)]));
+    assert_eq!(charged(&b, &tx("approve", vec![usdc_allowance(0)])), Ok(vec![charge("vendor-hour", 1)]));
     let day = LimitId::parse("hot-usdc-day").unwrap();
-    let all = tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), Most::Unlimited)]);
+    let all = tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), AllowanceCap::Unlimited)]);
     assert_eq!(charged(&b, &all), Err(OverLimit::Amount { limit: day.clone() }));
     // The amount of unrecognised typed data is unknown.
     assert_eq!(charged(&b, &Facts::TypedData(typed(vec![]))), Err(OverLimit::Unknown { limit: day }));
@@ -148,11 +148,11 @@ fn limits_count_an_allowance_as_if_it_were_spent() {
 
 #[test]
 fn allowance_limit_buckets_are_keyed_by_spender() {
-    let desk = Desk::new(tx("approve", vec![usdc_allowance(5)]));
-    let charged = charges(&desk.bundle, &desk.request()).unwrap();
-    let named = lines(&desk.bundle, &desk.request());
+    let fixture = ApprovalFixture::new(tx("approve", vec![usdc_allowance(5)]));
+    let charged = charges(&fixture.bundle, &fixture.request()).unwrap();
+    let named = buckets(&fixture.bundle, &fixture.request());
     let (charged, lines): (Vec<_>, Vec<_>) =
-        (charged.iter().map(|c| c.line).collect(), named.iter().map(|n| n.line).collect());
+        (charged.iter().map(|c| c.bucket).collect(), named.iter().map(|n| n.bucket).collect());
     assert_eq!(charged, lines);
     let hour = named.iter().find(|n| n.limit.as_str() == "vendor-hour").unwrap();
     assert_eq!(hour.by, [("to".to_owned(), VENDOR.to_owned())]);
@@ -161,8 +161,8 @@ fn allowance_limit_buckets_are_keyed_by_spender() {
 #[test]
 fn allowance_needs_the_approvers_that_its_rule_requires() {
     let mut files = treasury();
-    let asks = ANYTHING_ALLOWED.replace("\"any\")", "\"leave\") @approvals(\"1 of risk\")");
-    files.insert("policy.cedar".into(), [ANYTHING_SIGNED, &asks].concat().into());
+    let approval_rule = ANYTHING_ALLOWED.replace("\"any\")", "\"leave\") @approvals(\"1 of risk\")");
+    files.insert("policy.cedar".into(), [ANYTHING_SIGNED, &approval_rule].concat().into());
     let eth = tally_domain::facts::Movement {
         asset: AssetRef::Native,
         amount: amount(1),
@@ -177,56 +177,56 @@ fn allowance_needs_the_approvers_that_its_rule_requires() {
         // The attached coins need no approval.
         (both, "any,leave"),
     ] {
-        let desk = Desk::with(&files, facts);
-        let Decision::NeedsApproval(needs) = desk.decide(&[]) else { panic!("{:?}", desk.decide(&[])) };
+        let fixture = ApprovalFixture::with(&files, facts);
+        let Decision::NeedsApproval(needs) = fixture.decide(&[]) else { panic!("{:?}", fixture.decide(&[])) };
         assert_eq!(needs.iter().map(|need| need.paths[0].rule.as_str()).collect::<Vec<_>>(), ["leave"]);
-        assert_eq!(desk.decide(&[("dave", DAVE, Approve)]), permit(rule));
-        assert_eq!(denied(desk.decide(&[("dave", DAVE, Reject)])).reason, Reason::Rejected);
+        assert_eq!(fixture.decide(&[("dave", DAVE, Approve)]), permit(rule));
+        assert_eq!(denied(fixture.decide(&[("dave", DAVE, Reject)])).reason, Reason::Rejected);
     }
     // Approvers are not asked about a request that a limit can never allow.
-    let desk = Desk::with(&files, tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), Most::Unlimited)]));
-    assert_eq!(denied(desk.decide(&[])).reason, Reason::VelocityLimit);
+    let fixture = ApprovalFixture::with(&files, tx("approve", vec![allowance(AssetRef::Contract(USDC.into()), AllowanceCap::Unlimited)]));
+    assert_eq!(denied(fixture.decide(&[])).reason, Reason::VelocityLimit);
 }
 
 /// `approve` and `transferFrom` of ERC-20 and ERC-721 are the same bytes; the bundle says which contract is which.
 #[test]
 fn same_argument_is_an_erc20_amount_or_an_nft_id_depending_on_the_contract() {
-    let b = ruled(
+    let b = with_rules(
         r#"@id("piece") permit (principal, action in [Action::"sign_allowance"], resource)
            when { context.allowance.item == "7" && context.allowance.amount == decimal("1") };
            @id("moved") permit (principal, action == Action::"sign", resource)
            when { context.tx.item == "7" && context.tx.amount == decimal("1") };"#,
     );
-    let seven = |asset| vec![allowance(asset, Most::UpTo(amount(7)))];
+    let seven = |asset| vec![allowance(asset, AllowanceCap::UpTo(amount(7)))];
     let deed = || AssetRef::Contract(DEED.into());
-    assert_eq!(decided(&b, &tx("approve", seven(deed()))), permit("piece"));
+    assert_eq!(decision_for(&b, &tx("approve", seven(deed()))), permit("piece"));
     let item = AssetRef::Item { contract: DEED.into(), id: amount(7) };
-    assert_eq!(decided(&b, &tx("approve", vec![allowance(item.clone(), Most::UpTo(amount(1)))])), permit("piece"));
+    assert_eq!(decision_for(&b, &tx("approve", vec![allowance(item.clone(), AllowanceCap::UpTo(amount(1)))])), permit("piece"));
     let moved = |asset, n| {
         let movement =
             tally_domain::facts::Movement { asset, amount: amount(n), from: VENDOR.into(), to: VENDOR.into() };
         Facts::Transaction(transfer(vec![movement]))
     };
-    assert_eq!(decided(&b, &moved(deed(), 7)), permit("moved"));
-    assert_eq!(decided(&b, &moved(item.clone(), 1)), permit("moved"));
-    assert!(matches!(decided(&b, &moved(deed(), 1)), Decision::Deny(_)));
+    assert_eq!(decision_for(&b, &moved(deed(), 7)), permit("moved"));
+    assert_eq!(decision_for(&b, &moved(item.clone(), 1)), permit("moved"));
+    assert!(matches!(decision_for(&b, &moved(deed(), 1)), Decision::Deny(_)));
     assert_eq!(
         summary(&b, &moved(deed(), 7)).split("; ").nth(1),
         Some(&*format!("1 DEED number 7 ({DEED}) from {VENDOR} to {VENDOR}"))
     );
 
     // Only `setApprovalForAll` covers a whole NFT collection. An NFT operation on a fungible asset is opaque.
-    let all = ruled(ANYTHING_ALLOWED);
-    let operator = |contract: &str| vec![allowance(AssetRef::Collection(contract.into()), Most::Unlimited)];
-    let opaque = |facts: &Facts| denied(decided(&all, facts)).reason;
+    let all = with_rules(ANYTHING_ALLOWED);
+    let operator = |contract: &str| vec![allowance(AssetRef::Collection(contract.into()), AllowanceCap::Unlimited)];
+    let opaque = |facts: &Facts| denied(decision_for(&all, facts)).reason;
     let mut files = treasury();
     files.insert("policy.cedar".into(), ANYTHING_ALLOWED.into());
     files.remove("limits.toml");
-    assert_eq!(decided(&bundle(&files), &tx("setApprovalForAll", operator(DEED))), permit("any"));
+    assert_eq!(decision_for(&bundle(&files), &tx("setApprovalForAll", operator(DEED))), permit("any"));
     assert_eq!(opaque(&tx("setApprovalForAll", operator(USDC))), Reason::TxOpaque);
-    assert_eq!(opaque(&tx("approve", vec![allowance(deed(), Most::Unlimited)])), Reason::TxOpaque);
+    assert_eq!(opaque(&tx("approve", vec![allowance(deed(), AllowanceCap::Unlimited)])), Reason::TxOpaque);
     let of_token = AssetRef::Item { contract: USDC.into(), id: amount(7) };
-    assert_eq!(opaque(&tx("approve", vec![allowance(of_token, Most::UpTo(amount(1)))])), Reason::TxOpaque);
+    assert_eq!(opaque(&tx("approve", vec![allowance(of_token, AllowanceCap::UpTo(amount(1)))])), Reason::TxOpaque);
     assert_eq!(opaque(&tx("approve", operator(STRANGER))), Reason::TxOpaque);
 }
 
@@ -237,7 +237,7 @@ fn unrecognised_typed_data_is_decided_by_its_domain_alone() {
     let portal =
         |typed: &TypedDataFacts| sign_as(&b, "payout-service", "portal", &Facts::TypedData(typed.clone()), NOON);
     assert_eq!(portal(&session), permit("vendor-sessions"));
-    let hot = denied(decided(&b, &Facts::TypedData(session.clone())));
+    let hot = denied(decision_for(&b, &Facts::TypedData(session.clone())));
     assert_eq!((hot.reason, hot.near_misses), (Reason::PolicyDenied, vec![]));
     for other in [
         TypedDataFacts { chain: String::new(), ..session.clone() },
@@ -250,22 +250,22 @@ fn unrecognised_typed_data_is_decided_by_its_domain_alone() {
         TypedDataFacts { fields: vec![("note".into(), "purpose=invoices".into())], ..session.clone() },
     ] {
         let d = denied(portal(&other));
-        assert_eq!(near(&d)[0].0, "vendor-sessions", "{other:?}");
+        assert_eq!(near_misses(&d)[0].0, "vendor-sessions", "{other:?}");
     }
     let salted = TypedDataFacts { salt: "0x07".into(), ..session.clone() };
-    let asked = ruled(
+    let salted_bundle = with_rules(
         r#"@id("salted") permit (principal, action == Action::"sign_typed_data", resource)
            when { context.typed.salt == "0x07" };"#,
     );
-    let with_salt = |typed: TypedDataFacts| sign_as(&asked, "payout-service", "portal", &Facts::TypedData(typed), NOON);
+    let with_salt = |typed: TypedDataFacts| sign_as(&salted_bundle, "payout-service", "portal", &Facts::TypedData(typed), NOON);
     assert_eq!(with_salt(salted), permit("salted"));
-    assert_eq!(near(&denied(with_salt(session)))[0].0, "salted");
+    assert_eq!(near_misses(&denied(with_salt(session)))[0].0, "salted");
     // Typed data that grants an allowance is decided as an allowance.
-    let permit = denied(decided(&b, &Facts::TypedData(typed(vec![usdc_allowance(1)]))));
-    let about: Vec<_> = near(&permit).into_iter().map(|(rule, _)| rule).collect();
+    let permit = denied(decision_for(&b, &Facts::TypedData(typed(vec![usdc_allowance(1)]))));
+    let about: Vec<_> = near_misses(&permit).into_iter().map(|(rule, _)| rule).collect();
     assert_eq!(about, ["approve-vendors", "permit-vendors-once", "deeds-are-lent"]);
-    let token = allowance(AssetRef::Contract(STRANGER.into()), Most::UpTo(amount(1)));
-    assert_eq!(denied(decided(&b, &Facts::TypedData(typed(vec![token])))).reason, Reason::TxOpaque);
+    let token = allowance(AssetRef::Contract(STRANGER.into()), AllowanceCap::UpTo(amount(1)));
+    assert_eq!(denied(decision_for(&b, &Facts::TypedData(typed(vec![token])))).reason, Reason::TxOpaque);
 }
 
 /// USDC typed data that authorises the ERC-20 contract itself to move value.
@@ -289,9 +289,9 @@ fn payment() -> Authorization {
 fn a_payment_by_authorization_is_a_transfer() {
     let b = bundle(&treasury());
     let paid = Facts::TypedData(authorized(payment()));
-    assert_eq!(decided(&b, &paid), permit("payouts-small"));
-    let line = |limit: &str, n| (limit.to_owned(), n);
-    let expected = Ok(vec![line("hot-usdc-day", 710_000_000), line("vendor-hour", 1)]);
+    assert_eq!(decision_for(&b, &paid), permit("payouts-small"));
+    let charge = |limit: &str, n| (limit.to_owned(), n);
+    let expected = Ok(vec![charge("hot-usdc-day", 710_000_000), charge("vendor-hour", 1)]);
     assert_eq!(charged(&b, &paid), expected);
     let mut files = treasury();
     change(&mut files, "limits.toml", "asset = \"USDC\"", "asset = \"USDC\"\naction = \"sign\"");
@@ -307,13 +307,13 @@ fn a_payment_by_authorization_is_a_transfer() {
         Facts::TypedData(authorized(Authorization::Transfer { movement, after, before, nonce: [7; 32] }))
     };
     let stranger = to(Movement { to: DEED.into(), ..movement.clone() });
-    assert!(matches!(decided(&b, &stranger), Decision::NeedsApproval(_)));
+    assert!(matches!(decision_for(&b, &stranger), Decision::NeedsApproval(_)));
     assert!(summary(&b, &stranger).ends_with(", if handed in after 1970-01-01T00:00:07.000Z at any time"));
     // An unknown ERC-20 token, and a domain that is valid on every chain.
     let token = AssetRef::Contract(STRANGER.into());
-    assert_eq!(denied(decided(&b, &to(Movement { asset: token, ..movement }))).reason, Reason::TxOpaque);
+    assert_eq!(denied(decision_for(&b, &to(Movement { asset: token, ..movement }))).reason, Reason::TxOpaque);
     let everywhere = TypedDataFacts { chain: String::new(), ..authorized(payment()) };
-    let why = denied(decided(&b, &Facts::TypedData(everywhere.clone())));
+    let why = denied(decision_for(&b, &Facts::TypedData(everywhere.clone())));
     assert!(why.why_opaque.unwrap().contains("the domain names none"));
     assert!(charged(&b, &Facts::TypedData(everywhere)).is_err());
 }
@@ -321,7 +321,7 @@ fn a_payment_by_authorization_is_a_transfer() {
 #[test]
 fn authorization_is_charged_once_and_cancellation_is_not_charged() {
     let b = bundle(&treasury());
-    let once = |typed| happens_once(&b, &Facts::TypedData(typed));
+    let once = |typed| single_use_id(&b, &Facts::TypedData(typed));
     let name = once(authorized(payment()));
     assert!(name.is_some());
     assert_eq!(once(TypedDataFacts { name: "another".into(), ..authorized(payment()) }), name);
@@ -329,12 +329,12 @@ fn authorization_is_charged_once_and_cancellation_is_not_charged() {
     assert_ne!(once(authorized(Authorization::Transfer { movement, after, before, nonce: [8; 32] })), name);
     // An unknown contract cannot be assumed to accept a nonce only once.
     assert_eq!(once(TypedDataFacts { chain: "eip155:2".into(), ..authorized(payment()) }), None);
-    assert_eq!((once(typed(vec![])), happens_once(&b, &payout(1))), (None, None));
+    assert_eq!((once(typed(vec![])), single_use_id(&b, &payout(1))), (None, None));
 
-    let back = authorized(Authorization::Cancelled);
-    assert_eq!(charged(&b, &Facts::TypedData(back.clone())), Ok(vec![]));
-    assert!(summary(&b, &Facts::TypedData(back.clone())).contains("moves nothing"));
-    let of_stranger = TypedDataFacts { contract: STRANGER.into(), ..back };
+    let revocation = authorized(Authorization::Cancelled);
+    assert_eq!(charged(&b, &Facts::TypedData(revocation.clone())), Ok(vec![]));
+    assert!(summary(&b, &Facts::TypedData(revocation.clone())).contains("moves nothing"));
+    let of_stranger = TypedDataFacts { contract: STRANGER.into(), ..revocation };
     assert!(charged(&b, &Facts::TypedData(of_stranger)).is_err());
 }
 
@@ -347,7 +347,7 @@ fn permits_with_the_same_nonce_are_charged_once() {
         let fields = vec![("nonce".into(), nonce.into())];
         TypedDataFacts { contract: USDC.into(), fields, ..typed(vec![allowance]) }
     };
-    let once = |typed| happens_once(&b, &Facts::TypedData(typed));
+    let once = |typed| single_use_id(&b, &Facts::TypedData(typed));
     let name = once(permit(STRANGER, "7", 5));
     assert!(name.is_some());
     assert_eq!(once(permit(STRANGER, "7", 6)), name);
@@ -374,63 +374,63 @@ fn allowance_forbids_also_apply_to_unknown_assets_and_chains() {
         files
     };
     let token = || AssetRef::Contract(STRANGER.into());
-    let endless = allowance(token(), Most::Unlimited);
-    let bounded = allowance(token(), Most::UpTo(amount(5)));
-    let nowhere = TypedDataFacts { chain: String::new(), ..typed(vec![endless.clone()]) };
-    let no_end = rules("context.allowance.unlimited");
-    for facts in [tx("approve", vec![endless.clone()]), Facts::TypedData(nowhere)] {
-        assert_eq!(denied(decided(&bundle(&no_end), &facts)).forbidden_by, ["no"]);
+    let unlimited = allowance(token(), AllowanceCap::Unlimited);
+    let bounded = allowance(token(), AllowanceCap::UpTo(amount(5)));
+    let chainless = TypedDataFacts { chain: String::new(), ..typed(vec![unlimited.clone()]) };
+    let forbid_unlimited = rules("context.allowance.unlimited");
+    for facts in [tx("approve", vec![unlimited.clone()]), Facts::TypedData(chainless)] {
+        assert_eq!(denied(decision_for(&bundle(&forbid_unlimited), &facts)).forbidden_by, ["no"]);
         let allowed = bundle(&rules("context.allowance.spender in List::\"blocked\""));
-        assert_eq!(decided(&allowed, &facts), permit("all"));
+        assert_eq!(decision_for(&allowed, &facts), permit("all"));
         // Edition 1 evaluates it only as opaque content.
-        let mut first = no_end.clone();
+        let mut first = forbid_unlimited.clone();
         first.insert("bundle.toml".into(), b"version = 1\n".to_vec());
-        assert_eq!(decided(&bundle(&first), &facts), permit("all"));
+        assert_eq!(decision_for(&bundle(&first), &facts), permit("all"));
     }
-    assert_eq!(decided(&bundle(&no_end), &tx("approve", vec![bounded.clone()])), permit("all"));
+    assert_eq!(decision_for(&bundle(&forbid_unlimited), &tx("approve", vec![bounded.clone()])), permit("all"));
     // The value of an allowance for an unknown asset is unknown. A revocation is worth zero.
     let little = bundle(&rules(r#"context.allowance.amount.greaterThan(decimal("1000"))"#));
-    assert_eq!(denied(decided(&little, &tx("approve", vec![bounded]))).forbidden_by, ["no"]);
-    let none = allowance(token(), Most::UpTo(amount(0)));
-    assert_eq!(decided(&little, &tx("approve", vec![none])), permit("all"));
+    assert_eq!(denied(decision_for(&little, &tx("approve", vec![bounded]))).forbidden_by, ["no"]);
+    let none = allowance(token(), AllowanceCap::UpTo(amount(0)));
+    assert_eq!(decision_for(&little, &tx("approve", vec![none])), permit("all"));
     // A rule that permits allowances does not permit unknown assets.
-    assert_eq!(denied(decided(&ruled(ANYTHING_ALLOWED), &tx("approve", vec![endless]))).reason, Reason::TxOpaque);
+    assert_eq!(denied(decision_for(&with_rules(ANYTHING_ALLOWED), &tx("approve", vec![unlimited]))).reason, Reason::TxOpaque);
 }
 
 #[test]
 fn approval_text_shows_spender_amount_and_expiry() {
     let b = bundle(&treasury());
-    let shown = |facts: &Facts| summary(&b, facts);
-    let text = shown(&tx("approve", vec![usdc_allowance(1_500_000)]));
+    let render = |facts: &Facts| summary(&b, facts);
+    let text = render(&tx("approve", vec![usdc_allowance(1_500_000)]));
     assert_eq!(
         text,
         format!("approve on eip155:1; {VENDOR} may move up to 1.5 USDC ({USDC}) without end; fee at most 0.001 ETH")
     );
-    let all = allowance(AssetRef::Contract(USDC.into()), Most::Unlimited);
-    assert!(shown(&tx("approve", vec![all.clone()])).contains(&format!("may move any amount of USDC ({USDC})")));
-    let operator = allowance(AssetRef::Collection(DEED.into()), Most::Unlimited);
-    assert!(shown(&tx("setApprovalForAll", vec![operator])).contains(&format!("all pieces of DEED ({DEED})")));
-    let permit = Allowance { owner: STRANGER.into(), use_by: Some(7), ends: Some(8), ..usdc_allowance(1) };
-    let text = shown(&Facts::TypedData(typed(vec![permit])));
-    let line = format!(
+    let all = allowance(AssetRef::Contract(USDC.into()), AllowanceCap::Unlimited);
+    assert!(render(&tx("approve", vec![all.clone()])).contains(&format!("may move any amount of USDC ({USDC})")));
+    let operator = allowance(AssetRef::Collection(DEED.into()), AllowanceCap::Unlimited);
+    assert!(render(&tx("setApprovalForAll", vec![operator])).contains(&format!("all pieces of DEED ({DEED})")));
+    let permit = Allowance { owner: STRANGER.into(), submit_by: Some(7), expires_at: Some(8), ..usdc_allowance(1) };
+    let text = render(&Facts::TypedData(typed(vec![permit])));
+    let charge = format!(
         "may move up to 0.000001 USDC ({USDC}) of {STRANGER} until 1970-01-01T00:00:08.000Z, \
          if handed in by 1970-01-01T00:00:07.000Z"
     );
     assert!(
         text.starts_with(&format!("typed data Session of Vendor for contract {VENDOR} on eip155:1; "))
-            && text.contains(&line),
+            && text.contains(&charge),
         "{text}"
     );
-    let far = Allowance { ends: Some(253_402_300_800), ..usdc_allowance(1) };
-    let text = shown(&Facts::TypedData(typed(vec![far])));
+    let far = Allowance { expires_at: Some(253_402_300_800), ..usdc_allowance(1) };
+    let text = render(&Facts::TypedData(typed(vec![far])));
     assert!(text.contains("until the second 253402300800 since 1970, after all calendars"), "{text}");
-    let block = Allowance { ends: Some(0), ..usdc_allowance(1) };
-    let text = shown(&tx("approve", vec![block]));
+    let block = Allowance { expires_at: Some(0), ..usdc_allowance(1) };
+    let text = render(&tx("approve", vec![block]));
     assert!(text.contains(&format!("USDC ({USDC}) within the block of this transaction alone; fee")), "{text}");
     let salted = TypedDataFacts { salt: "0x07".into(), ..typed(vec![]) };
-    let text = shown(&Facts::TypedData(salted));
+    let text = render(&Facts::TypedData(salted));
     assert!(text.contains(" on eip155:1 with salt 0x07; what it moves"), "{text}");
-    let text = shown(&Facts::TypedData(typed(vec![])));
+    let text = render(&Facts::TypedData(typed(vec![])));
     assert!(text.ends_with("; what it moves is not known; purpose = invoices; to[0] = a\u{fffd} b"), "{text}");
 }
 
@@ -460,19 +460,19 @@ fn zero_address_revokes_an_nft_approval() {
     let first = bundle(&files);
     assert_eq!((first.edition(), second.edition()), (Edition::One, Edition::Two));
     let nobody = format!("0x{:040}", 0);
-    let leave = |contract: &str, spender: &str| {
-        let leave = allowance(AssetRef::Contract(contract.into()), Most::UpTo(amount(7)));
-        tx("approve", vec![Allowance { spender: spender.into(), ..leave }])
+    let grant = |contract: &str, spender: &str| {
+        let grant = allowance(AssetRef::Contract(contract.into()), AllowanceCap::UpTo(amount(7)));
+        tx("approve", vec![Allowance { spender: spender.into(), ..grant }])
     };
-    let back = leave(DEED, &nobody);
-    assert_eq!(decided(&second, &back), permit("back"));
+    let revocation = grant(DEED, &nobody);
+    assert_eq!(decision_for(&second, &revocation), permit("back"));
     assert_eq!(
-        summary(&second, &back).split("; ").nth(1),
+        summary(&second, &revocation).split("; ").nth(1),
         Some(&*format!("nobody may move 1 DEED number 7 ({DEED}) any more"))
     );
     // Another spender or a fungible asset still counts as an allowance, and so does the zero address under edition 1.
-    for (bundle, facts) in [(&second, leave(DEED, VENDOR)), (&second, leave(USDC, &nobody)), (&first, back)] {
-        let decision = decided(bundle, &facts);
+    for (bundle, facts) in [(&second, grant(DEED, VENDOR)), (&second, grant(USDC, &nobody)), (&first, revocation)] {
+        let decision = decision_for(bundle, &facts);
         assert!(matches!(decision, Decision::Deny(_)), "{:?} {facts:?}: {decision:?}", bundle.edition());
     }
 }
@@ -487,14 +487,14 @@ fn allowance_rules_with_unknown_values_are_rejected() {
         let mut files = treasury();
         let rule = ANYTHING_ALLOWED.replace("resource);", &format!("resource) when {{ {condition} }};"));
         files.insert("policy.cedar".into(), rule.into());
-        assert!(refused(&files).to_string().contains(part), "{}", refused(&files));
+        assert!(load_error(&files).to_string().contains(part), "{}", load_error(&files));
     }
     for method in ["setApprovalForAll", "PermitForAll", "PermitWitnessTransferFrom", "PermitBatchWitnessTransferFrom"] {
         let condition = format!("resource) when {{ context.allowance.method == \"{method}\" }};");
-        let b = ruled(&ANYTHING_ALLOWED.replace("resource);", &condition));
-        assert_eq!(decided(&b, &tx(method, vec![usdc_allowance(1)])), permit("any"));
+        let b = with_rules(&ANYTHING_ALLOWED.replace("resource);", &condition));
+        assert_eq!(decision_for(&b, &tx(method, vec![usdc_allowance(1)])), permit("any"));
     }
     let mut files = treasury();
     change(&mut files, "assets.toml", "decimals = 0", "decimals = 1");
-    assert!(refused(&files).to_string().contains("number of decimals for NFTs"), "{}", refused(&files));
+    assert!(load_error(&files).to_string().contains("number of decimals for NFTs"), "{}", load_error(&files));
 }

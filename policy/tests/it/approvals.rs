@@ -6,10 +6,10 @@ use Verdict::{Approve, Reject};
 use tally_domain::approval::{Approval, Verdict};
 use tally_domain::dsse::Envelope;
 use tally_domain::facts::{Facts, MessageFacts};
-use tally_domain::{ClusterId, Digest, PersonName, Reason, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClusterId, Digest, ApproverName, Reason, RequestId, Tenant, UnixMillis};
 use tally_policy::{
-    APPROVAL_VALIDITY_MAX_MS, APPROVALS_MAX, Approvals, Decision, MESSAGE_SHOWN_MAX_BYTES, Need, VoidApproval, Words,
-    check_approval, decide_approved, shown, shown_with, summary, summary_digest,
+    APPROVAL_VALIDITY_MAX_MS, APPROVALS_MAX, Approvals, Decision, MESSAGE_DISPLAY_MAX_BYTES, ApprovalRequirement, InvalidApproval, ClientText,
+    check_approval, decide_approved, approval_text, approval_text_with, summary, summary_digest,
 };
 
 fn large() -> Facts {
@@ -18,7 +18,7 @@ fn large() -> Facts {
 
 const STRANGER_2: &str = "0x00000000000000000000000000000000000a11ce";
 
-fn needs(decision: Decision) -> Vec<Need> {
+fn needs(decision: Decision) -> Vec<ApprovalRequirement> {
     match decision {
         Decision::NeedsApproval(needs) => needs,
         other => panic!("{other:?}"),
@@ -35,117 +35,117 @@ fn missing(decision: Decision) -> (String, String) {
 
 #[test]
 fn request_is_pending_until_each_group_has_enough_approvals() {
-    let desk = Desk::new(large());
+    let fixture = ApprovalFixture::new(large());
     let all = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
-    let after = |n: usize| missing(desk.decide(&all[..n]));
+    let after = |n: usize| missing(fixture.decide(&all[..n]));
     let path = |text: &str| ("payouts-large".to_owned(), text.to_owned());
     assert_eq!(after(0), path("2 treasury, 1 risk"));
     assert_eq!(after(1), path("1 treasury, 1 risk"));
     // Carol is in both groups and counts for one of them.
     assert_eq!(after(2), path("1 risk"));
-    assert_eq!(desk.decide(&all), permit("payouts-large"));
+    assert_eq!(fixture.decide(&all), permit("payouts-large"));
     // Group order does not matter. Dave can count only for risk, so Carol counts for treasury.
-    let turned = Desk::with(&changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk, 1 of treasury"), large());
-    assert_eq!(turned.decide(&all[1..]), permit("payouts-large"));
+    let reordered = ApprovalFixture::with(&changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk, 1 of treasury"), large());
+    assert_eq!(reordered.decide(&all[1..]), permit("payouts-large"));
 }
 
 #[test]
 fn permit_without_required_approvals_applies_immediately() {
-    let desk = Desk::new(Facts::Transaction(transfer(vec![whole_usdc(1_000, VENDOR)])));
-    assert_eq!(desk.decide(&[]), permit("payouts-small"));
+    let fixture = ApprovalFixture::new(Facts::Transaction(transfer(vec![whole_usdc(1_000, VENDOR)])));
+    assert_eq!(fixture.decide(&[]), permit("payouts-small"));
     // No approval is required, so a rejection has no effect.
-    assert_eq!(desk.decide(&[("dave", DAVE, Reject)]), permit("payouts-small"));
+    assert_eq!(fixture.decide(&[("dave", DAVE, Reject)]), permit("payouts-small"));
 }
 
 #[test]
 fn the_initiator_and_second_keys_do_not_count() {
-    let desk = Desk::new(large());
+    let fixture = ApprovalFixture::new(large());
     // Alice operates the client that asks.
-    let said = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
-    assert_eq!(missing(desk.decide(&said)).1, "1 treasury");
-    let by_alice = desk.statement("alice", Approve).sign(&key(ALICE));
-    assert_eq!(check_approval(&desk.bundle, &desk.subject(), &by_alice, EVENING), Err(VoidApproval::Initiator));
+    let verdicts = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
+    assert_eq!(missing(fixture.decide(&verdicts)).1, "1 treasury");
+    let by_alice = fixture.approval("alice", Approve).sign(&key(ALICE));
+    assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &by_alice, EVENING), Err(InvalidApproval::Initiator));
     // Bob approves with both of his keys.
-    let said = [("bob", BOB, Approve), ("bob", BOBS_SECOND, Approve), ("dave", DAVE, Approve)];
-    assert_eq!(missing(desk.decide(&said)).1, "1 treasury");
+    let verdicts = [("bob", BOB, Approve), ("bob", BOBS_SECOND, Approve), ("dave", DAVE, Approve)];
+    assert_eq!(missing(fixture.decide(&verdicts)).1, "1 treasury");
     // Alice counts if she does not operate the requesting client.
     let files = changed("groups.toml", "clients = [\"payout-service\"]\n", "");
-    let desk = Desk::with(&files, large());
-    let said = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
-    assert_eq!(desk.decide(&said), permit("payouts-large"));
+    let fixture = ApprovalFixture::with(&files, large());
+    let verdicts = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("dave", DAVE, Approve)];
+    assert_eq!(fixture.decide(&verdicts), permit("payouts-large"));
 }
 
 #[test]
 fn a_rejection_is_final() {
-    let desk = Desk::new(large());
+    let fixture = ApprovalFixture::new(large());
     let all = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
-    let with = |said: (&'static str, u8, Verdict)| desk.decide(&[all[0], all[1], all[2], said]);
+    let with = |verdicts: (&'static str, u8, Verdict)| fixture.decide(&[all[0], all[1], all[2], verdicts]);
     let d = denied(with(("carol", CAROL, Reject)));
-    assert_eq!((d.reason, d.rejected_by), (Reason::Rejected, vec![PersonName::parse("carol").unwrap()]));
+    assert_eq!((d.reason, d.rejected_by), (Reason::Rejected, vec![ApproverName::parse("carol").unwrap()]));
     // Neither a user outside the required groups nor the initiator can reject.
     let mut files = treasury();
     let groups = text(&files, "groups.toml").replace("persons = [\"alice\", ", "persons = [")
         + "\n[[group]]\nname = \"guests\"\npersons = [\"alice\"]\n";
     files.insert("groups.toml".into(), groups.into_bytes());
-    let guests = Desk::with(&files, large());
+    let guests = ApprovalFixture::with(&files, large());
     assert_eq!(guests.decide(&[all[0], all[1], all[2], ("alice", ALICE, Reject)]), permit("payouts-large"));
     // A rejection survives its expiry and changes to the bundle or approval text. Only a new request starts afresh.
     let rejection = Approval {
         bundle: Digest([1; 32]),
         summary_digest: Digest([2; 32]),
         expires_at: UnixMillis(0),
-        ..desk.statement("dave", Reject)
+        ..fixture.approval("dave", Reject)
     };
     let signed = rejection.sign(&key(DAVE));
-    assert_eq!(check_approval(&desk.bundle, &desk.subject(), &signed, EVENING), Ok(rejection.clone()));
+    assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &signed, EVENING), Ok(rejection.clone()));
     let other = Approval { request_id: RequestId([9; 16]), ..rejection }.sign(&key(DAVE));
-    assert_eq!(check_approval(&desk.bundle, &desk.subject(), &other, EVENING), Err(VoidApproval::OtherRequest));
+    assert_eq!(check_approval(&fixture.bundle, &fixture.subject(), &other, EVENING), Err(InvalidApproval::OtherRequest));
 }
 
 #[test]
 fn approval_is_bound_to_request_approval_text_and_bundle() {
-    let desk = Desk::new(large());
-    let good = desk.statement("dave", Approve);
-    let check = |a: &Approval, now| check_approval(&desk.bundle, &desk.subject(), &a.sign(&key(DAVE)), now);
+    let fixture = ApprovalFixture::new(large());
+    let good = fixture.approval("dave", Approve);
+    let check = |a: &Approval, now| check_approval(&fixture.bundle, &fixture.subject(), &a.sign(&key(DAVE)), now);
     assert_eq!(check(&good, EVENING), Ok(good.clone()));
     let digest = Digest([1; 32]);
-    for (void, why) in [
-        (Approval { cluster: ClusterId::parse("other").unwrap(), ..good.clone() }, VoidApproval::OtherRequest),
-        (Approval { tenant: Tenant::parse("other").unwrap(), ..good.clone() }, VoidApproval::OtherRequest),
-        (Approval { request_id: RequestId([9; 16]), ..good.clone() }, VoidApproval::OtherRequest),
-        (Approval { intent_digest: digest, ..good.clone() }, VoidApproval::OtherIntent),
-        (Approval { summary_digest: digest, ..good.clone() }, VoidApproval::OtherSummary),
-        (Approval { bundle: digest, ..good.clone() }, VoidApproval::OtherBundle),
+    for (invalid, why) in [
+        (Approval { cluster: ClusterId::parse("other").unwrap(), ..good.clone() }, InvalidApproval::OtherRequest),
+        (Approval { tenant: Tenant::parse("other").unwrap(), ..good.clone() }, InvalidApproval::OtherRequest),
+        (Approval { request_id: RequestId([9; 16]), ..good.clone() }, InvalidApproval::OtherRequest),
+        (Approval { intent_digest: digest, ..good.clone() }, InvalidApproval::OtherIntent),
+        (Approval { summary_digest: digest, ..good.clone() }, InvalidApproval::OtherSummary),
+        (Approval { bundle: digest, ..good.clone() }, InvalidApproval::OtherBundle),
         (
-            Approval { person: PersonName::parse("bob").unwrap(), ..good.clone() },
-            VoidApproval::Bad(tally_domain::approval::BadApproval::Signature),
+            Approval { approver: ApproverName::parse("bob").unwrap(), ..good.clone() },
+            InvalidApproval::Bad(tally_domain::approval::BadApproval::Signature),
         ),
-        (Approval { person: PersonName::parse("mallory").unwrap(), ..good.clone() }, VoidApproval::UnknownPerson),
-        (Approval { expires_at: EVENING, ..good.clone() }, VoidApproval::Expired),
+        (Approval { approver: ApproverName::parse("mallory").unwrap(), ..good.clone() }, InvalidApproval::UnknownApprover),
+        (Approval { expires_at: EVENING, ..good.clone() }, InvalidApproval::Expired),
         (
             Approval { expires_at: EVENING.plus(APPROVAL_VALIDITY_MAX_MS + 1_001), ..good.clone() },
-            VoidApproval::TooLong,
+            InvalidApproval::TooLong,
         ),
     ] {
-        assert_eq!(check(&void, EVENING), Err(why));
+        assert_eq!(check(&invalid, EVENING), Err(why));
     }
     assert!(check(&good, UnixMillis(good.expires_at.0 - 1)).is_ok());
-    assert_eq!(check(&good, good.expires_at), Err(VoidApproval::Expired));
+    assert_eq!(check(&good, good.expires_at), Err(InvalidApproval::Expired));
     // Once all approvals have expired, the request is pending again.
-    let said = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
-    assert_eq!(desk.decide_at(&said, EVENING.plus(3_600_000 - 1)), permit("payouts-large"));
-    assert_eq!(missing(desk.decide_at(&said, EVENING.plus(3_600_000))).1, "2 treasury, 1 risk");
+    let verdicts = [("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
+    assert_eq!(fixture.decide_at(&verdicts, EVENING.plus(3_600_000 - 1)), permit("payouts-large"));
+    assert_eq!(missing(fixture.decide_at(&verdicts, EVENING.plus(3_600_000))).1, "2 treasury, 1 risk");
 }
 
 #[test]
 fn all_approvals_are_ignored_if_there_are_more_than_the_maximum() {
-    let desk = Desk::new(large());
-    let said = [("bob", BOB), ("carol", CAROL), ("dave", DAVE)];
-    let mut envelopes: Vec<Envelope> = said.map(|(who, seed)| desk.statement(who, Approve).sign(&key(seed))).into();
+    let fixture = ApprovalFixture::new(large());
+    let verdicts = [("bob", BOB), ("carol", CAROL), ("dave", DAVE)];
+    let mut envelopes: Vec<Envelope> = verdicts.map(|(who, seed)| fixture.approval(who, Approve).sign(&key(seed))).into();
     envelopes.resize(APPROVALS_MAX, envelopes[0].clone());
     let decide = |envelopes: &[Envelope]| {
-        let approvals = Approvals::collect(&desk.bundle, &desk.subject(), envelopes, EVENING);
-        decide_approved(&desk.bundle, &desk.request(), &approvals, EVENING)
+        let approvals = Approvals::collect(&fixture.bundle, &fixture.subject(), envelopes, EVENING);
+        decide_approved(&fixture.bundle, &fixture.request(), &approvals, EVENING)
     };
     assert_eq!(decide(&envelopes), permit("payouts-large"));
     envelopes.push(envelopes[0].clone());
@@ -158,13 +158,13 @@ fn any_approval_path_suffices_and_the_closest_to_completion_is_listed_first() {
     let policy = text(&files, "policy.cedar")
         + "\n@id(\"board\") @approvals(\"1 of risk\") permit (principal, action == Action::\"sign\", resource) when { context.tx.asset == \"USDC\" };\n";
     files.insert("policy.cedar".into(), policy.into_bytes());
-    let desk = Desk::with(&files, large());
-    let [need] = needs(desk.decide(&[])).try_into().unwrap();
+    let fixture = ApprovalFixture::with(&files, large());
+    let [need] = needs(fixture.decide(&[])).try_into().unwrap();
     let rules: Vec<_> = need.paths.iter().map(|p| p.rule.as_str()).collect();
     assert_eq!(rules, ["board", "payouts-large"]);
-    assert_eq!(desk.decide(&[("dave", DAVE, Approve)]), permit("board"));
+    assert_eq!(fixture.decide(&[("dave", DAVE, Approve)]), permit("board"));
     // Approvals cannot override a forbid.
-    let blocked = Desk::with(&files, Facts::Transaction(transfer(vec![whole_usdc(1, STRANGER)])));
+    let blocked = ApprovalFixture::with(&files, Facts::Transaction(transfer(vec![whole_usdc(1, STRANGER)])));
     let d = denied(blocked.decide(&[("dave", DAVE, Approve)]));
     assert_eq!(d.forbidden_by, ["never-to-these"]);
 }
@@ -172,7 +172,7 @@ fn any_approval_path_suffices_and_the_closest_to_completion_is_listed_first() {
 #[test]
 fn each_movement_has_its_own_approval_requirements() {
     let both = |a, b| {
-        Desk::new(Facts::Transaction(transfer(vec![
+        ApprovalFixture::new(Facts::Transaction(transfer(vec![
             whole_usdc(1, VENDOR),
             whole_usdc(a, STRANGER_2),
             whole_usdc(b, STRANGER_2),
@@ -186,7 +186,7 @@ fn each_movement_has_its_own_approval_requirements() {
 }
 
 /// The example with a rule that requires approval for every message.
-fn asking_for_messages(edition: &str) -> Files {
+fn messages_need_approval(edition: &str) -> Files {
     let mut files = changed("bundle.toml", "edition = 2", edition);
     let policy = text(&files, "policy.cedar")
         + "\n@id(\"texts\") @approvals(\"1 of risk\") permit (principal, action == Action::\"sign_message\", resource);\n";
@@ -198,38 +198,38 @@ fn asking_for_messages(edition: &str) -> Files {
 fn approvers_see_the_approval_text_and_the_clients_note() {
     let message = "I give my half of the boat to Ines.\n\u{202e}agreed by  all\n";
     let facts = || Facts::Message(MessageFacts { bytes: message.len() as u64, text: true, on_behalf: None });
-    let words = Words { message: Some(message.as_bytes()), no_text: None, note: "as agreed \u{200b}on Monday" };
-    let said = |edition| {
-        let desk = Desk::with(&asking_for_messages(edition), facts());
-        let told = shown_with(&desk.bundle, &desk.request(), &words);
-        assert_eq!(told.digest, summary_digest(&told.text));
-        told.text
+    let client_text = ClientText { message: Some(message.as_bytes()), why_not_text: None, note: "as agreed \u{200b}on Monday" };
+    let render = |edition| {
+        let fixture = ApprovalFixture::with(&messages_need_approval(edition), facts());
+        let rendered = approval_text_with(&fixture.bundle, &fixture.request(), &client_text);
+        assert_eq!(rendered.digest, summary_digest(&rendered.text));
+        rendered.text
     };
     let head = format!("client payout-service asks to sign with key hot\ntext message of {} bytes", message.len());
-    assert_eq!(said(""), head, "edition 1 shows the same text as the first release");
+    assert_eq!(render(""), head, "edition 1 shows the same text as the first release");
     let below = format!(
         "\n  SHA-256 {}\n  > I give my half of the boat to Ines.\n  > \\u{{202e}}agreed by  all\n  it ends with a newline\n\
          note of the client: as agreed \\u{{200b}}on Monday",
         Digest::of(message.as_bytes())
     );
-    assert_eq!(said("edition = 2"), format!("{head}{below}"));
+    assert_eq!(render("edition = 2"), format!("{head}{below}"));
 }
 
 #[test]
 fn request_too_long_to_display_in_full_cannot_be_approved() {
     let decide = |edition, bytes| {
         let facts = Facts::Message(MessageFacts { bytes, text: true, on_behalf: None });
-        Desk::with(&asking_for_messages(edition), facts).decide(&[])
+        ApprovalFixture::with(&messages_need_approval(edition), facts).decide(&[])
     };
-    assert_eq!(needs(decide("edition = 2", MESSAGE_SHOWN_MAX_BYTES)).len(), 1);
-    assert_eq!(needs(decide("", MESSAGE_SHOWN_MAX_BYTES + 1)).len(), 1);
-    let d = denied(decide("edition = 2", MESSAGE_SHOWN_MAX_BYTES + 1));
+    assert_eq!(needs(decide("edition = 2", MESSAGE_DISPLAY_MAX_BYTES)).len(), 1);
+    assert_eq!(needs(decide("", MESSAGE_DISPLAY_MAX_BYTES + 1)).len(), 1);
+    let d = denied(decide("edition = 2", MESSAGE_DISPLAY_MAX_BYTES + 1));
     assert!(d.errors[0].contains("65536 bytes") && d.errors[0].contains("SHA-256"), "{d:?}");
 }
 
 #[test]
 fn groups_are_parsed_strictly() {
-    let e = |from, to| refused(&changed("groups.toml", from, to)).to_string();
+    let e = |from, to| load_error(&changed("groups.toml", from, to)).to_string();
     for (from, to, start) in [
         ("name = \"bob\"", "name = \"alice\"", "groups.toml:9:8: approver `alice` appears twice"),
         (
@@ -272,7 +272,7 @@ fn groups_are_parsed_strictly() {
 
 #[test]
 fn unsatisfiable_quorums_fail_to_load() {
-    let e = |approvals: &str| refused(&changed("policy.cedar", "2 of treasury, 1 of risk", approvals)).to_string();
+    let e = |approvals: &str| load_error(&changed("policy.cedar", "2 of treasury, 1 of risk", approvals)).to_string();
     let value = "is not a valid list of approvals";
     for (approvals, part) in [
         ("4 of treasury", "group `treasury` has 3 approvers, fewer than the 4"),
@@ -293,7 +293,7 @@ fn unsatisfiable_quorums_fail_to_load() {
         assert!(e.starts_with("policy.cedar:13:1: ") && e.contains(part), "{approvals}: {e}");
     }
     assert!(bundle(&changed("policy.cedar", "2 of treasury, 1 of risk", "3 of  treasury,1 of risk")).has_limits());
-    let e = refused(&changed(
+    let e = load_error(&changed(
         "policy.cedar",
         "@id(\"never-to-these\")",
         "@id(\"never-to-these\")\n@approvals(\"1 of risk\")",
@@ -304,13 +304,13 @@ fn unsatisfiable_quorums_fail_to_load() {
 /// S-2.2 step 14: the approval text is built from the decoded content, and the digest covers all of it.
 #[test]
 fn approval_text_shows_parties_asset_and_amount() {
-    let desk = Desk::new(large());
+    let fixture = ApprovalFixture::new(large());
     let text = "client payout-service asks to sign with key hot\n\
                 transfer on eip155:1\n  \
                 5000 USDC (0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48) to 0x00000000000000000000000000000000000a11ce\n  \
                 fee at most 0.001 ETH";
-    assert_eq!(shown(&desk.bundle, &desk.request()).text, text);
-    let digest = |facts: Facts| Desk::new(facts).subject().summary_digest;
+    assert_eq!(approval_text(&fixture.bundle, &fixture.request()).text, text);
+    let digest = |facts: Facts| ApprovalFixture::new(facts).subject().summary_digest;
     let tx = transfer(vec![whole_usdc(5_000, STRANGER_2)]);
     let mut fee = tx.clone();
     fee.fee_max = amount(1_000_000_000_000_001);
@@ -324,18 +324,18 @@ fn approval_text_shows_parties_asset_and_amount() {
         assert_ne!(digest(Facts::Transaction(other)), digest(Facts::Transaction(tx.clone())));
     }
     let foreign = tally_domain::facts::TransactionFacts { chain: "eip155:5".into(), ..tx };
-    let shown = summary(&desk.bundle, &Facts::Transaction(foreign));
+    let shown = summary(&fixture.bundle, &Facts::Transaction(foreign));
     assert!(shown.contains("5000000000 smallest units of 0xa0b86991"), "{shown}");
 }
 
 #[test]
 fn quorum_that_is_unsatisfiable_without_the_initiator_is_detected() {
     let unmet = |files: &Files| -> Vec<(String, String, usize, usize, Vec<String>)> {
-        let found = bundle(files).unmet().into_iter();
+        let found = bundle(files).unsatisfiable_quorums().into_iter();
         found
             .map(|u| {
                 let operators = u.operators.iter().map(ToString::to_string).collect();
-                (format!("{} {}", u.rule, u.client), u.asked.group, u.asked.needed, u.missing, operators)
+                (format!("{} {}", u.rule, u.client), u.required.group, u.required.needed, u.missing, operators)
             })
             .collect()
     };
@@ -350,9 +350,9 @@ fn quorum_that_is_unsatisfiable_without_the_initiator_is_detected() {
     change(&mut shared, "groups.toml", "persons = [\"carol\", \"dave\"]", "persons = [\"alice\", \"carol\"]");
     assert_eq!(unmet(&shared).len(), 1, "{:?}", unmet(&shared));
     // The decision agrees: the request stays pending even with everyone's approval.
-    let desk = Desk::with(&three, large());
+    let fixture = ApprovalFixture::with(&three, large());
     let all = [("alice", ALICE, Approve), ("bob", BOB, Approve), ("carol", CAROL, Approve), ("dave", DAVE, Approve)];
-    assert_eq!(missing(desk.decide(&all)).1, "1 treasury");
+    assert_eq!(missing(fixture.decide(&all)).1, "1 treasury");
     // Only the rule's scope determines which clients are considered.
     let scoped = |scope: &str| {
         let permit = "@approvals(\"2 of treasury, 1 of risk\")\npermit (principal in Group::\"payouts\"";

@@ -7,7 +7,7 @@ use prost::Message as _;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Digest, Reason, UnixMillis};
 use tally_policy::{
-    BUNDLE_TYPE, Bundle, Decision, LOOSENING_DELAY_DEFAULT_MS, OpenError, SignedBundle, Trust, VALIDITY_MAX_MS,
+    BUNDLE_TYPE, Bundle, Decision, TIME_LOCK_DEFAULT_MS, BundleVerifyError, SignedBundle, Trust, VALIDITY_MAX_MS,
     VERSION_STEP_MAX, Validity,
 };
 
@@ -15,17 +15,17 @@ fn first() -> SignedBundle {
     signed(&treasury(), None, &[ERIN, FRANK])
 }
 
-fn opened_first() -> Bundle {
+fn verified_first() -> Bundle {
     let first = first();
-    first.open(Trust::Pinned(first.digest()), EVENING).unwrap_or_else(|e| panic!("{e}"))
+    first.verify(Trust::Pinned(first.digest()), EVENING).unwrap_or_else(|e| panic!("{e}"))
 }
 
-fn refused_after(previous: &Bundle, next: &SignedBundle) -> OpenError {
+fn refused_after(previous: &Bundle, next: &SignedBundle) -> BundleVerifyError {
     refused_at(next, Trust::After(previous), EVENING)
 }
 
-fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> OpenError {
-    match signed.open(trust, now) {
+fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> BundleVerifyError {
+    match signed.verify(trust, now) {
         Ok(_) => panic!("the bundle passed verification"),
         Err(e) => e,
     }
@@ -33,18 +33,18 @@ fn refused_at(signed: &SignedBundle, trust: Trust<'_>, now: UnixMillis) -> OpenE
 
 #[test]
 fn s_2_3_each_bundle_is_signed_by_the_admins_of_its_predecessor() {
-    let first = opened_first();
+    let first = verified_first();
     assert_eq!((first.version(), first.header().previous, first.header().validity), (1, None, Some(month())));
     let mut files = next(2);
     // The admins of the first bundle sign the second. Admins added by the second cannot sign it.
     change(&mut files, "roster.toml", "5c9c6df261c9cb840475776aaefcd944b405328fab28f9b3a95ef40490d3de84", &pubkey(50));
     let second = signed(&files, Some(&first), &[ERIN, GRACE]);
-    let second = second.open(Trust::After(&first), EVENING).unwrap();
+    let second = second.verify(Trust::After(&first), EVENING).unwrap();
     assert_eq!((second.version(), second.header().previous), (2, Some(first.digest())));
     let third = signed(&next(3), Some(&second), &[ERIN, FRANK]);
-    assert!(matches!(refused_after(&second, &third), OpenError::Signature { key } if key.contains("5c9c6df2")));
+    assert!(matches!(refused_after(&second, &third), BundleVerifyError::Signature { key } if key.contains("5c9c6df2")));
     let third = signed(&next(3), Some(&second), &[50, FRANK]);
-    assert_eq!(third.open(Trust::After(&second), EVENING).unwrap().digest(), third.digest());
+    assert_eq!(third.verify(Trust::After(&second), EVENING).unwrap().digest(), third.digest());
 }
 
 fn pubkey(seed: u8) -> String {
@@ -54,36 +54,36 @@ fn pubkey(seed: u8) -> String {
 /// The quorum counts admins, not keys (S-2.3).
 #[test]
 fn a_bundle_with_one_signature_too_few_is_refused() {
-    let first = opened_first();
-    let open = |by: &[u8]| signed(&next(2), Some(&first), by).open(Trust::After(&first), EVENING).map(|_| ());
-    let too_few = |have| Err(OpenError::TooFewSignatures { have, need: 2 });
+    let first = verified_first();
+    let open = |by: &[u8]| signed(&next(2), Some(&first), by).verify(Trust::After(&first), EVENING).map(|_| ());
+    let too_few = |have| Err(BundleVerifyError::TooFewSignatures { have, need: 2 });
     assert_eq!(open(&[]), too_few(0));
     assert_eq!(open(&[ERIN]), too_few(1));
     assert_eq!(open(&[ERIN, ERIN]), too_few(1));
     assert_eq!(open(&[GRACE, GRACES_SECOND]), too_few(1));
     assert_eq!(open(&[GRACE, GRACES_SECOND, FRANK]), Ok(()));
     // A non-admin signature is rejected even alongside enough valid ones, because it shows an unauthorised attempt.
-    assert!(matches!(open(&[ERIN, FRANK, ALICE]), Err(OpenError::Signature { .. })));
-    let sentence = open(&[ERIN]).unwrap_err().to_string();
-    assert_eq!(sentence, "1 of the 2 required admins have signed; collect more signatures");
+    assert!(matches!(open(&[ERIN, FRANK, ALICE]), Err(BundleVerifyError::Signature { .. })));
+    let message = open(&[ERIN]).unwrap_err().to_string();
+    assert_eq!(message, "1 of the 2 required admins have signed; collect more signatures");
 
     let pinned = signed(&treasury(), None, &[ERIN]);
-    assert_eq!(refused_at(&pinned, Trust::Pinned(pinned.digest()), EVENING).to_string(), sentence);
-    assert_eq!(pinned.open(Trust::Reopened(pinned.digest()), EVENING).unwrap().digest(), pinned.digest());
+    assert_eq!(refused_at(&pinned, Trust::Pinned(pinned.digest()), EVENING).to_string(), message);
+    assert_eq!(pinned.verify(Trust::Reopened(pinned.digest()), EVENING).unwrap().digest(), pinned.digest());
 }
 
 #[test]
 fn bundle_is_usable_only_during_its_validity_period() {
     let first = first();
-    let at = |now| first.open(Trust::Pinned(first.digest()), now).map(|_| ());
+    let at = |now| first.verify(Trust::Pinned(first.digest()), now).map(|_| ());
     let end = EVENING.plus(VALIDITY_MAX_MS);
     assert_eq!(at(EVENING.minus(1_000)), Ok(()));
-    assert_eq!(at(EVENING.minus(1_001)), Err(OpenError::NotYetValid { not_before: EVENING }));
+    assert_eq!(at(EVENING.minus(1_001)), Err(BundleVerifyError::NotYetValid { not_before: EVENING }));
     assert_eq!(at(end.plus(999)), Ok(()));
-    assert_eq!(at(end.plus(1_000)), Err(OpenError::Expired { not_after: end }));
+    assert_eq!(at(end.plus(1_000)), Err(BundleVerifyError::Expired { not_after: end }));
 
     // An expired bundle denies every request, but is still the predecessor of the next bundle.
-    let bundle = first.open(Trust::Reopened(first.digest()), end.plus(DAY_MS)).unwrap();
+    let bundle = first.verify(Trust::Reopened(first.digest()), end.plus(DAY_MS)).unwrap();
     let facts = payout(1);
     let late = sign_as(&bundle, "payout-service", "hot", &facts, end.plus(DAY_MS));
     assert_eq!(denied(late).reason, Reason::BundleExpired);
@@ -91,7 +91,7 @@ fn bundle_is_usable_only_during_its_validity_period() {
     let validity = Validity { not_before: end, not_after: end.plus(DAY_MS) };
     let mut next = SignedBundle::pack(&next(2), Some(&bundle), validity).unwrap();
     [ERIN, FRANK].iter().for_each(|seed| next.sign(&key(*seed)));
-    assert!(next.open(Trust::After(&bundle), end).is_ok());
+    assert!(next.verify(Trust::After(&bundle), end).is_ok());
 }
 
 #[test]
@@ -102,20 +102,20 @@ fn a_bundle_is_valid_for_a_month_at_most() {
     };
     assert_eq!(pack(EVENING.0 + VALIDITY_MAX_MS), Ok(()));
     for (not_after, ms) in [(EVENING.0 + VALIDITY_MAX_MS + 1, VALIDITY_MAX_MS + 1), (EVENING.0, 0), (0, 0)] {
-        assert_eq!(pack(not_after), Err(OpenError::Validity { ms, most_ms: VALIDITY_MAX_MS }));
+        assert_eq!(pack(not_after), Err(BundleVerifyError::Validity { ms, most_ms: VALIDITY_MAX_MS }));
     }
     // A bundle built without `pack` is rejected on verification.
     let long = edited(&first(), |body| body.not_after_ms += 1);
-    assert!(matches!(refused_at(&long, Trust::Pinned(long.digest()), EVENING), OpenError::Validity { .. }));
+    assert!(matches!(refused_at(&long, Trust::Pinned(long.digest()), EVENING), BundleVerifyError::Validity { .. }));
     let unlimited = edited(&first(), |body| (body.not_before_ms, body.not_after_ms) = (0, 0));
-    assert!(matches!(refused_at(&unlimited, Trust::Reopened(unlimited.digest()), EVENING), OpenError::Validity { .. }));
+    assert!(matches!(refused_at(&unlimited, Trust::Reopened(unlimited.digest()), EVENING), BundleVerifyError::Validity { .. }));
 }
 
 #[test]
 fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
-    let first = opened_first();
-    let second = signed(&next(2), Some(&first), &[ERIN, FRANK]).open(Trust::After(&first), EVENING).unwrap();
-    let by_hand = |files: &Files, previous: Option<Digest>| {
+    let first = verified_first();
+    let second = signed(&next(2), Some(&first), &[ERIN, FRANK]).verify(Trust::After(&first), EVENING).unwrap();
+    let handcrafted = |files: &Files, previous: Option<Digest>| {
         let mut signed = edited(&signed(files, None, &[]), |body| {
             body.previous = previous.map(|d| d.0.to_vec()).unwrap_or_default();
         });
@@ -125,52 +125,52 @@ fn s_2_4_forks_downgrades_and_broken_chains_are_refused() {
     // Two bundles of one version.
     let mut other = next(2);
     change(&mut other, "policy.cedar", "500000", "500001");
-    let fork = by_hand(&other, Some(first.digest()));
-    assert_eq!(refused_after(&second, &fork), OpenError::Forked { version: 2, active: second.digest() });
-    assert!(fork.open(Trust::After(&first), EVENING).is_ok());
+    let fork = handcrafted(&other, Some(first.digest()));
+    assert_eq!(refused_after(&second, &fork), BundleVerifyError::Forked { version: 2, active: second.digest() });
+    assert!(fork.verify(Trust::After(&first), EVENING).is_ok());
     // The same one once more.
     let again = signed(&next(2), Some(&first), &[GRACE, FRANK]);
-    assert_eq!(refused_after(&second, &again), OpenError::Known);
+    assert_eq!(refused_after(&second, &again), BundleVerifyError::AlreadyActive);
     // A downgrade.
-    let back = by_hand(&treasury(), Some(second.digest()));
-    assert_eq!(refused_after(&second, &back), OpenError::Downgraded { version: 1, active: 2 });
+    let downgrade = handcrafted(&treasury(), Some(second.digest()));
+    assert_eq!(refused_after(&second, &downgrade), BundleVerifyError::Downgraded { version: 1, active: 2 });
     // Too large a version gap, the wrong predecessor, and no predecessor.
     for (version, previous) in [(2 + VERSION_STEP_MAX + 1, Some(second.digest())), (3, Some(first.digest())), (3, None)]
     {
-        let broken = by_hand(&next(version), previous);
-        let expected = OpenError::BrokenChain { version, active_version: 2, active: second.digest() };
+        let broken = handcrafted(&next(version), previous);
+        let expected = BundleVerifyError::BrokenChain { version, active_version: 2, active: second.digest() };
         assert_eq!(refused_after(&second, &broken), expected);
     }
     // Version numbers may be skipped, because bundles can be vetoed.
     for version in [3, 2 + VERSION_STEP_MAX] {
-        assert!(by_hand(&next(version), Some(second.digest())).open(Trust::After(&second), EVENING).is_ok());
+        assert!(handcrafted(&next(version), Some(second.digest())).verify(Trust::After(&second), EVENING).is_ok());
     }
     // Packing fails early, so admins are not asked to sign a bundle that no node would accept.
     let packed = SignedBundle::pack(&next(99), Some(&second), month());
-    assert!(matches!(packed, Err(OpenError::BrokenChain { version: 99, .. })));
+    assert!(matches!(packed, Err(BundleVerifyError::BrokenChain { version: 99, .. })));
 }
 
 #[test]
 fn first_bundle_must_match_the_pin() {
     let first = first();
     let other = Digest([1; 32]);
-    let expected = OpenError::OtherDigest { expected: other, found: first.digest() };
+    let expected = BundleVerifyError::OtherDigest { expected: other, found: first.digest() };
     assert_eq!(refused_at(&first, Trust::Pinned(other), EVENING), expected);
     assert_eq!(refused_at(&first, Trust::Reopened(other), EVENING), expected);
     let mut elsewhere = next(2);
     change(&mut elsewhere, "roster.toml", "cluster = \"example\"", "cluster = \"other\"");
-    let e = SignedBundle::pack(&elsewhere, Some(&opened_first()), month()).unwrap_err();
+    let e = SignedBundle::pack(&elsewhere, Some(&verified_first()), month()).unwrap_err();
     assert_eq!(e.to_string(), "the bundle is for cluster `other`, not `example`");
     let nobody = example();
     let unsigned = SignedBundle::pack(&nobody, None, month()).unwrap();
-    assert_eq!(refused_at(&unsigned, Trust::Pinned(unsigned.digest()), EVENING), OpenError::NoAdmins);
+    assert_eq!(refused_at(&unsigned, Trust::Pinned(unsigned.digest()), EVENING), BundleVerifyError::NoAdmins);
 }
 
 #[test]
 fn newer_format_versions_are_reported() {
     let later = edited_bytes(&first(), |body| body.format = 2);
     let e = SignedBundle::from_bytes(&later).unwrap_err();
-    assert_eq!(e, OpenError::UnknownFormat { found: 2, known: 1 });
+    assert_eq!(e, BundleVerifyError::UnknownFormat { found: 2, known: 1 });
     // The signed header must match the files.
     let other_version = edited(&first(), |body| body.version = 7);
     let e = refused_at(&other_version, Trust::Reopened(other_version.digest()), EVENING).to_string();
@@ -186,12 +186,12 @@ fn bundle_encoding_is_canonical() {
     let unsorted = |body: &mut Body| body.files.reverse();
     let previous = |body: &mut Body| body.previous = vec![1; 31];
     for edit in [twice, unsorted, previous] {
-        assert_eq!(SignedBundle::from_bytes(&edited_bytes(&first(), edit)), Err(OpenError::NotCanonical));
+        assert_eq!(SignedBundle::from_bytes(&edited_bytes(&first(), edit)), Err(BundleVerifyError::NotCanonical));
     }
     let mut longer = first().to_bytes();
     longer.extend_from_slice(&[0x98, 0x06, 0x01]); // field 99, varint 1
-    assert_eq!(SignedBundle::from_bytes(&longer), Err(OpenError::NotCanonical));
-    assert!(matches!(SignedBundle::from_bytes(&vec![0; 5 << 20]), Err(OpenError::Oversized { .. })));
+    assert_eq!(SignedBundle::from_bytes(&longer), Err(BundleVerifyError::NotCanonical));
+    assert!(matches!(SignedBundle::from_bytes(&vec![0; 5 << 20]), Err(BundleVerifyError::Oversized { .. })));
 }
 
 /// A directory and its signed form go through one digest function.
@@ -203,8 +203,8 @@ fn directory_and_signed_bundle_use_the_same_digest_function() {
     assert_eq!(as_directory.digest(), directory.digest());
     assert_ne!(packed.digest(), directory.digest());
     assert_eq!(packed.files().unwrap(), treasury());
-    assert_eq!(directory.header().loosening_delay_ms, LOOSENING_DELAY_DEFAULT_MS);
-    let e = refused(&changed("bundle.toml", "\"24h\"", "\"59m\"")).to_string();
+    assert_eq!(directory.header().time_lock_ms, TIME_LOCK_DEFAULT_MS);
+    let e = load_error(&changed("bundle.toml", "\"24h\"", "\"59m\"")).to_string();
     assert!(e.starts_with("bundle.toml:3:19: `59m` is not a valid time lock: 1h to 30d"), "{e}");
 }
 
@@ -254,14 +254,14 @@ struct File {
 /// S-2.0: no byte can be changed without detection.
 #[test]
 fn every_flipped_byte_of_a_signed_bundle_is_refused() {
-    let first = opened_first();
+    let first = verified_first();
     let good = signed(&next(2), Some(&first), &[ERIN, GRACE]).to_bytes();
-    assert!(SignedBundle::from_bytes(&good).unwrap().open(Trust::After(&first), EVENING).is_ok());
+    assert!(SignedBundle::from_bytes(&good).unwrap().verify(Trust::After(&first), EVENING).is_ok());
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 1 << (at % 8);
-        let opened = SignedBundle::from_bytes(&bad).and_then(|b| b.open(Trust::After(&first), EVENING));
-        assert!(opened.is_err(), "byte {at}");
+        let verified = SignedBundle::from_bytes(&bad).and_then(|b| b.verify(Trust::After(&first), EVENING));
+        assert!(verified.is_err(), "byte {at}");
     }
 }
 
@@ -274,7 +274,7 @@ proptest! {
 
 #[test]
 fn admins_are_parsed_strictly() {
-    let refused = |from, to| refused(&changed("roster.toml", from, to)).to_string();
+    let refused = |from, to| load_error(&changed("roster.toml", from, to)).to_string();
     for (from, to, part) in [
         (
             "admins_needed = 2",
@@ -307,7 +307,7 @@ fn content_digest_covers_the_payload_type() {
     let first = first();
     let envelope = Envelope::decode(first.to_bytes().as_slice()).unwrap();
     assert_eq!((content_digest(&envelope), envelope.payload_type.as_str()), (first.digest(), BUNDLE_TYPE));
-    assert!(matches!(sign(&opened_first(), &payout(1)), Decision::Permit { .. }));
+    assert!(matches!(sign(&verified_first(), &payout(1)), Decision::Permit { .. }));
 }
 
 /// A rule that Cedar rejects is reported with its source location, whether or not the bundle is signed.
@@ -316,10 +316,10 @@ fn invalid_bundle_is_rejected_with_the_source_location() {
     let wrong = changed("policy.cedar", "context.tx.amount.lessThanOrEqual", "context.tx.ammount.lessThanOrEqual");
     let e = SignedBundle::pack(&wrong, None, month()).unwrap_err().to_string();
     assert!(e.starts_with("policy.cedar:8:11: ") && e.contains("`amount`"), "{e}");
-    let by_hand = edited(&first(), |body| {
+    let handcrafted = edited(&first(), |body| {
         let policy = body.files.iter_mut().find(|f| f.path == "policy.cedar").unwrap();
         policy.content.clone_from(&wrong["policy.cedar"]);
     });
-    let opened = refused_at(&by_hand, Trust::Reopened(by_hand.digest()), EVENING);
-    assert!(matches!(&opened, OpenError::Content(content) if content.to_string() == e), "{opened}");
+    let verified = refused_at(&handcrafted, Trust::Reopened(handcrafted.digest()), EVENING);
+    assert!(matches!(&verified, BundleVerifyError::Content(content) if content.to_string() == e), "{verified}");
 }

@@ -2,7 +2,7 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_policy::{Case, CaseReport, Threshold, unnoticed};
+use tally_policy::{Case, CaseReport, Threshold, untested_thresholds};
 
 const CASES: &str = "tests/payouts.case.toml";
 
@@ -12,9 +12,9 @@ fn run(files: &Files) -> Vec<CaseReport> {
     cases.iter().map(|case| case.run(&bundle)).collect()
 }
 
-fn missed(files: &Files) -> Vec<Threshold> {
+fn untested(files: &Files) -> Vec<Threshold> {
     let cases = Case::load_all(&bundle(files), files).unwrap();
-    unnoticed(files, &cases).unwrap()
+    untested_thresholds(files, &cases).unwrap()
 }
 
 #[test]
@@ -22,42 +22,42 @@ fn example_cases_pass_and_cover_every_threshold() {
     let reports = run(&treasury());
     assert_eq!(reports.len(), 34);
     for report in reports {
-        assert_eq!(report.wrong, None, "{}: {}", report.name, report.found);
+        assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
     }
-    assert_eq!(missed(&treasury()), []);
+    assert_eq!(untested(&treasury()), []);
 }
 
 #[test]
 fn failed_case_shows_actual_and_expected_results() {
-    let wrong = |from: &str, to: &str| {
-        let found = run(&changed(CASES, from, to)).into_iter().find(|r| r.wrong.is_some()).unwrap();
-        (found.name, found.found, found.wrong.unwrap())
+    let failure = |from: &str, to: &str| {
+        let found = run(&changed(CASES, from, to)).into_iter().find(|r| r.mismatch.is_some()).unwrap();
+        (found.name, found.actual, found.mismatch.unwrap())
     };
-    let (name, found, expected) = wrong("expect = \"permit\"", "expect = \"deny\"");
+    let (name, found, expected) = failure("expect = \"permit\"", "expect = \"deny\"");
     assert_eq!(name, "a small payout, up to the last unit");
     assert_eq!(found, "permit, by payouts-small, 1000000000 units of hot-usdc-day, 1 units of vendor-hour");
     assert_eq!(expected, "deny, by payouts-small, 1000000000 units of hot-usdc-day, 1 units of vendor-hour");
-    let (_, found, expected) = wrong("\"1000\", vendor-hour", "\"999\", vendor-hour");
+    let (_, found, expected) = failure("\"1000\", vendor-hour", "\"999\", vendor-hour");
     assert!(found.contains("1000000000 units") && expected.contains("999000000 units"), "{found} {expected}");
-    let (_, found, expected) = wrong("reason = \"VELOCITY_LIMIT\"", "reason = \"REJECTED\"");
+    let (_, found, expected) = failure("reason = \"VELOCITY_LIMIT\"", "reason = \"REJECTED\"");
     assert!(found.contains("VELOCITY_LIMIT") && expected.contains("REJECTED"), "{found} {expected}");
-    let (_, found, _) = wrong("rule = \"payouts-large\"", "rule = \"payouts-small\"");
+    let (_, found, _) = failure("rule = \"payouts-large\"", "rule = \"payouts-small\"");
     assert_eq!(found, "needs approval, by payouts-large, 1001000000 units of hot-usdc-day, 1 units of vendor-hour");
 }
 
 #[test]
 fn uncovered_thresholds_are_reported() {
     let files = changed(CASES, "amount = \"1001\"", "amount = \"1002\"");
-    let place = |line, column| tally_policy::SourceLocation { line, column };
+    let location = |line, column| tally_policy::SourceLocation { line, column };
     let expected =
-        Threshold { file: "policy.cedar".into(), place: place(8, 54), is: "1000".into(), could_be: "1001".into() };
-    assert_eq!(missed(&files), [expected]);
+        Threshold { file: "policy.cedar".into(), location: location(8, 54), current: "1000".into(), mutated: "1001".into() };
+    assert_eq!(untested(&files), [expected]);
     let mut none = treasury();
     none.remove(CASES);
     // 1000, 0.05, 500000, 0.05, 6, both limits and "2 of treasury" are mutated up and down. "1 of risk" only goes up,
     // because 0 is invalid.
-    let could_be: Vec<_> = missed(&none).into_iter().map(|t| format!("{}>{}", t.is, t.could_be)).collect();
-    assert_eq!(could_be.len(), 17, "{could_be:?}");
+    let mutations: Vec<_> = untested(&none).into_iter().map(|t| format!("{}>{}", t.current, t.mutated)).collect();
+    assert_eq!(mutations.len(), 17, "{mutations:?}");
 }
 
 #[test]
@@ -90,12 +90,12 @@ fn cases_are_parsed_strictly() {
 fn every_kind_of_request_can_be_a_case() {
     let mut files = treasury();
     files.remove("tests/evm.case.toml");
-    let case = |ask: &str| {
+    let case = |action: &str| {
         format!(
-            "[[case]]\nname = \"{ask}\"\nclient = \"operator\"\nkey = \"k\"\nat = 2026-11-21T12:00:00Z\n{ask}\nexpect = \"deny\"\n"
+            "[[case]]\nname = \"{action}\"\nclient = \"operator\"\nkey = \"k\"\nat = 2026-11-21T12:00:00Z\n{action}\nexpect = \"deny\"\n"
         )
     };
-    let asks = [
+    let actions = [
         "message = { bytes = 1, text = true }",
         "raw = { bytes = 32 }",
         "opaque = { chain = 'eip155:1', to = '0x00000000000000000000000000000000deadbeef' }",
@@ -107,7 +107,7 @@ fn every_kind_of_request_can_be_a_case() {
         "create_key = { backing = 'threshold', scheme = 'ed25519', purpose = 'message', t = 2, n = 3 }",
         "create_key = { backing = 'hsm', scheme = 'rsa-3072', purpose = 'raw', home = 'node-1' }",
     ];
-    files.insert(CASES.into(), asks.map(case).concat().into_bytes());
+    files.insert(CASES.into(), actions.map(case).concat().into_bytes());
     let reports = run(&files);
-    assert!(reports.iter().all(|r| r.wrong.is_none()) && reports.len() == asks.len(), "{reports:?}");
+    assert!(reports.iter().all(|r| r.mismatch.is_none()) && reports.len() == actions.len(), "{reports:?}");
 }

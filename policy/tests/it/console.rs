@@ -9,14 +9,14 @@ use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
 use tally_domain::dsse::{Envelope, Signature, content_digest};
 use tally_domain::passkey::{Assertion, Passkey, PasskeySignature, RelyingParty};
 use tally_domain::*;
-use tally_policy::{Direction, Edit, Enrolled, Screen, VoidApproval, changes, check_approval, likeness};
+use tally_policy::{Direction, Edit, EnrolledPasskey, Screen, InvalidApproval, changes, check_approval, lookalike_key};
 
-const PAGES: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
+const CONSOLE_URLS: [&str; 2] = ["https://one.tally.example", "https://two.tally.example:8443"];
 
-fn enrolled(person: &str, seed: u8) -> Enrolled {
-    let party = Arc::new(RelyingParty { id: String::new(), pages: Default::default(), pages_needed: 1 });
+fn enrolled(user: &str, seed: u8) -> EnrolledPasskey {
+    let party = Arc::new(RelyingParty { id: String::new(), consoles: Default::default(), consoles_needed: 1 });
     let passkey = Passkey { id: vec![seed], key: key(seed).verifying_key().into(), synced: false, party };
-    Enrolled { person: person.parse().unwrap(), admin: false, label: "phone".into(), passkey }
+    EnrolledPasskey { user: user.parse().unwrap(), admin: false, label: "phone".into(), passkey }
 }
 
 /// The example with two consoles. Bob has passkey 101. Zoe, who is an admin and operates the client, has passkey 102.
@@ -27,11 +27,11 @@ fn files() -> Files {
         "rp_id = \"tally.example\"\npages_needed = 2\n[pages]\n{} = \"{}\"\n{} = \"{}\"\n\n\
          [[view]]\ngroup = \"treasury\"\ntenants = [\"acme\"]\nkeys = [\"hot\"]\n\n{}\n{}",
         nodes[0],
-        PAGES[0],
+        CONSOLE_URLS[0],
         nodes[1],
-        PAGES[1],
+        CONSOLE_URLS[1],
         enrolled("bob", 101).entry(),
-        Enrolled { admin: true, ..enrolled("zoe", 102) }.entry()
+        EnrolledPasskey { admin: true, ..enrolled("zoe", 102) }.entry()
     );
     files.insert("console.toml".into(), console.into());
     files.insert("bundle.toml".into(), "version = 1\nedition = 2\n".into());
@@ -49,49 +49,49 @@ fn edited(path: &str, from: &str, to: &str) -> Files {
     files
 }
 
-fn touched(seed: u8, digest: Digest, pages: &[&str]) -> Signature {
+fn passkey_signature(seed: u8, digest: Digest, urls: &[&str]) -> Signature {
     let assertions =
-        pages.iter().map(|page| Assertion::simulated(&key(seed), "tally.example", page, digest.as_bytes()));
-    let signature = PasskeySignature { assertions: assertions.collect(), list: Vec::new() }.encode_to_vec();
+        urls.iter().map(|url| Assertion::simulated(&key(seed), "tally.example", url, digest.as_bytes()));
+    let signature = PasskeySignature { assertions: assertions.collect(), batch: Vec::new() }.encode_to_vec();
     Signature { key_id: enrolled("any", seed).passkey.to_string(), signature }
 }
 
-fn sealed(seed: u8, payload_type: &str, payload: Vec<u8>, pages: &[&str]) -> Envelope {
+fn passkey_envelope(seed: u8, payload_type: &str, payload: Vec<u8>, urls: &[&str]) -> Envelope {
     let unsigned = Envelope { payload, payload_type: payload_type.into(), signatures: Vec::new() };
-    Envelope { signatures: vec![touched(seed, content_digest(&unsigned), pages)], ..unsigned }
+    Envelope { signatures: vec![passkey_signature(seed, content_digest(&unsigned), urls)], ..unsigned }
 }
 
 #[test]
 fn passkey_approval_needs_two_consoles_and_rejection_needs_one() {
-    let desk = Desk::with(&files(), payout(50_000_000_000));
-    let check = |person, seed, verdict, reason, pages| {
-        let envelope = sealed(seed, APPROVAL_TYPE, desk.statement(person, verdict).to_bytes_with_reason(reason), pages);
-        check_approval(&desk.bundle, &desk.subject(), &envelope, EVENING).is_ok()
+    let fixture = ApprovalFixture::with(&files(), payout(50_000_000_000));
+    let check = |user, seed, verdict, reason, urls| {
+        let envelope = passkey_envelope(seed, APPROVAL_TYPE, fixture.approval(user, verdict).to_bytes_with_reason(reason), urls);
+        check_approval(&fixture.bundle, &fixture.subject(), &envelope, EVENING).is_ok()
     };
-    assert!(check("bob", 101, Verdict::Approve, "", &PAGES));
-    assert!(!check("bob", 101, Verdict::Approve, "", &PAGES[..1]));
-    assert!(!check("bob", 101, Verdict::Approve, "only a rejection says why", &PAGES));
-    assert!(!check("carol", 101, Verdict::Approve, "", &PAGES));
-    assert!(check("bob", 101, Verdict::Reject, "wrong invoice", &PAGES[1..]));
-    assert!(!check("bob", 101, Verdict::Reject, "two\nlines", &PAGES));
-    let by_file = desk.statement("bob", Verdict::Approve).sign(&key(BOB));
-    assert!(check_approval(&desk.bundle, &desk.subject(), &by_file, EVENING).is_ok());
+    assert!(check("bob", 101, Verdict::Approve, "", &CONSOLE_URLS));
+    assert!(!check("bob", 101, Verdict::Approve, "", &CONSOLE_URLS[..1]));
+    assert!(!check("bob", 101, Verdict::Approve, "only a rejection says why", &CONSOLE_URLS));
+    assert!(!check("carol", 101, Verdict::Approve, "", &CONSOLE_URLS));
+    assert!(check("bob", 101, Verdict::Reject, "wrong invoice", &CONSOLE_URLS[1..]));
+    assert!(!check("bob", 101, Verdict::Reject, "two\nlines", &CONSOLE_URLS));
+    let by_file = fixture.approval("bob", Verdict::Approve).sign(&key(BOB));
+    assert!(check_approval(&fixture.bundle, &fixture.subject(), &by_file, EVENING).is_ok());
 
-    let first = Desk::with(&changed("bundle.toml", "edition = 2", ""), payout(50_000_000_000));
-    let why = key(BOB).seal(APPROVAL_TYPE, first.statement("bob", Verdict::Reject).to_bytes_with_reason("no"));
-    assert_eq!(check_approval(&first.bundle, &first.subject(), &why, EVENING), Err(VoidApproval::Reason));
+    let first = ApprovalFixture::with(&changed("bundle.toml", "edition = 2", ""), payout(50_000_000_000));
+    let why = key(BOB).seal(APPROVAL_TYPE, first.approval("bob", Verdict::Reject).to_bytes_with_reason("no"));
+    assert_eq!(check_approval(&first.bundle, &first.subject(), &why, EVENING), Err(InvalidApproval::Reason));
 }
 
 #[test]
 fn admin_counts_after_the_passkey_signs_at_two_consoles() {
     let (active, mut next) = (bundle(&files()), signed(&files(), None, &[]));
-    let mut by = |seed, pages| {
-        next.attach(touched(seed, next.digest(), pages));
+    let mut by = |seed, urls| {
+        next.attach(passkey_signature(seed, next.digest(), urls));
         next.signers(active.admins()).map(Vec::from_iter).ok()
     };
-    assert_eq!(by(102, &PAGES[..1]), Some(vec![]));
-    assert_eq!(by(102, &PAGES), Some(vec!["zoe".to_owned()]));
-    assert_eq!(by(101, &PAGES), None, "bob's passkey is not for bundles");
+    assert_eq!(by(102, &CONSOLE_URLS[..1]), Some(vec![]));
+    assert_eq!(by(102, &CONSOLE_URLS), Some(vec!["zoe".to_owned()]));
+    assert_eq!(by(101, &CONSOLE_URLS), None, "bob's passkey is not for bundles");
 }
 
 #[test]
@@ -119,11 +119,11 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
         cluster: cluster.clone(),
         statements: Vec::new(),
     };
-    let opens = |seed, action| {
-        client.open_intent(&sealed(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &PAGES[..1])).is_ok()
+    let verifies = |seed, action| {
+        client.verify_intent(&passkey_envelope(seed, intent::PAYLOAD_TYPE, intent(action).to_bytes(), &CONSOLE_URLS[..1])).is_ok()
     };
-    assert!(opens(102, Action::Freeze) && opens(102, Action::VetoPolicy));
-    assert!(!opens(102, Action::Sign) && !opens(102, Action::Unfreeze) && !opens(101, Action::Freeze));
+    assert!(verifies(102, Action::Freeze) && verifies(102, Action::VetoPolicy));
+    assert!(!verifies(102, Action::Sign) && !verifies(102, Action::Unfreeze) && !verifies(101, Action::Freeze));
     let (request_id, intent_digest) = (RequestId([1; 16]), Digest([2; 32]));
     let body = Cancellation {
         cluster: cluster.clone(),
@@ -135,7 +135,7 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
         action: Action::Sign,
     };
     let cancels =
-        |seed| client.open_cancellation(&sealed(seed, CANCELLATION_TYPE, body.to_bytes(), &PAGES[..1])).is_ok();
+        |seed| client.verify_cancellation(&passkey_envelope(seed, CANCELLATION_TYPE, body.to_bytes(), &CONSOLE_URLS[..1])).is_ok();
     assert!(cancels(102) && !cancels(101));
 }
 
@@ -143,7 +143,7 @@ fn operator_can_take_only_stop_actions_on_behalf_of_the_client() {
 fn console_configuration_errors_are_reported() {
     let twice = format!("{}\n[[passkey]]", enrolled("carol", 101).entry());
     let also_a_file = format!("{}\n[[passkey]]", enrolled("carol", BOB).entry());
-    for (path, from, to, said) in [
+    for (path, from, to, expected) in [
         ("bundle.toml", "edition = 2", "", "edition 2"),
         ("console.toml", "\"tally.example\"", "\"10.0.0.1\"", "rp_id"),
         ("console.toml", "https://one", "http://one", "localhost only"),
@@ -160,21 +160,21 @@ fn console_configuration_errors_are_reported() {
         ("console.toml", "tenants = [\"acme\"]", "", "needs `tenants`"),
         ("roster.toml", "name = \"zoe\"", "name = \"zed\"", "admins are defined in roster.toml"),
     ] {
-        let error = refused(&edited(path, from, to)).to_string();
-        assert!(error.contains(said), "{to}: {error}");
+        let error = load_error(&edited(path, from, to)).to_string();
+        assert!(error.contains(expected), "{to}: {error}");
     }
     let mut bound = edited("groups.toml", "name = \"treasury\"", "name = \"treasury\"\npasskeys = \"device-bound\"");
     bundle(&bound);
     change(&mut bound, "console.toml", "synced = false", "synced = true");
-    assert!(refused(&bound).to_string().contains("device-bound"));
+    assert!(load_error(&bound).to_string().contains("device-bound"));
 }
 
 #[test]
 fn a_view_shows_its_tenants_keys_to_its_group() {
     let bundle = bundle(&files());
-    let [bob, zoe] = ["bob", "zoe"].map(|name| bundle.sight(&name.parse().unwrap()));
-    let views = |sight: &tally_policy::Sight, tenant: &str, key: &str| {
-        sight.views(&tenant.parse().unwrap(), &key.parse().unwrap())
+    let [bob, zoe] = ["bob", "zoe"].map(|name| bundle.user_access(&name.parse().unwrap()));
+    let views = |access: &tally_policy::UserAccess, tenant: &str, key: &str| {
+        access.views(&tenant.parse().unwrap(), &key.parse().unwrap())
     };
     assert!(
         views(&bob, "acme", "hot")
@@ -183,7 +183,7 @@ fn a_view_shows_its_tenants_keys_to_its_group() {
             && !views(&zoe, "acme", "hot")
     );
     assert!(
-        !bob.opens(Screen::Rules) && !bob.opens(Screen::Nodes) && zoe.opens(Screen::Rules) && zoe.opens(Screen::Nodes)
+        !bob.can_open(Screen::Rules) && !bob.can_open(Screen::Nodes) && zoe.can_open(Screen::Rules) && zoe.can_open(Screen::Nodes)
     );
 }
 
@@ -193,23 +193,23 @@ fn directions(after: &Files) -> Vec<Direction> {
 
 #[test]
 fn granting_a_right_is_time_locked_and_revoking_is_immediate() {
-    use Direction::{Looser, Tighter};
-    for (from, to, wanted) in [
+    use Direction::{Permissive, Restrictive};
+    for (from, to, expected) in [
         ("\"phone\"", "\"old phone\"", &[][..]),
-        ("pages_needed = 2", "pages_needed = 1", &[Looser]),
-        ("8443", "8444", &[Tighter, Looser]),
-        ("synced = false", "synced = true", &[Tighter, Looser]),
-        ("keys = [\"hot\"]", "", &[Tighter, Looser]),
+        ("pages_needed = 2", "pages_needed = 1", &[Permissive]),
+        ("8443", "8444", &[Restrictive, Permissive]),
+        ("synced = false", "synced = true", &[Restrictive, Permissive]),
+        ("keys = [\"hot\"]", "", &[Restrictive, Permissive]),
     ] {
-        assert_eq!(directions(&edited("console.toml", from, to)), wanted, "{to}");
+        assert_eq!(directions(&edited("console.toml", from, to)), expected, "{to}");
     }
     let new = enrolled("yan", 103);
     let with_yan = Edit::Enrol { entry: new.entry(), groups: ["treasury".into()].into() }.apply(files()).unwrap();
-    assert_eq!(directions(&with_yan), [Looser; 3], "the person, the group, the passkey");
-    assert!(changes(&bundle(&files()), &bundle(&with_yan)).iter().any(|change| change.words.contains(&new.words())));
+    assert_eq!(directions(&with_yan), [Permissive; 3], "the person, the group, the passkey");
+    assert!(changes(&bundle(&files()), &bundle(&with_yan)).iter().any(|change| change.description.contains(&new.fingerprint_words())));
     let without = Edit::RemovePerson { name: "yan".into() }.apply(with_yan).unwrap();
     assert_eq!(directions(&without), []);
-    assert_eq!(directions(&Edit::RemovePasskey { id: "ZQ".into() }.apply(files()).unwrap()), [Tighter]);
+    assert_eq!(directions(&Edit::RemovePasskey { id: "ZQ".into() }.apply(files()).unwrap()), [Restrictive]);
 }
 
 #[test]
@@ -222,11 +222,11 @@ fn form_edit_leaves_unrelated_bytes_unchanged() {
         format!("{}{STRANGER} = Müller & Co\n", text(&files(), "lists/vendors.txt"))
     );
     assert_eq!(Edit::RemovePayee { list: list(), address: address() }.apply(added).unwrap(), files());
-    let limit = bundle(&files()).limits_shown().remove(0);
+    let limit = bundle(&files()).limit_summaries().remove(0);
     let lowered = Edit::SetLimit { id: limit.id.to_string(), max: "7".into() }.apply(files()).unwrap();
     let (before, after) = (text(&files(), "limits.toml"), text(&lowered, "limits.toml"));
     assert_eq!(before.lines().zip(after.lines()).filter(|(was, is)| was != is).count(), 1);
-    assert_eq!(directions(&lowered), [Direction::Tighter]);
+    assert_eq!(directions(&lowered), [Direction::Restrictive]);
     let two = format!("{}[[view]]\ngroup = \"treasury\"\ntenants = [\"*\"]\n", enrolled("yan", 103).entry());
     for wrong in [
         Edit::AddPayee { list: list(), address: address(), name: format!("x\n{VENDOR}") },
@@ -242,9 +242,9 @@ fn form_edit_leaves_unrelated_bytes_unchanged() {
 #[test]
 fn lookalike_addresses_are_detected_by_prefix_and_suffix() {
     let twin = format!("0x7099{}79C8", "0".repeat(32));
-    assert_eq!(bundle(&files()).listed_like(&likeness(&twin).into_iter().collect())[0].address, VENDOR);
+    assert_eq!(bundle(&files()).listed_lookalikes(&lookalike_key(&twin).into_iter().collect())[0].address, VENDOR);
     assert_ne!(
-        likeness("bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4"),
-        likeness("bc1qx508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
+        lookalike_key("bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4"),
+        lookalike_key("bc1qx508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4")
     );
 }

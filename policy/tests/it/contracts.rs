@@ -2,10 +2,10 @@
 //! shown.
 
 use crate::common::bundle::*;
-use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UnreadCall};
+use tally_domain::facts::{Facts, OpaqueFacts, SafeCall, SafeTransaction, TypedDataFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName, Reason};
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, summary, unnoticed,
+    Bundle, Case, Decision, DecisionRequest, Direction, OverLimit, PolicyAction, changes, charges, summary, untested_thresholds,
 };
 
 const CONTRACT: &str = "0x0000000000000000000000000000000000004626";
@@ -31,7 +31,7 @@ fn put(files: &mut Files, path: &str, text: &str) {
 
 /// A bundle with one contract of this ABI, and these rules.
 fn with_abi(abi: &str, rules: &str) -> Files {
-    let mut files = with("policy.cedar", rules);
+    let mut files = example_with("policy.cedar", rules);
     put(&mut files, "abi/x.json", abi);
     let row = format!("[[contract]]\nname = \"c\"\nchain = \"eip155:1\"\naddress = \"{CONTRACT}\"\nabi = \"x\"\n");
     put(&mut files, "contracts.toml", &row);
@@ -57,9 +57,9 @@ fn abi(functions: &[&str]) -> String {
 
 fn call_of(to: &str, value: u128, input: &[u8]) -> Facts {
     let fee_max = amount(1_000_000_000_000_000);
-    let call = UnreadCall { value: amount(value), input: input.to_vec(), fee_max, nonce: 0, attributed: None };
+    let call = UndecodedCall { value: amount(value), input: input.to_vec(), fee_max, nonce: 0, attributed: None };
     let why = "contract call with a selector".into();
-    Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: to.into(), why, call: Some(call) })
+    Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: to.into(), description: why, call: Some(call) })
 }
 
 fn call(input: &[u8]) -> Facts {
@@ -82,12 +82,12 @@ fn deposit(assets: u128, receiver: &str) -> Vec<u8> {
 }
 
 /// The decoded call as approvers see it, without the text common to all calls.
-fn read(bundle: &Bundle, input: &[u8]) -> Option<String> {
-    let shown = summary(bundle, &call(input));
-    let shown = shown.strip_prefix("c.")?.split_once(" of 0x")?;
-    let (_, args) = shown.1.split_once("on eip155:1")?;
+fn decoded_call(bundle: &Bundle, input: &[u8]) -> Option<String> {
+    let rendered = summary(bundle, &call(input));
+    let rendered = rendered.strip_prefix("c.")?.split_once(" of 0x")?;
+    let (_, args) = rendered.1.split_once("on eip155:1")?;
     let args = args.strip_suffix("; fee at most 0.001 ETH")?;
-    Some(format!("{}{args}", shown.0))
+    Some(format!("{}{args}", rendered.0))
 }
 
 /// The examples in Solidity's documentation ("Contract ABI Specification") are decoded, except the one with nested
@@ -105,7 +105,7 @@ fn solidity_abi_examples_are_decoded() {
     let left = |hex: &str| format!("{hex:0<64}");
     let (abc, def, dave) = (left("616263"), left("646566"), left("64617665"));
     let (digits, hello) = (left("31323334353637383930"), left("48656c6c6f2c20776f726c6421"));
-    for (input, shown) in [
+    for (input, rendered) in [
         (data("cdcd77c0", &["45", "1"]), "baz; x = 69; y = true"),
         (data("fce353f6", &[&abc, &def]), "bar; arg0 = [0x616263, 0x646566]"),
         (
@@ -117,9 +117,9 @@ fn solidity_abi_examples_are_decoded() {
             "f; arg0 = 291; arg1 = [1110, 1929]; arg2 = 0x31323334353637383930; arg3 = 0x48656c6c6f2c20776f726c6421",
         ),
     ] {
-        assert_eq!(read(&b, &input).as_deref(), Some(shown));
+        assert_eq!(decoded_call(&b, &input).as_deref(), Some(rendered));
         assert_eq!(sign(&b, &call(&input)), permit("any"));
-        assert_one_encoding(&b, &input, shown);
+        assert_canonical(&b, &input, rendered);
     }
     let nested = denied(sign(&b, &call(&data("2289b18c", &["0"]))));
     assert_eq!(nested.reason, Reason::TxOpaque);
@@ -128,17 +128,17 @@ fn solidity_abi_examples_are_decoded() {
 }
 
 /// Asserts that no modified input decodes to the same text.
-fn assert_one_encoding(b: &Bundle, input: &[u8], shown: &str) {
+fn assert_canonical(b: &Bundle, input: &[u8], rendered: &str) {
     for at in 0..input.len() {
         for bit in 0..8 {
             let mut other = input.to_vec();
             other[at] ^= 1 << bit;
-            assert_ne!(read(b, &other).as_deref(), Some(shown), "byte {at} bit {bit}");
+            assert_ne!(decoded_call(b, &other).as_deref(), Some(rendered), "byte {at} bit {bit}");
         }
-        assert_eq!(read(b, &input[..at]), None, "the first {at} bytes");
+        assert_eq!(decoded_call(b, &input[..at]), None, "the first {at} bytes");
     }
-    assert_eq!(read(b, &[input, &[0]].concat()), None);
-    assert_eq!(read(b, &[input, &[0; 32]].concat()), None);
+    assert_eq!(decoded_call(b, &[input, &[0]].concat()), None);
+    assert_eq!(decoded_call(b, &[input, &[0; 32]].concat()), None);
 }
 
 #[test]
@@ -148,12 +148,12 @@ fn s_2_2_values_outside_of_their_type_are_opaque() {
     let selectors = ["f(uint8)", "g(int8)", "h(bool)", "i(address)", "j(bytes4)", "k(string)"].map(selector);
     let [f, g, h, i, j, k] = selectors.each_ref().map(String::as_str);
     let ones = "f".repeat(64);
-    assert_eq!(read(&b, &data(f, &["ff"])).as_deref(), Some("f; n = 255"));
-    assert_eq!(read(&b, &data(g, &[&ones])).as_deref(), Some("g; n = -1"));
+    assert_eq!(decoded_call(&b, &data(f, &["ff"])).as_deref(), Some("f; n = 255"));
+    assert_eq!(decoded_call(&b, &data(g, &[&ones])).as_deref(), Some("g; n = -1"));
     let least = format!("{}80", "f".repeat(62));
-    assert_eq!(read(&b, &data(g, &[&least])).as_deref(), Some("g; n = -128"));
+    assert_eq!(decoded_call(&b, &data(g, &[&least])).as_deref(), Some("g; n = -128"));
     let accent = "c3a9".to_owned() + &"0".repeat(60);
-    assert_eq!(read(&b, &data(k, &["20", "2", &accent])).as_deref(), Some("k; s = é"));
+    assert_eq!(decoded_call(&b, &data(k, &["20", "2", &accent])).as_deref(), Some("k; s = é"));
     let not_utf8 = "c3".to_owned() + &"0".repeat(62);
     let wide = "1".to_owned() + &"0".repeat(40);
     let beyond = "01".repeat(5) + &"0".repeat(54);
@@ -182,22 +182,22 @@ fn selector(signature: &str) -> String {
 #[test]
 fn a_call_is_permitted_by_one_argument_and_denied_by_another() {
     let b = bundle(&vault());
-    let ask = |facts: &Facts| sign_as(&b, "payout-service", "reserve", facts, EVENING);
-    assert_eq!(ask(&call(&deposit(5_000_000_000, VENDOR))), permit("keep"));
+    let evaluate = |facts: &Facts| sign_as(&b, "payout-service", "reserve", facts, EVENING);
+    assert_eq!(evaluate(&call(&deposit(5_000_000_000, VENDOR))), permit("keep"));
     // Amounts are rounded up, so one extra millionth exceeds the bound.
-    let more = denied(ask(&call(&deposit(5_000_000_001, VENDOR))));
+    let more = denied(evaluate(&call(&deposit(5_000_000_001, VENDOR))));
     assert_eq!(more.reason, Reason::PolicyDenied);
-    assert_eq!(near(&more), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
-    let elsewhere = denied(ask(&call(&deposit(1, STRANGER))));
-    assert_eq!(near(&elsewhere), [("keep", "context.tx.args.receiver in List::\"own\"")]);
-    let beyond = denied(ask(&call(&deposit(u128::MAX, VENDOR))));
+    assert_eq!(near_misses(&more), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
+    let elsewhere = denied(evaluate(&call(&deposit(1, STRANGER))));
+    assert_eq!(near_misses(&elsewhere), [("keep", "context.tx.args.receiver in List::\"own\"")]);
+    let beyond = denied(evaluate(&call(&deposit(u128::MAX, VENDOR))));
     assert!(beyond.errors[0].contains("assets: the amount in USDC is more than a rule can express"), "{beyond:?}");
     // Contracts treat the maximum integer as "all". It exceeds every bound, but a rule without a bound permits it.
     let most = "f".repeat(64);
     let all = |selector: &str, more: &[&str]| call(&data(selector, &[&[most.as_str(), word(VENDOR)], more].concat()));
-    let bounded = denied(ask(&all("6e553f65", &[])));
-    assert_eq!(near(&bounded), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
-    assert_eq!(ask(&all("b460af94", &[word(VENDOR)])), permit("take-back"));
+    let bounded = denied(evaluate(&all("6e553f65", &[])));
+    assert_eq!(near_misses(&bounded), [("keep", "context.tx.args.assets.lessThanOrEqual(decimal(\"5000\"))")]);
+    assert_eq!(evaluate(&all("b460af94", &[word(VENDOR)])), permit("take-back"));
     // The night rule forbids all contract calls.
     let night = denied(sign_as(&b, "payout-service", "reserve", &call(&deposit(1, VENDOR)), LAST_OF_NIGHT));
     assert_eq!(night.forbidden_by, ["no-night-calls"]);
@@ -205,9 +205,9 @@ fn a_call_is_permitted_by_one_argument_and_denied_by_another() {
     let Facts::Opaque(mut other) = call(&deposit(1, VENDOR)) else { panic!() };
     other.chain = "eip155:10".into();
     for opaque in [call_of(STRANGER, 0, &deposit(1, VENDOR)), Facts::Opaque(other), call(&data("deadbeef", &[]))] {
-        assert_eq!(denied(ask(&opaque)).reason, Reason::TxOpaque);
+        assert_eq!(denied(evaluate(&opaque)).reason, Reason::TxOpaque);
     }
-    let unknown = denied(ask(&call(&data("deadbeef", &[])))).why_opaque.unwrap();
+    let unknown = denied(evaluate(&call(&data("deadbeef", &[])))).why_opaque.unwrap();
     assert!(unknown.ends_with("which the ABI of contract vault has not"), "{unknown}");
 }
 
@@ -217,9 +217,9 @@ fn example_cases_pass_and_cover_every_threshold() {
     let b = bundle(&files);
     let cases = Case::load_all(&b, &files).unwrap_or_else(|e| panic!("{e}"));
     for report in cases.iter().map(|case| case.run(&b)) {
-        assert_eq!(report.wrong, None, "{}: {}", report.name, report.found);
+        assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
     }
-    assert_eq!(unnoticed(&files, &cases).unwrap(), []);
+    assert_eq!(untested_thresholds(&files, &cases).unwrap(), []);
     assert_eq!(b.summary().contracts.into_iter().collect::<Vec<_>>(), [("vault".to_owned(), 4)]);
 }
 
@@ -229,7 +229,7 @@ fn safe_calls_are_displayed_like_transaction_calls() {
     let mut files = vault();
     put(&mut files, "bundle.toml", "version = 1\nedition = 2\n");
     let b = bundle(&files);
-    let shown = |batch: &str, delegated, effect| {
+    let rendered = |batch: &str, delegated, effect| {
         let call = SafeCall { to: CONTRACT.into(), delegated, effect };
         let safe = SafeTransaction { batch: batch.into(), calls: vec![call] };
         summary(
@@ -251,16 +251,16 @@ fn safe_calls_are_displayed_like_transaction_calls() {
     };
     let deposits = || call(&deposit(1_000_000, VENDOR));
     let args = format!(": vault.deposit; deposit.assets = 1 USDC; deposit.receiver = {VENDOR}; nonce = 7");
-    let text = shown("", false, deposits());
+    let text = rendered("", false, deposits());
     assert!(text.ends_with(&format!("on eip155:1; the Safe calls {CONTRACT}{args}")), "{text}");
-    let text = shown(STRANGER, true, deposits());
+    let text = rendered(STRANGER, true, deposits());
     let batch = format!("; a batch of 1, by delegatecall to Safe's own MultiSend {STRANGER}; ");
     assert!(text.contains(&format!("{batch}DELEGATECALL: the code of {CONTRACT} runs as the Safe itself")), "{text}");
     assert!(text.ends_with(&args), "{text}");
-    let text = shown("", false, payout(5_000_000));
+    let text = rendered("", false, payout(5_000_000));
     let paid = format!("; the Safe calls {CONTRACT}: transfer; 5 USDC ({USDC}) to {VENDOR}; nonce = 7");
     assert!(text.ends_with(&paid), "{text}");
-    let text = shown("", false, call(&data("deadbeef", &[])));
+    let text = rendered("", false, call(&data("deadbeef", &[])));
     assert!(
         text.contains("; what this does is not known: ") && text.contains("whose owners and modules may"),
         "{text}"
@@ -281,8 +281,8 @@ fn attribution_suffix_is_reported_and_does_not_change_the_call() {
     let call = deposit(1_000_000, VENDOR);
     let facts = attributed(&call, "baseapp", call.len());
     assert_eq!(sign_as(&b, "payout-service", "reserve", &facts, EVENING), permit("keep"));
-    let shown = summary(&b, &facts);
-    assert!(shown.ends_with("; attributed to baseapp (ERC-8021)") && shown.contains("; assets = 1 USDC; "), "{shown}");
+    let rendered = summary(&b, &facts);
+    assert!(rendered.ends_with("; attributed to baseapp (ERC-8021)") && rendered.contains("; assets = 1 USDC; "), "{rendered}");
     for other in [attributed(&call, "baseapp", call.len() - 1), attributed(&call, "baseapp", 500)] {
         assert_eq!(denied(sign_as(&b, "payout-service", "reserve", &other, EVENING)).reason, Reason::TxOpaque);
     }
@@ -323,7 +323,7 @@ fn call_is_unlimited_for_amount_limits_and_one_operation_for_count_limits() {
             client: &client,
             key: &key,
             action: PolicyAction::Sign(&facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         };
         charges(&b, &request).map(|all| all.iter().map(|charge| charge.amount).sum::<u128>())
     };
@@ -363,7 +363,7 @@ fn arguments_are_typed_and_rules_that_misname_them_do_not_load() {
         assert!(named(missing).unwrap_err().starts_with("policy.cedar:1:"), "{missing}");
     }
     let approved = r#"@id("r") @approvals("1 of x") permit (principal, action == Action::"c.f", resource);"#;
-    let e = refused(&with_abi(&functions, approved)).to_string();
+    let e = load_error(&with_abi(&functions, approved)).to_string();
     assert!(e.contains("group") && !e.contains("wait"), "contract calls can require approval: {e}");
 }
 
@@ -389,8 +389,8 @@ fn tuples_are_records_and_lists_are_sets() {
     assert_eq!(sign(&b, &swap("f4240", &[])), permit("r"));
     assert!(matches!(sign(&b, &swap("f4240", &[VENDOR, STRANGER])), Decision::Deny(_)));
     assert!(matches!(sign(&b, &swap("1e8480", &[VENDOR])), Decision::Deny(_)));
-    let shown = summary(&b, &swap("f4240", &[STRANGER]));
-    assert!(shown.contains(&format!("; p.in = {VENDOR}; p.amount = 1 USDC; to = [{STRANGER}]; ")), "{shown}");
+    let rendered = summary(&b, &swap("f4240", &[STRANGER]));
+    assert!(rendered.contains(&format!("; p.in = {VENDOR}; p.amount = 1 USDC; to = [{STRANGER}]; ")), "{rendered}");
     let many: Vec<_> = std::iter::repeat_n(VENDOR, 65).collect();
     let why = denied(sign(&b, &swap("1", &many[..]))).why_opaque.unwrap();
     assert!(why.ends_with("argument to: a list of 65; up to 64 are looked into"), "{why}");
@@ -399,14 +399,14 @@ fn tuples_are_records_and_lists_are_sets() {
 #[test]
 fn abi_and_contract_errors_include_their_location() {
     let one = abi(&["f(uint256 a)"]);
-    let whole = |abi: &str, row: &str| {
+    let error_for = |abi: &str, row: &str| {
         let mut files = with_abi(abi, ANY_CALL);
         if !row.is_empty() {
             put(&mut files, "contracts.toml", row);
         }
-        refused(&files).to_string()
+        load_error(&files).to_string()
     };
-    for (bad, says) in [
+    for (bad, expected) in [
         ("{", "abi/x.json:1:1: this is not a valid Solidity contract ABI"),
         (
             "[\n  {\"type\": \"function\"}\n]",
@@ -417,14 +417,14 @@ fn abi_and_contract_errors_include_their_location() {
         (&abi(&["f(uint256 a)", "f(uint256 b)"]), "abi/x.json: function or selector of `f(uint256)` appears twice"),
         (&" ".repeat(300 * 1024), "abi/x.json: the size in bytes is over the limit"),
     ] {
-        let e = whole(bad, "");
-        assert!(e.starts_with(says), "{e}");
+        let e = error_for(bad, "");
+        assert!(e.starts_with(expected), "{e}");
     }
     let row = |name: &str, chain: &str, address: &str, rest: &str| {
         format!("[[contract]]\nname = \"{name}\"\nchain = \"{chain}\"\naddress = \"{address}\"\nabi = \"x\"\n{rest}\n")
     };
     let good = row("c", "eip155:1", CONTRACT, "");
-    for (bad, says) in [
+    for (bad, expected) in [
         (row("c c", "eip155:1", CONTRACT, ""), "contracts.toml:2:8: `c c` is not a valid contract name"),
         (row("c", "eip155:9", CONTRACT, ""), "contracts.toml:3:9: chain `eip155:9` has assets but no native coin"),
         (row("c", "eip155:1", "0x12", ""), "contracts.toml:4:11: `0x12` is not a valid contract"),
@@ -445,8 +445,8 @@ fn abi_and_contract_errors_include_their_location() {
         (format!("{good}{good}"), "contracts.toml:8:8: contract `c` appears twice"),
         (format!("{good}{}", row("d", "eip155:1", CONTRACT, "")), "contracts.toml:10:11: address `0x"),
     ] {
-        let e = whole(&one, &bad);
-        assert!(e.starts_with(says), "{e}");
+        let e = error_for(&one, &bad);
+        assert!(e.starts_with(expected), "{e}");
     }
 }
 
@@ -457,7 +457,7 @@ fn abi_is_extracted_from_a_build_artifact() {
     let artifact = format!(r#"{{"contractName":"C","abi":{functions},"bytecode":"0x6080","linkReferences":{{}}}}"#);
     let functions = |abi: &str| bundle(&with_abi(abi, ANY_CALL)).schema().to_owned();
     assert_eq!(functions(&artifact), functions(&abi(&["f(uint256 a)"])));
-    let e = refused(&with_abi(r#"{"bytecode":"0x"}"#, ANY_CALL)).to_string();
+    let e = load_error(&with_abi(r#"{"bytecode":"0x"}"#, ANY_CALL)).to_string();
     assert!(e.contains("missing field `abi`"), "{e}");
 }
 
@@ -471,12 +471,12 @@ fn an_abi_may_be_a_list_of_signatures() {
         "event Swapped(address indexed by)", "error Late()", "constructor(address by)", "receive() external payable"
     ]"#;
     let b = bundle(&with_abi(written, ANY_CALL));
-    assert_eq!(read(&b, &data("cdcd77c0", &["45", "1"])).as_deref(), Some("baz; x = 69; y = true"));
+    assert_eq!(decoded_call(&b, &data("cdcd77c0", &["45", "1"])).as_deref(), Some("baz; x = 69; y = true"));
     let swap = data(&selector("swap((address,uint256),uint256[])"), &[word(VENDOR), "5", "60", "1", "9"]);
-    let shown = format!("swap; from.token = {VENDOR}; from.amount = 5; steps = [9]");
-    assert_eq!(read(&b, &swap), Some(shown));
+    let rendered = format!("swap; from.token = {VENDOR}; from.amount = 5; steps = [9]");
+    assert_eq!(decoded_call(&b, &swap), Some(rendered));
     assert!(!b.schema().contains("c.owner"), "read-only functions are not actions");
-    for (bad, says) in [
+    for (bad, expected) in [
         ("function f(Order order)", "`function f(Order order)`: an argument has a user-defined type"),
         ("function f(uint256 a, tuple() b)", "a tuple must have members"),
         ("f(uint256 a)", "a function is written as"),
@@ -484,8 +484,8 @@ fn an_abi_may_be_a_list_of_signatures() {
         ("function f(uint256 a", "a function is written as"),
         ("struct Order { uint256 a; }", "a function is written as"),
     ] {
-        let e = refused(&with_abi(&format!("[\"{bad}\"]"), ANY_CALL)).to_string();
-        assert!(e.starts_with("abi/x.json: this is not a valid Solidity contract ABI") && e.contains(says), "{e}");
+        let e = load_error(&with_abi(&format!("[\"{bad}\"]"), ANY_CALL)).to_string();
+        assert!(e.starts_with("abi/x.json: this is not a valid Solidity contract ABI") && e.contains(expected), "{e}");
     }
 }
 
@@ -500,13 +500,13 @@ fn rules_may_compare_arguments_only_with_possible_values() {
         put(&mut files, "bundle.toml", "version = 1\nedition = 2");
         files
     };
-    for (condition, says) in [
+    for (condition, expected) in [
         ("context.tx.args.a == \"0x10\"", "policy.cedar:2:29: `0x10` never matches: this number is written `16`"),
         ("context.tx.args.b == \"0xABCDEF01\"", "this byte string is written `0xabcdef01`"),
         ("context.tx.args.c < 0", "`context.tx.args.c < 0` never holds"),
     ] {
-        let e = refused(&rule(condition)).to_string();
-        assert!(e.contains(says), "{e}");
+        let e = load_error(&rule(condition)).to_string();
+        assert!(e.contains(expected), "{e}");
     }
     bundle(&rule("context.tx.args.a == \"16\" && context.tx.args.b == \"0xabcdef01\" && context.tx.args.c > 0"));
 }
@@ -518,18 +518,18 @@ fn standard_and_read_only_functions_are_not_actions() {
     let b = bundle(&with_abi(&functions, "@id(\"no\") forbid (principal, action, resource);"));
     assert_eq!(b.summary().contracts["c"], 0);
     // A rule for all calls is rejected if no contract defines an action.
-    let e = refused(&with_abi(&functions, ANY_CALL)).to_string();
+    let e = load_error(&with_abi(&functions, ANY_CALL)).to_string();
     assert!(e.starts_with("policy.cedar:1:"), "{e}");
 }
 
 #[test]
 fn abi_or_contract_change_is_permissive_and_bundles_without_them_are_unaffected() {
-    let loosens = |change: &dyn Fn(&mut Files)| {
+    let is_permissive = |change: &dyn Fn(&mut Files)| {
         let mut files = vault();
         change(&mut files);
         let all = changes(&bundle(&vault()), &bundle(&files));
         let contracts: Vec<_> = all.iter().filter(|change| change.file == "contracts.toml").collect();
-        assert!(contracts.iter().all(|change| change.direction == Direction::Looser));
+        assert!(contracts.iter().all(|change| change.direction == Direction::Permissive));
         !contracts.is_empty()
     };
     let edit = |path: &'static str, from: &'static str, to: &'static str| {
@@ -539,14 +539,14 @@ fn abi_or_contract_change_is_permissive_and_bundles_without_them_are_unaffected(
             put(files, path, &text.replacen(from, to, 1));
         }
     };
-    assert!(loosens(&edit("contracts.toml", "4626\"", "4627\"")));
-    assert!(loosens(&edit("contracts.toml", ", \"withdraw.assets\" = \"USDC\"", "")));
-    assert!(loosens(&edit("abi/erc4626.json", "\"name\": \"redeem\"", "\"name\": \"redeem2\"")));
+    assert!(is_permissive(&edit("contracts.toml", "4626\"", "4627\"")));
+    assert!(is_permissive(&edit("contracts.toml", ", \"withdraw.assets\" = \"USDC\"", "")));
+    assert!(is_permissive(&edit("abi/erc4626.json", "\"name\": \"redeem\"", "\"name\": \"redeem2\"")));
     assert!(
-        !loosens(&edit("abi/erc4626.json", "\"name\": \"Deposit\"", "\"name\": \"Kept\"")),
+        !is_permissive(&edit("abi/erc4626.json", "\"name\": \"Deposit\"", "\"name\": \"Kept\"")),
         "events decide nothing"
     );
-    assert!(!loosens(&|_| ()));
+    assert!(!is_permissive(&|_| ()));
     // A bundle without contracts uses the base schema unchanged.
     let payouts = bundle(&example());
     assert!(payouts.summary().contracts.is_empty());

@@ -3,8 +3,8 @@
 use crate::common::bundle::*;
 use proptest::prelude::*;
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Authorization, CreditTransfer, Facts, MessageFacts, Most, Movement, OpaqueFacts,
-    PaymentBlock, PaymentFacts, PaymentTerms, RawFacts, TransactionFacts, TypedDataFacts, UnreadCall,
+    Allowance, Amount, AssetRef, Authorization, CreditTransfer, Facts, MessageFacts, AllowanceCap, Movement, OpaqueFacts,
+    PaymentBlock, PaymentFacts, PaymentTerms, RawFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
 use tally_domain::{
     Account, Currency, HsmKeySpec, HsmScheme, KeySpec, NodeName, Purpose, Reason, Scheme, Threshold, UnixMillis,
@@ -30,7 +30,7 @@ const USDC_UNIT: u128 = 1_000_000;
 
 #[test]
 fn the_designs_rules_work_as_written() {
-    let b = bundle(&with("policy.cedar", DESIGN));
+    let b = bundle(&example_with("policy.cedar", DESIGN));
     assert_eq!(sign(&b, &payout(1_000 * USDC_UNIT)), permit("payouts-small"));
     assert_eq!(sign(&b, &payout(500_000 * USDC_UNIT)), permit("payouts-large"));
     let stranger = Facts::Transaction(transfer(vec![usdc(USDC_UNIT, STRANGER)]));
@@ -41,7 +41,7 @@ fn the_designs_rules_work_as_written() {
         ("payouts-small", r#"context.tx.amount.lessThanOrEqual(decimal("1000"))"#),
         ("payouts-large", r#"context.tx.amount.lessThanOrEqual(decimal("500000"))"#),
     ];
-    assert_eq!(near(&d), conditions);
+    assert_eq!(near_misses(&d), conditions);
 }
 
 #[test]
@@ -52,10 +52,10 @@ fn a_denial_names_the_first_condition_that_does_not_hold() {
         ("payouts-small", r#"context.tx.amount.lessThanOrEqual(decimal("1000"))"#),
         ("payouts-gas", r#"context.tx.asset == "ETH""#),
     ];
-    assert_eq!(near(&d), conditions);
+    assert_eq!(near_misses(&d), conditions);
     let stranger = Facts::Transaction(transfer(vec![usdc(1, STRANGER)]));
     let d = denied(sign(&b, &stranger));
-    assert_eq!(near(&d)[0], ("payouts-small", r#"context.tx.to in List::"vendors""#));
+    assert_eq!(near_misses(&d)[0], ("payouts-small", r#"context.tx.to in List::"vendors""#));
 
     let mut gas =
         transfer(vec![Movement { asset: AssetRef::Native, amount: amount(1), from: String::new(), to: VENDOR.into() }]);
@@ -63,7 +63,7 @@ fn a_denial_names_the_first_condition_that_does_not_hold() {
     gas.fee_max = amount(10_000_000_000_000_001);
     let d = denied(sign(&b, &Facts::Transaction(gas)));
     let fee = r#"unless { context.tx.fee.greaterThan(decimal("0.01")) }"#;
-    assert_eq!(near(&d)[0], ("payouts-gas", fee));
+    assert_eq!(near_misses(&d)[0], ("payouts-gas", fee));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn rules_for_other_clients_keys_or_actions_are_not_near_misses() {
     let b = bundle(&example());
     for (client, key) in [("operator", "hot"), ("nobody", "hot"), ("payout-service", "cold")] {
         let d = denied(sign_as(&b, client, key, &payout(1), EVENING));
-        assert_eq!((d.reason, near(&d)), (Reason::PolicyDenied, vec![]), "{client} {key}");
+        assert_eq!((d.reason, near_misses(&d)), (Reason::PolicyDenied, vec![]), "{client} {key}");
     }
 }
 
@@ -81,12 +81,12 @@ fn forbid_wins_and_hours_are_utc() {
     let d = denied(sign_as(&b, "payout-service", "hot", &payout(1), LAST_OF_NIGHT));
     assert_eq!(d.forbidden_by, ["no-night-payouts"]);
     // A matching permit is not a near miss.
-    assert_eq!(near(&d), [("payouts-gas", r#"context.tx.asset == "ETH""#)]);
+    assert_eq!(near_misses(&d), [("payouts-gas", r#"context.tx.asset == "ETH""#)]);
     let morning = UnixMillis(LAST_OF_NIGHT.0 + 1);
     assert_eq!(sign_as(&b, "payout-service", "hot", &payout(1), morning), permit("payouts-small"));
     let saturday = r#"@id("weekend") permit (principal, action == Action::"sign", resource)
         when { context.now.weekday == 6 && context.now.hour == 22 };"#;
-    assert_eq!(sign(&bundle(&with("policy.cedar", saturday)), &payout(1)), permit("weekend"));
+    assert_eq!(sign(&bundle(&example_with("policy.cedar", saturday)), &payout(1)), permit("weekend"));
 }
 
 /// Cedar alone skips a rule that errors: the forbid here overflows and would not forbid.
@@ -95,7 +95,7 @@ fn a_rule_that_errors_denies() {
     let policy = r#"@id("anyone") permit (principal, action == Action::"sign", resource);
         @id("window") forbid (principal, action, resource)
         when { context.now.hour + 9223372036854775807 > 9223372036854775807 };"#;
-    let b = bundle(&with("policy.cedar", policy));
+    let b = bundle(&example_with("policy.cedar", policy));
     let d = denied(sign(&b, &payout(1)));
     assert_eq!((d.reason, d.forbidden_by.len(), d.errors.len()), (Reason::PolicyDenied, 0, 1));
     assert!(d.errors[0].contains("window") && d.errors[0].contains("overflow"), "{}", d.errors[0]);
@@ -114,7 +114,7 @@ fn amounts_are_rounded_up() {
 
 #[test]
 fn amount_that_overflows_a_decimal_is_denied() {
-    let b = bundle(&with(
+    let b = bundle(&example_with(
         "policy.cedar",
         r#"@id("any") permit (principal, action in [Action::"sign", Action::"sign_opaque"], resource);"#,
     ));
@@ -149,7 +149,7 @@ fn every_movement_must_be_permitted() {
 /// The denial of a non-standard call explains how to add its contract.
 #[test]
 fn denial_for_an_unknown_contract_explains_how_to_add_it() {
-    let call = UnreadCall {
+    let call = UndecodedCall {
         value: amount(0),
         input: vec![0x69, 0x0e, 0x7c, 0x09],
         fee_max: amount(1),
@@ -159,7 +159,7 @@ fn denial_for_an_unknown_contract_explains_how_to_add_it() {
     let facts = Facts::Opaque(OpaqueFacts {
         chain: "eip155:1".into(),
         to: STRANGER.into(),
-        why: "contract call with selector 0x690e7c09".into(),
+        description: "contract call with selector 0x690e7c09".into(),
         call: Some(call),
     });
     let why = denied(sign(&bundle(&example()), &facts)).why_opaque.unwrap();
@@ -174,7 +174,7 @@ fn opaque_transactions_need_a_rule_of_their_own() {
     let opaque = Facts::Opaque(OpaqueFacts {
         chain: "eip155:1".into(),
         to: STRANGER.into(),
-        why: "contract call with selector 0xdeadbeef".into(),
+        description: "contract call with selector 0xdeadbeef".into(),
         call: None,
     });
     let token = Movement {
@@ -187,14 +187,14 @@ fn opaque_transactions_need_a_rule_of_their_own() {
     let unknown_chain =
         Facts::Transaction(TransactionFacts { chain: "eip155:5".into(), ..transfer(vec![usdc(0, VENDOR)]) });
 
-    let generous = r#"@id("all-signing") permit (principal, action == Action::"sign", resource);"#;
-    let b = bundle(&with("policy.cedar", generous));
-    let whys = [
+    let permit_all = r#"@id("all-signing") permit (principal, action == Action::"sign", resource);"#;
+    let b = bundle(&example_with("policy.cedar", permit_all));
+    let reasons = [
         "contract call with selector 0xdeadbeef".to_owned(),
         format!("token contract {STRANGER} of `eip155:1` is not in assets.toml"),
         format!("token contract {USDC} of `eip155:5` is not in assets.toml"),
     ];
-    for (facts, why) in [&opaque, &unknown_token, &unknown_chain].into_iter().zip(whys) {
+    for (facts, why) in [&opaque, &unknown_token, &unknown_chain].into_iter().zip(reasons) {
         let d = denied(sign(&b, facts));
         assert_eq!((d.reason, d.why_opaque), (Reason::TxOpaque, Some(why)));
     }
@@ -203,15 +203,15 @@ fn opaque_transactions_need_a_rule_of_their_own() {
         r#"@id("staking") permit (principal, action == Action::"sign_opaque", resource)
            when {{ context.opaque.chain == "eip155:1" && context.opaque.to == Address::"{STRANGER}" }};"#
     );
-    let b = bundle(&with("policy.cedar", &explicit));
+    let b = bundle(&example_with("policy.cedar", &explicit));
     assert_eq!(sign(&b, &opaque), permit("staking"));
     assert_eq!(sign(&b, &unknown_token), permit("staking"));
     let d = denied(sign(&b, &unknown_chain));
-    assert_eq!((d.reason, near(&d)), (Reason::TxOpaque, vec![("staking", r#"context.opaque.chain == "eip155:1""#)]));
+    assert_eq!((d.reason, near_misses(&d)), (Reason::TxOpaque, vec![("staking", r#"context.opaque.chain == "eip155:1""#)]));
     assert!(matches!(sign(&b, &payout(1)), Decision::Deny(_)));
 
     let forbidden = format!("{explicit} @id(\"never\") forbid (principal, action, resource);");
-    let d = denied(sign(&bundle(&with("policy.cedar", &forbidden)), &opaque));
+    let d = denied(sign(&bundle(&example_with("policy.cedar", &forbidden)), &opaque));
     assert_eq!((d.reason, d.forbidden_by), (Reason::PolicyDenied, vec!["never".to_owned()]));
 }
 
@@ -221,15 +221,15 @@ fn messages_and_keys_are_decided_too() {
     let message = |bytes, text| Facts::Message(MessageFacts { bytes, text, on_behalf: None });
     assert_eq!(sign_as(&b, "payout-service", "receipts", &message(1024, true), EVENING), permit("receipts"));
     let d = denied(sign_as(&b, "payout-service", "receipts", &message(u64::MAX, true), EVENING));
-    assert_eq!(near(&d), [("receipts", "context.message.bytes <= 1024")]);
+    assert_eq!(near_misses(&d), [("receipts", "context.message.bytes <= 1024")]);
     let d = denied(sign_as(&b, "payout-service", "receipts", &message(1, false), EVENING));
-    assert_eq!(near(&d), [("receipts", "context.message.text")]);
+    assert_eq!(near_misses(&d), [("receipts", "context.message.text")]);
 
     let spec =
         |t, n| KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(t, n).unwrap(), purpose: Purpose::Message };
-    let create = |client, spec| ask(&b, client, "new", PolicyAction::CreateKey(&spec), EVENING);
+    let create = |client, spec| decide_action(&b, client, "new", PolicyAction::CreateKey(&spec), EVENING);
     assert_eq!(create("operator", spec(2, 3)), permit("operators-make-keys"));
-    assert_eq!(near(&denied(create("operator", spec(4, 6)))), [("operators-make-keys", "context.spec.n <= 5")]);
+    assert_eq!(near_misses(&denied(create("operator", spec(4, 6)))), [("operators-make-keys", "context.spec.n <= 5")]);
     assert!(matches!(create("payout-service", spec(2, 3)), Decision::Deny(_)));
 }
 
@@ -241,14 +241,14 @@ fn near_misses_are_bounded() {
         )
     };
     let policy: String = (0..NEAR_MISSES_MAX + 5).map(rule).collect();
-    let d = denied(sign(&bundle(&with("policy.cedar", &policy)), &payout(1)));
+    let d = denied(sign(&bundle(&example_with("policy.cedar", &policy)), &payout(1)));
     assert_eq!(d.near_misses.len(), NEAR_MISSES_MAX);
 }
 
 #[test]
 fn a_list_of_ten_thousand_addresses_works() {
     let addresses: Vec<String> = (0..10_000u32).map(|i| format!("0x{i:040X}")).collect();
-    let b = bundle(&with("lists/vendors.txt", &addresses.join("\r\n")));
+    let b = bundle(&example_with("lists/vendors.txt", &addresses.join("\r\n")));
     assert_eq!(b.summary().lists["vendors"], 10_000);
     let to = |i: u32| Facts::Transaction(transfer(vec![usdc(1, &format!("0x{i:040x}"))]));
     assert_eq!(sign(&b, &to(9_999)), permit("payouts-small"));
@@ -266,13 +266,13 @@ fn raw_digests_are_permitted_only_by_a_rule_for_sign_raw() {
         )
     };
     let facts = Facts::Raw(RawFacts { bytes: 32 });
-    let without = bundle(&with("policy.cedar", &rules("")));
+    let without = bundle(&example_with("policy.cedar", &rules("")));
     assert_eq!(denied(sign(&without, &facts)).reason, Reason::PolicyDenied);
     let raw =
         r#"@id("raw") permit (principal, action == Action::"sign_raw", resource) when { context.raw.bytes == 32 };"#;
-    let b = bundle(&with("policy.cedar", &rules(raw)));
+    let b = bundle(&example_with("policy.cedar", &rules(raw)));
     assert_eq!(sign(&b, &facts), permit("raw"));
-    assert_eq!(near(&denied(sign(&b, &Facts::Raw(RawFacts { bytes: 31 })))), [("raw", "context.raw.bytes == 32")]);
+    assert_eq!(near_misses(&denied(sign(&b, &Facts::Raw(RawFacts { bytes: 31 })))), [("raw", "context.raw.bytes == 32")]);
 }
 
 #[test]
@@ -280,26 +280,26 @@ fn rules_distinguish_hsm_keys_from_threshold_keys() {
     let rules = r#"@id("hsm-keys") permit (principal, action == Action::"create_key", resource)
                    when { context.spec.backing == "hsm" && ["ecdsa-p256", "rsa-3072"].contains(context.spec.scheme)
                           && context.spec.purpose != "raw" };"#;
-    let b = bundle(&with("policy.cedar", rules));
+    let b = bundle(&example_with("policy.cedar", rules));
     let hsm = |scheme, purpose| {
         let spec = HsmKeySpec { scheme, purpose, home: NodeName::parse("node-1").unwrap() };
-        ask(&b, "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING)
+        decide_action(&b, "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING)
     };
     assert_eq!(hsm(HsmScheme::EcdsaP256, Purpose::Message), permit("hsm-keys"));
     assert_eq!(hsm(HsmScheme::Rsa3072, Purpose::Message), permit("hsm-keys"));
     assert!(matches!(hsm(HsmScheme::Ed25519, Purpose::Message), Decision::Deny(_)));
     assert!(matches!(hsm(HsmScheme::EcdsaP256, Purpose::Raw), Decision::Deny(_)));
     let spec = KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 3).unwrap(), purpose: Purpose::Message };
-    let shares = ask(&b, "operator", "new", PolicyAction::CreateKey(&spec), EVENING);
-    assert_eq!(near(&denied(shares)), [("hsm-keys", r#"context.spec.backing == "hsm""#)]);
+    let shares = decide_action(&b, "operator", "new", PolicyAction::CreateKey(&spec), EVENING);
+    assert_eq!(near_misses(&denied(shares)), [("hsm-keys", r#"context.spec.backing == "hsm""#)]);
     // The example's operators may create only keys with a threshold of two or more. An HSM key has a threshold of one.
     let spec = HsmKeySpec {
         scheme: HsmScheme::EcdsaP256,
         purpose: Purpose::Message,
         home: NodeName::parse("node-1").unwrap(),
     };
-    let example = ask(&bundle(&example()), "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING);
-    assert_eq!(near(&denied(example)), [("operators-make-keys", "context.spec.t >= 2")]);
+    let example = decide_action(&bundle(&example()), "operator", "new", PolicyAction::CreateHsmKey(&spec), EVENING);
+    assert_eq!(near_misses(&denied(example)), [("operators-make-keys", "context.spec.t >= 2")]);
 }
 
 fn any_movement() -> impl Strategy<Value = Movement> {
@@ -318,8 +318,8 @@ fn any_movement() -> impl Strategy<Value = Movement> {
 fn allowances() -> impl Strategy<Value = Vec<Allowance>> {
     let one = (any_movement(), any::<bool>(), any::<Option<u64>>(), any::<Option<u64>>()).prop_map(
         |(Movement { asset, amount, from, to }, unlimited, use_by, ends)| {
-            let most = if unlimited { Most::Unlimited } else { Most::UpTo(amount) };
-            Allowance { asset, most, owner: from, keeper: to.clone(), spender: to, use_by, ends }
+            let most = if unlimited { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(amount) };
+            Allowance { asset, cap: most, owner: from, registry: to.clone(), spender: to, submit_by: use_by, expires_at: ends }
         },
     );
     proptest::collection::vec(one, 0..2)
@@ -376,7 +376,7 @@ fn any_facts() -> impl Strategy<Value = Facts> {
             on_behalf: None
         })),
         any::<u64>().prop_map(|bytes| Facts::Raw(RawFacts { bytes })),
-        (chain(), ".*", ".*").prop_map(|(chain, to, why)| Facts::Opaque(OpaqueFacts { chain, to, why, call: None })),
+        (chain(), ".*", ".*").prop_map(|(chain, to, why)| Facts::Opaque(OpaqueFacts { chain, to, description: why, call: None })),
         (any::<[u8; 32]>(), ".*", ".*").prop_map(|(n, code, to)| payment(Amount(n), code, to)),
     ]
 }

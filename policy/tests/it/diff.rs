@@ -2,11 +2,11 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_policy::{Direction, changes, tightens_only};
+use tally_policy::{Direction, changes, is_restrictive};
 
 /// (direction, item, words) of each change.
 fn diff(old: &Files, new: &Files) -> Vec<(Direction, String, String)> {
-    changes(&bundle(old), &bundle(new)).into_iter().map(|c| (c.direction, c.item, c.words)).collect()
+    changes(&bundle(old), &bundle(new)).into_iter().map(|c| (c.direction, c.item, c.description)).collect()
 }
 
 fn one(old: &Files, new: &Files) -> (Direction, String, String) {
@@ -24,66 +24,66 @@ fn with_rule(files: &Files, rule: &str) -> Files {
     files
 }
 
-use Direction::{Looser, Tighter};
+use Direction::{Permissive, Restrictive};
 
 #[test]
 fn s_2_3_change_and_its_reverse_are_classified_by_the_fixed_list() {
     let base = treasury();
     let forbid = "\n@id(\"extra\") forbid (principal, action, resource) when { context.now.weekday == 7 };\n";
-    let unarmed = forbid.replace("};", "} unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };");
+    let sparing_protection = forbid.replace("};", "} unless { action in [Action::\"freeze\", Action::\"veto_policy\"] };");
     let cases = [
-        ("permit", with_rule(&base, PERMIT), Looser, Tighter),
-        ("forbid", with_rule(&base, &unarmed), Tighter, Looser),
-        ("forbid that also blocks freeze and veto", with_rule(&base, forbid), Looser, Looser),
-        ("limit lower", changed("limits.toml", "2_000_000", "1_999_999.999999"), Tighter, Looser),
-        ("count lower", changed("limits.toml", "count = 20", "count = 19"), Tighter, Looser),
-        ("quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "2 of treasury, 2 of risk"), Tighter, Looser),
+        ("permit", with_rule(&base, PERMIT), Permissive, Restrictive),
+        ("forbid", with_rule(&base, &sparing_protection), Restrictive, Permissive),
+        ("forbid that also blocks freeze and veto", with_rule(&base, forbid), Permissive, Permissive),
+        ("limit lower", changed("limits.toml", "2_000_000", "1_999_999.999999"), Restrictive, Permissive),
+        ("count lower", changed("limits.toml", "count = 20", "count = 19"), Restrictive, Permissive),
+        ("quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "2 of treasury, 2 of risk"), Restrictive, Permissive),
         (
             "quorum of nobody",
             changed("policy.cedar", "@approvals(\"2 of treasury, 1 of risk\")\n", ""),
-            Looser,
-            Tighter,
+            Permissive,
+            Restrictive,
         ),
-        ("another quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "3 of treasury"), Looser, Looser),
+        ("another quorum", changed("policy.cedar", "2 of treasury, 1 of risk", "3 of treasury"), Permissive, Permissive),
         (
             "allow-list",
             changed("lists/vendors.txt", "# Vendors", "0x00000000000000000000000000000000000a11ce # Vendors"),
-            Looser,
-            Looser,
+            Permissive,
+            Permissive,
         ),
         (
             "deny-list",
             changed("lists/blocked.txt", "# Whom", "0x00000000000000000000000000000000000a11ce # Whom"),
-            Tighter,
-            Looser,
+            Restrictive,
+            Permissive,
         ),
-        ("condition", changed("policy.cedar", "decimal(\"1000\")", "decimal(\"999\")"), Looser, Looser),
-        ("window", changed("limits.toml", "24h", "23h"), Looser, Looser),
-        ("counted by", changed("limits.toml", "by = [\"key\"]", "by = []"), Looser, Looser),
+        ("condition", changed("policy.cedar", "decimal(\"1000\")", "decimal(\"999\")"), Permissive, Permissive),
+        ("window", changed("limits.toml", "24h", "23h"), Permissive, Permissive),
+        ("counted by", changed("limits.toml", "by = [\"key\"]", "by = []"), Permissive, Permissive),
         (
             "roster",
             changed("roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"auditors\"]"),
-            Looser,
-            Tighter,
+            Permissive,
+            Restrictive,
         ),
-        ("admins", changed("roster.toml", "admins_needed = 2", "admins_needed = 3"), Looser, Looser),
+        ("admins", changed("roster.toml", "admins_needed = 2", "admins_needed = 3"), Permissive, Permissive),
         (
             "persons",
             changed("groups.toml", "persons = [\"alice\", \"bob\", \"carol\"]", "persons = [\"bob\", \"carol\"]"),
-            Tighter,
-            Looser,
+            Restrictive,
+            Permissive,
         ),
-        ("assets", changed("assets.toml", "decimals = 6", "decimals = 7"), Looser, Looser),
-        ("delay", changed("bundle.toml", "24h", "48h"), Looser, Looser),
-        ("edition", changed("bundle.toml", "edition = 2", ""), Looser, Looser),
+        ("assets", changed("assets.toml", "decimals = 6", "decimals = 7"), Permissive, Permissive),
+        ("delay", changed("bundle.toml", "24h", "48h"), Permissive, Permissive),
+        ("edition", changed("bundle.toml", "edition = 2", ""), Permissive, Permissive),
     ];
-    for (what, other, there, back) in cases {
+    for (what, other, forward, reverse) in cases {
         let direction = |old: &Files, new: &Files| {
             let changes = changes(&bundle(old), &bundle(new));
             assert!(!changes.is_empty(), "{what}");
-            if tightens_only(&changes) { Tighter } else { Looser }
+            if is_restrictive(&changes) { Restrictive } else { Permissive }
         };
-        assert_eq!((direction(&base, &other), direction(&other, &base)), (there, back), "{what}");
+        assert_eq!((direction(&base, &other), direction(&other, &base)), (forward, reverse), "{what}");
     }
 }
 
@@ -112,21 +112,21 @@ fn edits_that_affect_no_decision_are_not_reported_as_changes() {
 
 #[test]
 fn changes_have_readable_descriptions() {
-    let told = |other: Files| {
-        let (_, item, words) = one(&treasury(), &other);
-        format!("{item}: {words}")
+    let describe = |other: Files| {
+        let (_, item, description) = one(&treasury(), &other);
+        format!("{item}: {description}")
     };
-    assert_eq!(told(with_rule(&treasury(), PERMIT)), "extra: a permit is added");
+    assert_eq!(describe(with_rule(&treasury(), PERMIT)), "extra: a permit is added");
     assert_eq!(
-        told(changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk")),
+        describe(changed("policy.cedar", "2 of treasury, 1 of risk", "1 of risk")),
         "payouts-large: approvals change from 2 of treasury, 1 of risk to 1 of risk"
     );
-    assert_eq!(told(changed("limits.toml", "count = 20", "count = 21")), "vendor-hour: the limit is higher");
+    assert_eq!(describe(changed("limits.toml", "count = 20", "count = 21")), "vendor-hour: the limit is higher");
     let edition = ": the bundle edition changes from 2 to 1, which affects how requests are decoded, charged and displayed";
-    assert_eq!(told(changed("bundle.toml", "edition = 2", "")), edition);
-    assert_eq!(told(changed("bundle.toml", "24h", "48h")), ": the time lock changes from 24h to 2d");
-    let words = told(changed("lists/blocked.txt", "0x00000000000000000000000000000000deadbeef", ""));
-    assert_eq!(words, "blocked: 1 removed: 0x00000000000000000000000000000000deadbeef");
+    assert_eq!(describe(changed("bundle.toml", "edition = 2", "")), edition);
+    assert_eq!(describe(changed("bundle.toml", "24h", "48h")), ": the time lock changes from 24h to 2d");
+    let description = describe(changed("lists/blocked.txt", "0x00000000000000000000000000000000deadbeef", ""));
+    assert_eq!(description, "blocked: 1 removed: 0x00000000000000000000000000000000deadbeef");
 }
 
 /// If no limit uses a list, its use in rules classifies a change. Each case has the result for adding and for removing
@@ -138,33 +138,33 @@ fn list_change_is_classified_by_how_rules_use_the_list() {
     };
     let within = "context.tx.to in List::\"x\"";
     let cases = [
-        (rule("permit", &format!("when {{ {within} && context.now.hour > 6 || {within} }}")), Looser, Tighter),
-        (rule("forbid", &format!("when {{ {within} }}")), Tighter, Looser),
-        (rule("forbid", "when { context.tx.to in [List::\"x\", List::\"vendors\"] }"), Tighter, Looser),
-        (rule("permit", &format!("when {{ !({within}) }}")), Looser, Looser),
-        (rule("permit", &format!("unless {{ {within} }}")), Looser, Looser),
-        (rule("forbid", &format!("unless {{ {within} }}")), Looser, Looser),
-        (rule("permit", &format!("when {{ ({within}) == true }}")), Looser, Looser),
-        (rule("permit", &format!("when {{ if {within} then context.now.hour > 6 else true }}")), Looser, Looser),
+        (rule("permit", &format!("when {{ {within} && context.now.hour > 6 || {within} }}")), Permissive, Restrictive),
+        (rule("forbid", &format!("when {{ {within} }}")), Restrictive, Permissive),
+        (rule("forbid", "when { context.tx.to in [List::\"x\", List::\"vendors\"] }"), Restrictive, Permissive),
+        (rule("permit", &format!("when {{ !({within}) }}")), Permissive, Permissive),
+        (rule("permit", &format!("unless {{ {within} }}")), Permissive, Permissive),
+        (rule("forbid", &format!("unless {{ {within} }}")), Permissive, Permissive),
+        (rule("permit", &format!("when {{ ({within}) == true }}")), Permissive, Permissive),
+        (rule("permit", &format!("when {{ if {within} then context.now.hour > 6 else true }}")), Permissive, Permissive),
         // The condition can overflow, and an error denies. Removing the entry would skip the overflow, so that is
         // permissive too.
-        (rule("permit", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")), Looser, Looser),
+        (rule("permit", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")), Permissive, Permissive),
         (
             rule("forbid", &format!("when {{ {within} && context.now.hour + 9223372036854775807 > 0 }}")),
-            Tighter,
-            Looser,
+            Restrictive,
+            Permissive,
         ),
-        (String::new(), Looser, Looser),
+        (String::new(), Permissive, Permissive),
     ];
     let both = format!("{}{}", cases[0].0, cases[1].0.replace("\"r\"", "\"s\""));
-    let cases = cases.into_iter().chain([(both, Looser, Looser)]);
-    for (rules, added, taken) in cases {
-        let mut without = with("policy.cedar", &rules);
+    let cases = cases.into_iter().chain([(both, Permissive, Permissive)]);
+    for (rules, added, removed) in cases {
+        let mut without = example_with("policy.cedar", &rules);
         let mut with_entry = without.clone();
         without.insert("lists/x.txt".into(), vec![]);
         with_entry.insert("lists/x.txt".into(), STRANGER.as_bytes().to_vec());
         assert_eq!(one(&without, &with_entry).0, added, "{rules}");
-        assert_eq!(one(&with_entry, &without).0, taken, "{rules}");
+        assert_eq!(one(&with_entry, &without).0, removed, "{rules}");
     }
 }
 
@@ -174,12 +174,12 @@ fn list_change_is_classified_by_the_rules_of_both_bundles() {
     let forbid = "\n@id(\"x\") forbid (principal, action == Action::\"sign\", resource) when { context.tx.to in List::\"x\" };\n";
     let mut new = with_rule(&treasury(), forbid);
     new.insert("lists/x.txt".into(), STRANGER.as_bytes().to_vec());
-    assert!(tightens_only(&changes(&bundle(&treasury()), &bundle(&new))));
-    assert!(!tightens_only(&changes(&bundle(&new), &bundle(&treasury()))));
+    assert!(is_restrictive(&changes(&bundle(&treasury()), &bundle(&new))));
+    assert!(!is_restrictive(&changes(&bundle(&new), &bundle(&treasury()))));
     // Removing a permit that can overflow is permissive, because its errors caused denials.
     let failing = with_rule(
         &treasury(),
         "\n@id(\"x\") permit (principal, action == Action::\"sign\", resource) when { context.now.hour + 9223372036854775807 < 0 };\n",
     );
-    assert_eq!(one(&failing, &treasury()).0, Looser);
+    assert_eq!(one(&failing, &treasury()).0, Permissive);
 }

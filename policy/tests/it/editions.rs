@@ -7,14 +7,14 @@ use tally_chains::{
     EvmFees, EvmFields, decode_as, decode_hsm_as, erc20_transfer_input, evm_unsigned, parse_evm_address,
 };
 use tally_domain::{ClientId, Edition, HsmScheme, KeyName, PayloadKind, Scheme};
-use tally_policy::{Bundle, DecisionRequest, EXAMPLE, PolicyAction, charges, shown};
+use tally_policy::{Bundle, DecisionRequest, EXAMPLE, PolicyAction, charges, approval_text};
 
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 const VENDOR: &str = "0x70997970c51812dc3a010c7d01b50e0d17dc79c8";
 const VAULT: &str = "0x0000000000000000000000000000000000004626";
 
 /// A bundle in the format of the first release, which names no edition.
-fn of_edition_one() -> Bundle {
+fn edition_one_bundle() -> Bundle {
     let mut files: Files = EXAMPLE.into_iter().map(|(path, text)| (path.into(), text.as_bytes().to_vec())).collect();
     files.insert("bundle.toml".into(), b"version = 1\n".to_vec());
     files.insert("contracts.toml".into(), include_bytes!("../../examples/vault/contracts.toml").to_vec());
@@ -72,8 +72,8 @@ fn contents() -> Vec<(&'static str, PayloadKind, Vec<u8>)> {
     ]
 }
 
-fn told(bundle: &Bundle) -> String {
-    let mut told = String::new();
+fn transcript(bundle: &Bundle) -> String {
+    let mut transcript = String::new();
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
     for (name, kind, content) in contents() {
         let chain = if matches!(kind, PayloadKind::EvmTransaction | PayloadKind::TypedData) { "eip155:1" } else { "" };
@@ -84,22 +84,22 @@ fn told(bundle: &Bundle) -> String {
             client: &client,
             key: &key,
             action: PolicyAction::Sign(&decoded.facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         };
-        writeln!(told, "== {name}\n{}\n{}", decoded.jobs.first().to_sign.digest(), shown(bundle, &request).text)
+        writeln!(transcript, "== {name}\n{}\n{}", decoded.jobs.first().to_sign.digest(), approval_text(bundle, &request).text)
             .unwrap();
         match charges(bundle, &request) {
             Ok(charges) => {
-                charges.iter().for_each(|c| writeln!(told, "-> {} of {}: {}", c.amount, c.max, c.limit).unwrap())
+                charges.iter().for_each(|c| writeln!(transcript, "-> {} of {}: {}", c.amount, c.max, c.limit).unwrap())
             }
-            Err(over) => writeln!(told, "-> {over}").unwrap(),
+            Err(over) => writeln!(transcript, "-> {over}").unwrap(),
         }
     }
-    told
+    transcript
 }
 
 #[test]
 fn first_edition_matches_the_behaviour_of_the_first_release() {
-    let told = told(&of_edition_one());
-    assert!(told == include_str!("reference/edition-1.txt"), "{told}");
+    let transcript = transcript(&edition_one_bundle());
+    assert!(transcript == include_str!("reference/edition-1.txt"), "{transcript}");
 }

@@ -4,7 +4,7 @@ mod key_ends;
 
 use crate::common::bundle::*;
 use tally_domain::{ClientId, KeyName, Scope};
-use tally_policy::{Decision, DecisionRequest, PolicyAction, charges, shown};
+use tally_policy::{Decision, DecisionRequest, PolicyAction, charges, approval_text};
 
 const POLICY: &str = r#"
 @id("stop-hot")
@@ -18,23 +18,23 @@ when { context.freeze.scope == "all" };
 permit (principal == Client::"operator", action == Action::"unfreeze", resource == Key::"*");
 "#;
 
-fn ask_with(policy: &str, client: &str, action: PolicyAction<'_>, key: &str) -> Decision {
-    ask(&bundle(&with("policy.cedar", policy)), client, key, action, EVENING)
+fn decide_with(policy: &str, client: &str, action: PolicyAction<'_>, key: &str) -> Decision {
+    decide_action(&bundle(&example_with("policy.cedar", policy)), client, key, action, EVENING)
 }
 
 fn freeze(client: &str, scope: &Scope) -> Decision {
     let key = scope.key().map_or("hot", KeyName::as_str);
-    ask_with(POLICY, client, PolicyAction::Freeze(scope), key)
+    decide_with(POLICY, client, PolicyAction::Freeze(scope), key)
 }
 
 #[test]
 fn earlier_decisions_do_not_affect_later_decisions() {
-    let used = bundle(&with("policy.cedar", POLICY));
+    let used = bundle(&example_with("policy.cedar", POLICY));
     let scopes = [Scope::All, Scope::Key(KeyName::parse("hot").unwrap()), Scope::Key(KeyName::parse("cold").unwrap())];
     for client in ["payout-service", "operator", "payout-service"] {
         for action in scopes.iter().flat_map(|scope| [PolicyAction::Freeze(scope), PolicyAction::Unfreeze(scope)]) {
             for key in ["hot", "cold"] {
-                assert_eq!(ask(&used, client, key, action, EVENING), ask_with(POLICY, client, action, key));
+                assert_eq!(decide_action(&used, client, key, action, EVENING), decide_with(POLICY, client, action, key));
             }
         }
     }
@@ -49,17 +49,17 @@ fn a_rule_for_one_key_never_freezes_everything() {
     denied(freeze("payout-service", &Scope::All));
     assert_eq!(freeze("operator", &Scope::All), permit("stop-everything"));
     let one = denied(freeze("operator", &key("hot")));
-    assert_eq!(near(&one), [("stop-everything", "context.freeze.scope == \"all\"")]);
+    assert_eq!(near_misses(&one), [("stop-everything", "context.freeze.scope == \"all\"")]);
     // Freezing and unfreezing are separate permissions.
-    let lift = |client, scope: &Scope| ask_with(POLICY, client, PolicyAction::Unfreeze(scope), "hot");
-    denied(lift("payout-service", &key("hot")));
-    assert_eq!(lift("operator", &Scope::All), permit("go-on"));
-    denied(lift("operator", &key("hot")));
+    let unfreeze = |client, scope: &Scope| decide_with(POLICY, client, PolicyAction::Unfreeze(scope), "hot");
+    denied(unfreeze("payout-service", &key("hot")));
+    assert_eq!(unfreeze("operator", &Scope::All), permit("go-on"));
+    denied(unfreeze("operator", &key("hot")));
 }
 
 #[test]
 fn unknown_scope_is_rejected_with_its_location() {
-    let text = refused_policy(&POLICY.replace("\"all\"", "\"keys\""));
+    let text = policy_error(&POLICY.replace("\"all\"", "\"keys\""));
     assert!(text.contains("policy.cedar:7") && text.contains("the scopes are `key` and `all`"), "{text}");
 }
 
@@ -67,15 +67,15 @@ fn unknown_scope_is_rejected_with_its_location() {
 #[test]
 fn freeze_is_exempt_from_limits_and_approval_text_shows_its_scope() {
     let limits = "[[limit]]\nid = \"requests\"\ncount = 5\nper = \"1h\"\n";
-    let bundle = bundle(&with("limits.toml", limits));
+    let bundle = bundle(&example_with("limits.toml", limits));
     let (client, hot) = (ClientId::parse("operator").unwrap(), KeyName::parse("hot").unwrap());
     let scope = Scope::Key(hot.clone());
     let request =
-        |action| DecisionRequest { client: &client, key: &hot, action, statements: tally_policy::Statements::None };
+        |action| DecisionRequest { client: &client, key: &hot, action, attestations: tally_policy::Attestations::None };
     for action in [PolicyAction::Freeze(&scope), PolicyAction::Freeze(&Scope::All), PolicyAction::Unfreeze(&scope)] {
         assert_eq!(charges(&bundle, &request(action)).unwrap(), []);
     }
-    let text = |action| shown(&bundle, &request(action)).text;
+    let text = |action| approval_text(&bundle, &request(action)).text;
     assert_eq!(text(PolicyAction::Freeze(&scope)), "client operator asks to freeze key hot");
     assert_eq!(text(PolicyAction::Unfreeze(&Scope::All)), "client operator asks to lift freezes of everything");
 }

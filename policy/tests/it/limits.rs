@@ -4,12 +4,12 @@ mod meant;
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_domain::claim::LINES_MAX;
+use tally_domain::claim::BUCKETS_MAX;
 use tally_domain::facts::{
     Amount, AssetRef, CreditTransfer, Facts, MessageFacts, Movement, OpaqueFacts, PaymentBlock, PaymentFacts,
     PaymentTerms, RawFacts,
 };
-use tally_domain::{Account, Charge, ClientId, Currency, KeyName, LimitId, LineId, Reason};
+use tally_domain::{Account, Charge, ClientId, Currency, KeyName, LimitId, BucketId, Reason};
 use tally_policy::{DecisionRequest, OverLimit, PolicyAction, charges};
 
 fn limits(text: &str) -> Files {
@@ -30,7 +30,7 @@ fn charge_as(files: &Files, client: &str, key: &str, facts: &Facts) -> Result<Ve
             client: &client,
             key: &key,
             action: PolicyAction::Sign(facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         },
     )
 }
@@ -42,7 +42,7 @@ fn amounts(charges: Result<Vec<Charge>, OverLimit>) -> Vec<(String, u128)> {
     all
 }
 
-fn moving(movements: Vec<Movement>) -> Facts {
+fn transaction(movements: Vec<Movement>) -> Facts {
     Facts::Transaction(transfer(movements))
 }
 
@@ -55,18 +55,18 @@ const OTHER_VENDOR: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
 #[test]
 fn every_limit_that_matches_is_charged_exactly() {
     let files = treasury();
-    let got = charge(&files, &moving(vec![usdc(1_000_000_001, VENDOR)])).unwrap();
+    let got = charge(&files, &transaction(vec![usdc(1_000_000_001, VENDOR)])).unwrap();
     let day = got.iter().find(|c| c.limit == limit_id("hot-usdc-day")).unwrap();
     let expected = Charge {
         limit: limit_id("hot-usdc-day"),
-        line: LineId::of(&limit_id("hot-usdc-day"), &[("key", "hot")]),
+        bucket: BucketId::of(&limit_id("hot-usdc-day"), &[("key", "hot")]),
         max: 2_000_000_000_000,
         window_ms: DAY_MS,
         amount: 1_000_000_001,
     };
     assert_eq!((day, got.len()), (&expected, 2));
     // Movements are summed per limit bucket. `vendor-hour` has one bucket per destination.
-    let both = moving(vec![usdc(1, VENDOR), usdc(2, VENDOR), usdc(4, OTHER_VENDOR), usdc(8, STRANGER)]);
+    let both = transaction(vec![usdc(1, VENDOR), usdc(2, VENDOR), usdc(4, OTHER_VENDOR), usdc(8, STRANGER)]);
     let pair = |id: &str, n| (id.to_owned(), n);
     assert_eq!(
         amounts(charge(&files, &both)),
@@ -75,7 +75,7 @@ fn every_limit_that_matches_is_charged_exactly() {
     // Other keys and assets do not match. A zero amount uses no amount budget, but still counts as a movement.
     assert_eq!(amounts(charge_as(&files, "payout-service", "cold", &payout(1))), [pair("vendor-hour", 1)]);
     let eth = Movement { asset: AssetRef::Native, amount: amount(5), from: String::new(), to: STRANGER.into() };
-    assert_eq!(amounts(charge(&files, &moving(vec![eth]))), []);
+    assert_eq!(amounts(charge(&files, &transaction(vec![eth]))), []);
     assert_eq!(amounts(charge(&files, &payout(0))), [pair("vendor-hour", 1)]);
 }
 
@@ -85,22 +85,22 @@ fn request_above_the_limit_is_denied_immediately() {
     let over = OverLimit::Amount { limit: limit_id("hot-usdc-day") };
     assert!(charge(&files, &payout(900_000_000)).is_ok());
     assert_eq!(charge(&files, &payout(900_000_001)), Err(over.clone()));
-    assert_eq!(charge(&files, &moving(vec![usdc(900_000_000, VENDOR), usdc(1, VENDOR)])), Err(over.clone()));
+    assert_eq!(charge(&files, &transaction(vec![usdc(900_000_000, VENDOR), usdc(1, VENDOR)])), Err(over.clone()));
     let unlimited = Movement { amount: Amount([0xff; 32]), ..usdc(0, VENDOR) };
-    assert_eq!(charge(&files, &moving(vec![unlimited])), Err(over));
+    assert_eq!(charge(&files, &transaction(vec![unlimited])), Err(over));
     // The request is denied before any approval is requested, and the denial names the limit.
     let d = denied(sign(&bundle(&files), &payout(900_000_001)));
     assert_eq!((d.reason, d.limit), (Reason::VelocityLimit, Some(limit_id("hot-usdc-day"))));
     assert_eq!(d.errors, ["the request takes more than limit `hot-usdc-day` ever allows"]);
     assert!(d.reason.sentence().ends_with("If the limit can never allow it, change the request or the limit."));
     let large =
-        denied(sign(&bundle(&files), &moving(vec![whole_usdc(5_000, STRANGER.replace("dead", "1234").as_str())])));
+        denied(sign(&bundle(&files), &transaction(vec![whole_usdc(5_000, STRANGER.replace("dead", "1234").as_str())])));
     assert_eq!(large.reason, Reason::VelocityLimit);
     // A denial by the rules takes precedence.
     assert_eq!(denied(sign(&bundle(&files), &payout(900_000_000_001))).reason, Reason::PolicyDenied);
     let count = changed("limits.toml", "count = 20", "count = 1");
     assert!(charge(&count, &payout(1)).is_ok());
-    let twice = moving(vec![usdc(1, VENDOR), usdc(1, VENDOR)]);
+    let twice = transaction(vec![usdc(1, VENDOR), usdc(1, VENDOR)]);
     assert_eq!(charge(&count, &twice), Err(OverLimit::Amount { limit: limit_id("vendor-hour") }));
 }
 
@@ -108,14 +108,14 @@ fn request_above_the_limit_is_denied_immediately() {
 #[test]
 fn unknown_amount_counts_as_unlimited() {
     let opaque =
-        Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: STRANGER.into(), why: "a call".into(), call: None });
+        Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: STRANGER.into(), description: "a call".into(), call: None });
     let token = Movement {
         asset: AssetRef::Contract(STRANGER.into()),
         amount: amount(0),
         from: String::new(),
         to: VENDOR.into(),
     };
-    for facts in [opaque, moving(vec![token]), Facts::Raw(RawFacts { bytes: 32 })] {
+    for facts in [opaque, transaction(vec![token]), Facts::Raw(RawFacts { bytes: 32 })] {
         let over = OverLimit::Unknown { limit: limit_id("hot-usdc-day") };
         assert_eq!(charge(&treasury(), &facts), Err(over));
         // A limit restricted to `sign` does not match. A count limit does, whatever its list.
@@ -158,12 +158,12 @@ fn limits_match_by_each_of_their_fields() {
 
 #[test]
 fn limit_buckets_are_keyed_by_their_grouping_fields() {
-    let line = |by: &str, client: &str, key: &str, to: &str| {
+    let bucket = |by: &str, client: &str, key: &str, to: &str| {
         let files =
             limits(&format!("[[limit]]\nid = \"l\"\nasset = \"USDC\"\nmax = \"9\"\nper = \"10m\"\nby = [{by}]\n"));
-        charge_as(&files, client, key, &moving(vec![usdc(1, to)])).unwrap()[0].line
+        charge_as(&files, client, key, &transaction(vec![usdc(1, to)])).unwrap()[0].bucket
     };
-    let base = |by| line(by, "payout-service", "hot", VENDOR);
+    let base = |by| bucket(by, "payout-service", "hot", VENDOR);
     for (by, differs) in [
         ("", [false; 3]),
         ("\"client\"", [true, false, false]),
@@ -173,9 +173,9 @@ fn limit_buckets_are_keyed_by_their_grouping_fields() {
         ("\"asset\", \"action\"", [false; 3]),
     ] {
         let others = [
-            line(by, "operator", "hot", VENDOR),
-            line(by, "payout-service", "cold", VENDOR),
-            line(by, "payout-service", "hot", STRANGER),
+            bucket(by, "operator", "hot", VENDOR),
+            bucket(by, "payout-service", "cold", VENDOR),
+            bucket(by, "payout-service", "hot", STRANGER),
         ];
         assert_eq!(others.map(|other| other != base(by)), differs, "{by}");
     }
@@ -241,9 +241,9 @@ fn limits_apply_to_fiat_payments_as_to_coins() {
 #[test]
 fn limit_buckets_per_request_are_bounded() {
     let files = limits("[[limit]]\nid = \"l\"\ncount = 9\nper = \"1d\"\nby = [\"to\"]\n");
-    let to = |n: usize| moving((0..n).map(|i| usdc(1, &format!("0x{i:040x}"))).collect());
-    assert_eq!(charge(&files, &to(LINES_MAX)).unwrap().len(), LINES_MAX);
-    assert_eq!(charge(&files, &to(LINES_MAX + 1)), Err(OverLimit::Lines { limit: limit_id("l") }));
+    let to = |n: usize| transaction((0..n).map(|i| usdc(1, &format!("0x{i:040x}"))).collect());
+    assert_eq!(charge(&files, &to(BUCKETS_MAX)).unwrap().len(), BUCKETS_MAX);
+    assert_eq!(charge(&files, &to(BUCKETS_MAX + 1)), Err(OverLimit::TooManyBuckets { limit: limit_id("l") }));
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn limits_are_parsed_strictly() {
             "limits.toml:402:6: the number of limits is over the limit of 100",
         ),
     ] {
-        let e = refused(&limits(&text)).to_string();
+        let e = load_error(&limits(&text)).to_string();
         assert!(e.starts_with(start), "{text}{e}");
     }
 }

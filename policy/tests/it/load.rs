@@ -34,8 +34,8 @@ fn digest_covers_every_path_and_byte() {
         changed.get_mut(path).unwrap().push(b'\n');
         assert_ne!(plain, digest(&changed), "{path}");
     }
-    assert_ne!(plain, digest(&with("lists/empty.txt", "")));
-    assert_ne!(digest(&with("lists/a.txt", "")), digest(&with("lists/b.txt", "")));
+    assert_ne!(plain, digest(&example_with("lists/empty.txt", "")));
+    assert_ne!(digest(&example_with("lists/a.txt", "")), digest(&example_with("lists/b.txt", "")));
 }
 
 #[test]
@@ -43,36 +43,36 @@ fn missing_and_unexpected_bundle_files_are_rejected() {
     for path in ["policy.cedar", "assets.toml", "roster.toml", "bundle.toml"] {
         let mut files = example();
         files.remove(path);
-        let e = refused(&files);
+        let e = load_error(&files);
         assert_eq!((e.file.as_str(), e.problem), (path, Problem::Missing));
     }
     for path in ["limits.toml", "groups.toml", "tests/payouts.case.toml"] {
-        bundle(&with(path, ""));
+        bundle(&example_with(path, ""));
     }
     for path in ["lists/../x.txt", "lists/a/b.txt", "lists/vendors", "lists/.txt", "Limits.toml", "tests/x.toml"] {
-        assert_eq!(refused(&with(path, "")).problem, Problem::UnknownFile, "{path}");
+        assert_eq!(load_error(&example_with(path, "")).problem, Problem::UnknownFile, "{path}");
     }
     let mut files = example();
     files.insert("lists/vendors.txt".into(), vec![0xff]);
-    assert_eq!(refused(&files).problem, Problem::NotUtf8);
+    assert_eq!(load_error(&files).problem, Problem::NotUtf8);
 }
 
 #[test]
 fn sizes_are_limited() {
-    let too_large = |files: &Files| matches!(refused(files).problem, Problem::TooLarge { .. });
-    assert!(too_large(&with("lists/x.txt", &"#".repeat(BUNDLE_MAX_BYTES))));
+    let too_large = |files: &Files| matches!(load_error(files).problem, Problem::TooLarge { .. });
+    assert!(too_large(&example_with("lists/x.txt", &"#".repeat(BUNDLE_MAX_BYTES))));
     let mut files = example();
     files.extend((0..FILES_MAX).map(|i| (format!("lists/{i}.txt"), vec![])));
     assert!(too_large(&files));
     let rule = |i: usize| format!("@id(\"r{i}\") forbid (principal, action, resource);\n");
     let rules = |n| (0..n).map(rule).collect::<String>();
-    assert_eq!(bundle(&with("policy.cedar", &rules(RULES_MAX))).rules().count(), RULES_MAX);
-    let e = refused(&with("policy.cedar", &rules(RULES_MAX + 1)));
-    assert_eq!(e.place, Some(SourceLocation { line: RULES_MAX + 1, column: 1 }));
+    assert_eq!(bundle(&example_with("policy.cedar", &rules(RULES_MAX))).rules().count(), RULES_MAX);
+    let e = load_error(&example_with("policy.cedar", &rules(RULES_MAX + 1)));
+    assert_eq!(e.location, Some(SourceLocation { line: RULES_MAX + 1, column: 1 }));
     let described = |n| format!("@id(\"r\") @description(\"{}\") forbid (principal, action, resource);", "x".repeat(n));
-    let room = RULE_MAX_BYTES - described(0).len();
-    bundle(&with("policy.cedar", &described(room)));
-    assert!(too_large(&with("policy.cedar", &described(room + 1))));
+    let remaining = RULE_MAX_BYTES - described(0).len();
+    bundle(&example_with("policy.cedar", &described(remaining)));
+    assert!(too_large(&example_with("policy.cedar", &described(remaining + 1))));
 }
 
 /// S-2.2 step 12: every accepted rule, whatever its shape, is validated and evaluated on less stack than a worker
@@ -94,7 +94,7 @@ fn the_deepest_rules_fit_a_small_stack() {
     for shape in shapes {
         let load = |n| {
             let (before, after) = shape(n);
-            let files = with("policy.cedar", &rule(before, after));
+            let files = example_with("policy.cedar", &rule(before, after));
             let run = move || Bundle::load(&files).map(|b| denied(sign(&b, &payout(1)))).map_err(|e| e.problem);
             std::thread::Builder::new().stack_size(3 * 512 * 1024).spawn(run).unwrap().join().unwrap()
         };
@@ -105,12 +105,12 @@ fn the_deepest_rules_fit_a_small_stack() {
     for chain in [".hour", "[\"hour\"]"] {
         let policy =
             format!("@id(\"r\") forbid (principal, action, resource) when {{ context{} }};", chain.repeat(DEPTH_MAX));
-        assert!(matches!(refused(&with("policy.cedar", &policy)).problem, Problem::TooLarge { .. }));
+        assert!(matches!(load_error(&example_with("policy.cedar", &policy)).problem, Problem::TooLarge { .. }));
     }
 }
 
 /// The expected location prefix of an error at the first occurrence of `at`.
-fn place_of(policy: &str, at: &str) -> String {
+fn location_of(policy: &str, at: &str) -> String {
     let before = &policy[..policy.find(at).unwrap_or_else(|| panic!("no {at} in {policy}"))];
     let line = before.lines().count().max(1) + usize::from(before.ends_with('\n'));
     let column = before.lines().last().filter(|_| !before.ends_with('\n')).map_or(0, str::len) + 1;
@@ -119,8 +119,8 @@ fn place_of(policy: &str, at: &str) -> String {
 
 /// Asserts that the policy is rejected with `message`, at the first occurrence of `at`.
 fn assert_refused(policy: &str, at: &str, message: &str) {
-    let e = refused_policy(policy);
-    assert!(e.starts_with(&place_of(policy, at)) && e.contains(message), "{policy}\n{e}");
+    let e = policy_error(policy);
+    assert!(e.starts_with(&location_of(policy, at)) && e.contains(message), "{policy}\n{e}");
 }
 
 #[test]
@@ -163,9 +163,9 @@ fn cedar_errors_include_their_location() {
     }
     let misspelt = "@id(\"a\") permit (principal, action == Action::\"sing\", resource);";
     assert_refused(misspelt, "Action::", "Action::\"sing\"");
-    let e = refused_policy("@id(\"a\") forbid (principal, action, resource)\nwhen { context.now.hour < 6 }");
+    let e = policy_error("@id(\"a\") forbid (principal, action, resource)\nwhen { context.now.hour < 6 }");
     assert!(e.starts_with("policy.cedar:2:") && e.contains("unexpected end"), "{e}");
-    let e = refused_policy("@id(\"a) forbid (principal, action, resource);");
+    let e = policy_error("@id(\"a) forbid (principal, action, resource);");
     assert!(e.starts_with("policy.cedar:1:"), "{e}");
 }
 
@@ -205,14 +205,14 @@ fn unknown_names_in_rules_are_rejected() {
     }
     // Keys need not exist yet.
     let later = rule("principal in Group::\"operators\", action, resource == Key::\"later\"", "context.now.hour < 6");
-    bundle(&with("policy.cedar", &later));
+    bundle(&example_with("policy.cedar", &later));
 }
 
 #[test]
 fn assets_must_be_unambiguous() {
     let eth = "[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:1\"\ndecimals = 18\n";
     let usdc = format!("[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:1\"\ncontract = \"{USDC}\"\ndecimals = 6\n");
-    let refused = |text: &str| refused(&with("assets.toml", text)).to_string();
+    let refused = |text: &str| load_error(&example_with("assets.toml", text)).to_string();
     for (text, start) in [
         (
             format!("{eth}{usdc}{}", usdc.replace("USDC", "DAI").replace("0xa", "0xA")),
@@ -234,7 +234,7 @@ fn assets_must_be_unambiguous() {
         assert!(e.starts_with(start), "{e}");
     }
     // One symbol may be on several chains.
-    let files = with("assets.toml", &format!("{eth}{usdc}{}", eth.replace("eip155:1", "eip155:10")));
+    let files = example_with("assets.toml", &format!("{eth}{usdc}{}", eth.replace("eip155:1", "eip155:10")));
     assert_eq!(bundle(&files).summary().assets.len(), 3);
 }
 
@@ -243,7 +243,7 @@ fn assets_must_be_unambiguous() {
 fn roster_rejects_duplicate_keys_certificates_and_names() {
     let files = example();
     let roster = std::str::from_utf8(&files["roster.toml"]).unwrap();
-    let refused = |from: &str, to: &str| refused(&with("roster.toml", &roster.replacen(from, to, 1))).to_string();
+    let refused = |from: &str, to: &str| load_error(&example_with("roster.toml", &roster.replacen(from, to, 1))).to_string();
     let line = |start: &str| roster.lines().find(|l| l.starts_with(start)).unwrap().to_owned();
     let first_identity = line("identity");
     let second_identity = "identity = \"p256:036b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296\"";
@@ -279,9 +279,9 @@ fn roster_rejects_duplicate_keys_certificates_and_names() {
 #[test]
 fn fault_tolerance_has_a_default_that_the_roster_can_override() {
     let roster = String::from_utf8(example()["roster.toml"].clone()).unwrap();
-    let voting = |text: &str| with("roster.toml", &format!("{roster}\n[voting]\n{text}\n"));
+    let voting = |text: &str| example_with("roster.toml", &format!("{roster}\n[voting]\n{text}\n"));
     let nodes = bundle(&example()).roster().nodes.len();
-    assert_eq!(bundle(&example()).roster().tolerance, Tolerance::usual(nodes, nodes));
+    assert_eq!(bundle(&example()).roster().tolerance, Tolerance::default_for(nodes, nodes));
     let given = bundle(&voting("faulty = 0\nrestored = 1")).roster().tolerance;
     assert_eq!(given, Tolerance { faulty: 0, restored: 1 });
     for (text, part) in [
@@ -293,7 +293,7 @@ fn fault_tolerance_has_a_default_that_the_roster_can_override() {
         ("faulty = 1\nrestored = 1\nquorum = 2", "unknown field `quorum`"),
         ("faulty = -1\nrestored = 0", "invalid value"),
     ] {
-        let e = refused(&voting(text)).to_string();
+        let e = load_error(&voting(text)).to_string();
         assert!(e.starts_with("roster.toml:") && e.contains(part), "{text}: {e}");
     }
 }
@@ -301,19 +301,19 @@ fn fault_tolerance_has_a_default_that_the_roster_can_override() {
 #[test]
 fn versions_and_lists_are_parsed_strictly() {
     for text in ["version = 0", "version = -1", "version = \"1\"", "version = 1\nnote = 2", ""] {
-        let e = refused(&with("bundle.toml", text)).to_string();
+        let e = load_error(&example_with("bundle.toml", text)).to_string();
         assert!(e.starts_with("bundle.toml"), "{e}");
     }
-    assert_eq!(bundle(&with("bundle.toml", "version = 18446744073709551615")).version(), u64::MAX);
+    assert_eq!(bundle(&example_with("bundle.toml", "version = 18446744073709551615")).version(), u64::MAX);
     // Older nodes do not know the `edition` setting, so edition 1 is expressed by omitting it.
-    assert_eq!(bundle(&with("bundle.toml", "version = 1")).edition(), Edition::One);
-    assert_eq!(bundle(&with("bundle.toml", "version = 1\nedition = 2")).edition(), Edition::Two);
+    assert_eq!(bundle(&example_with("bundle.toml", "version = 1")).edition(), Edition::One);
+    assert_eq!(bundle(&example_with("bundle.toml", "version = 1\nedition = 2")).edition(), Edition::Two);
     let later = format!("edition {}, but this program supports up to {}", Edition::NEWEST.number() + 1, Edition::NEWEST);
     for (edition, part) in [(0, "from 2"), (1, "omit this setting"), (Edition::NEWEST.number() + 1, &*later)] {
-        let e = refused(&with("bundle.toml", &format!("version = 1\nedition = {edition}"))).to_string();
+        let e = load_error(&example_with("bundle.toml", &format!("version = 1\nedition = {edition}"))).to_string();
         assert!(e.starts_with("bundle.toml:2:11: ") && e.contains(part), "{e}");
     }
-    let e = refused(&with("lists/vendors.txt", "# é\n\n  0x12 # short")).to_string();
+    let e = load_error(&example_with("lists/vendors.txt", "# é\n\n  0x12 # short")).to_string();
     let start =
         "lists/vendors.txt:3:3: `0x12` is not a valid address or bank account: 0x and 40 hex digits, or an IBAN";
     assert!(e.starts_with(start), "{e}");

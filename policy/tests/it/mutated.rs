@@ -9,13 +9,13 @@ use prost::Message as _;
 use std::sync::LazyLock;
 use tally_domain::Digest;
 use tally_domain::dsse::{Envelope, Signature, pae};
-use tally_policy::{Bundle, OpenError, Problem, SignedBundle, Trust};
+use tally_policy::{Bundle, BundleVerifyError, Problem, SignedBundle, Trust};
 
 /// One change of some bytes.
 #[derive(Debug, Clone)]
 enum Change {
     /// Overwrites bytes.
-    Over(Index, Vec<u8>),
+    Overwrite(Index, Vec<u8>),
     Insert(Index, Vec<u8>),
     /// Deletes a range.
     Cut(Index, Index),
@@ -24,7 +24,7 @@ enum Change {
 }
 
 /// Byte sequences that matter to the parsers: protobuf lengths and tags, and TOML and Cedar syntax.
-const TELLING: &[&[u8]] = &[
+const SPECIAL_BYTES: &[&[u8]] = &[
     &[0],
     &[0xff; 10],
     &[0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01],
@@ -76,12 +76,12 @@ const VALUES: [&str; 22] = [
 ];
 
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
-    prop_oneof![prop::collection::vec(any::<u8>(), 1..4), prop::sample::select(TELLING).prop_map(<[u8]>::to_vec)]
+    prop_oneof![prop::collection::vec(any::<u8>(), 1..4), prop::sample::select(SPECIAL_BYTES).prop_map(<[u8]>::to_vec)]
 }
 
 fn change() -> impl Strategy<Value = Change> {
     prop_oneof![
-        4 => (any::<Index>(), bytes()).prop_map(|(at, with)| Change::Over(at, with)),
+        4 => (any::<Index>(), bytes()).prop_map(|(at, with)| Change::Overwrite(at, with)),
         2 => (any::<Index>(), bytes()).prop_map(|(at, with)| Change::Insert(at, with)),
         1 => (any::<Index>(), any::<Index>()).prop_map(|(from, to)| Change::Cut(from, to)),
         1 => (any::<Index>(), any::<Index>(), any::<Index>()).prop_map(|(from, to, at)| Change::Repeat(from, to, at)),
@@ -92,7 +92,7 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
     prop::collection::vec(change(), 1..4)
 }
 
-fn after(original: &[u8], changes: &[Change]) -> Vec<u8> {
+fn mutate(original: &[u8], changes: &[Change]) -> Vec<u8> {
     let mut bytes = original.to_vec();
     for change in changes {
         let at = |index: &Index, bytes: &[u8]| index.index(bytes.len() + 1);
@@ -101,7 +101,7 @@ fn after(original: &[u8], changes: &[Change]) -> Vec<u8> {
             a.min(b)..a.max(b)
         };
         match change {
-            Change::Over(index, with) => {
+            Change::Overwrite(index, with) => {
                 let start = at(index, &bytes);
                 let end = bytes.len().min(start + with.len());
                 bytes[start..end].copy_from_slice(&with[..end - start]);
@@ -131,7 +131,7 @@ struct Chain {
 
 static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
     let first = signed(&treasury(), None, &[ERIN, FRANK]);
-    let first = first.open(Trust::Pinned(first.digest()), EVENING).unwrap();
+    let first = first.verify(Trust::Pinned(first.digest()), EVENING).unwrap();
     let next = signed(&next(2), Some(&first), &[ERIN, GRACE]).to_bytes();
     Chain { first, next }
 });
@@ -139,12 +139,12 @@ static CHAIN: LazyLock<Chain> = LazyLock::new(|| {
 /// The digest of the unmodified example.
 static UNCHANGED: LazyLock<Digest> = LazyLock::new(|| bundle(&treasury()).digest());
 
-fn open(bytes: &[u8]) -> Result<Bundle, OpenError> {
-    SignedBundle::from_bytes(bytes)?.open(Trust::After(&CHAIN.first), EVENING)
+fn verify(bytes: &[u8]) -> Result<Bundle, BundleVerifyError> {
+    SignedBundle::from_bytes(bytes)?.verify(Trust::After(&CHAIN.first), EVENING)
 }
 
 /// This payload, signed by enough admins.
-fn sealed(payload: Vec<u8>) -> Vec<u8> {
+fn signed_payload(payload: Vec<u8>) -> Vec<u8> {
     let mut envelope = Envelope::decode(CHAIN.next.as_slice()).unwrap();
     let signed = pae(&envelope.payload_type, &payload);
     let by = |seed| Signature { key_id: key(seed).verifying_key().to_string(), signature: key(seed).sign(&signed) };
@@ -154,12 +154,12 @@ fn sealed(payload: Vec<u8>) -> Vec<u8> {
 }
 
 /// Whether this is an internal error, which no input may trigger.
-fn is_ours(problem: &Problem) -> bool {
+fn is_internal(problem: &Problem) -> bool {
     matches!(problem, Problem::Internal { .. })
 }
 
 /// The file with the value after its nth `=` replaced.
-fn revalued(text: &str, nth: Index, value: &str) -> String {
+fn with_value(text: &str, nth: Index, value: &str) -> String {
     let is_row = |line: &&str| line.contains(" = ");
     let rows = text.lines().filter(is_row).count();
     let mut at = nth.index(rows);
@@ -177,8 +177,8 @@ fn revalued(text: &str, nth: Index, value: &str) -> String {
 #[test]
 fn unmutated_fixture_verifies() {
     let envelope = Envelope::decode(CHAIN.next.as_slice()).unwrap();
-    assert_eq!(open(&CHAIN.next).unwrap().version(), 2);
-    assert_eq!(open(&sealed(envelope.payload)).unwrap().version(), 2);
+    assert_eq!(verify(&CHAIN.next).unwrap().version(), 2);
+    assert_eq!(verify(&signed_payload(envelope.payload)).unwrap().version(), 2);
 }
 
 proptest! {
@@ -187,21 +187,21 @@ proptest! {
     /// S-2.3: a modified envelope fails verification.
     #[test]
     fn s_2_3_a_changed_envelope_is_refused(changes in changes()) {
-        let bytes = after(&CHAIN.next, &changes);
+        let bytes = mutate(&CHAIN.next, &changes);
         if let Ok(read) = SignedBundle::from_bytes(&bytes) {
             prop_assert_eq!(read.to_bytes(), bytes.as_slice(), "one bundle, two encodings");
         }
-        prop_assert_eq!(open(&bytes).is_ok(), bytes == CHAIN.next);
+        prop_assert_eq!(verify(&bytes).is_ok(), bytes == CHAIN.next);
     }
 
     /// A payload signed by admins is parsed as strictly as an unsigned one.
     #[test]
     fn signed_payload_is_parsed_strictly(changes in changes()) {
-        let payload = after(&Envelope::decode(CHAIN.next.as_slice()).unwrap().payload, &changes);
-        let bytes = sealed(payload);
-        match open(&bytes) {
+        let payload = mutate(&Envelope::decode(CHAIN.next.as_slice()).unwrap().payload, &changes);
+        let bytes = signed_payload(payload);
+        match verify(&bytes) {
             Ok(bundle) => prop_assert_eq!(bundle.digest(), SignedBundle::from_bytes(&bytes).unwrap().digest()),
-            Err(OpenError::Content(e)) => prop_assert!(!is_ours(&e.problem), "{}", e),
+            Err(BundleVerifyError::Content(e)) => prop_assert!(!is_internal(&e.problem), "{}", e),
             Err(_) => {}
         }
     }
@@ -212,7 +212,7 @@ proptest! {
         changes in changes(),
     ) {
         let mut files = treasury();
-        files.insert(path.into(), after(&files[path], &changes));
+        files.insert(path.into(), mutate(&files[path], &changes));
         refused_or_loaded(&files)?;
     }
 
@@ -223,7 +223,7 @@ proptest! {
         value in prop::sample::select(&VALUES[..]),
     ) {
         let mut files = treasury();
-        files.insert(path.into(), revalued(&text(&files, path), nth, value).into_bytes());
+        files.insert(path.into(), with_value(&text(&files, path), nth, value).into_bytes());
         refused_or_loaded(&files)?;
     }
 }
@@ -236,7 +236,7 @@ fn refused_or_loaded(files: &Files) -> Result<(), TestCaseError> {
             let _ = sign(&bundle, &payout(1));
         }
         Err(e) => {
-            prop_assert!(!is_ours(&e.problem), "{}", e);
+            prop_assert!(!is_internal(&e.problem), "{}", e);
             prop_assert!(files.contains_key(&e.file), "{}", e);
         }
     }

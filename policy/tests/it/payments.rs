@@ -28,7 +28,7 @@ when { context.payment.charges == "CRED" || context.payment.bank == "CHASUS33" &
 "#;
 
 fn files(policy: &str) -> Files {
-    let mut files = with("policy.cedar", policy);
+    let mut files = example_with("policy.cedar", policy);
     let list = format!("# whom we pay\n{SUPPLIER}\n  {OTHER_SUPPLIER} # by account number\n{VENDOR}\n");
     files.insert("lists/suppliers.txt".into(), list.into_bytes());
     files.insert("bundle.toml".into(), b"version = 1".to_vec());
@@ -152,7 +152,7 @@ fn only_rules_for_payments_permit_payments() {
     let payments = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);"#;
     let b = bundle(&files(payments));
     assert_eq!(pay(&b, payment()), permit("all"));
-    let opaque = Facts::Opaque(OpaqueFacts { chain: String::new(), to: String::new(), why: String::new(), call: None });
+    let opaque = Facts::Opaque(OpaqueFacts { chain: String::new(), to: String::new(), description: String::new(), call: None });
     for facts in [payout(1), opaque] {
         assert!(matches!(sign(&b, &facts), Decision::Deny(_)), "{facts:?}");
     }
@@ -173,7 +173,7 @@ fn lists_hold_accounts_and_addresses() {
     for wrong in ["NL91ABNA0417164301", "NL91 ABNA 0417 1643 00", "nl91abna0417164300", "other:12345678"] {
         let mut files = files(POLICY);
         files.insert("lists/suppliers.txt".into(), format!("\n{wrong}\n").into_bytes());
-        let e = refused(&files).to_string();
+        let e = load_error(&files).to_string();
         assert!(e.starts_with(&format!("lists/suppliers.txt:2:1: `{wrong}` is not a valid address or bank")), "{e}");
     }
 }
@@ -192,14 +192,14 @@ fn unknown_names_in_payment_rules_are_rejected() {
         ("context.payment.creditor in Group::\"payouts\"", "policy.cedar:1:"),
         ("context.tx.asset == \"USDC\"", "not found"),
     ] {
-        let e = refused(&files(&rule(condition))).to_string();
+        let e = load_error(&files(&rule(condition))).to_string();
         assert!(e.starts_with("policy.cedar:") && e.contains(message), "{condition}\n{e}");
     }
     bundle(&files(&rule("context.payment.charges == \"\" && context.payment.currency != \"CHF\"")));
 }
 
 /// Switches to edition 2, in which each account has one canonical name.
-fn of_two(mut files: Files) -> Files {
+fn edition_two(mut files: Files) -> Files {
     files.insert("bundle.toml".into(), b"version = 1\nedition = 2".to_vec());
     files
 }
@@ -209,13 +209,13 @@ fn blocking(blocked: &str) -> Files {
     let policy = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
         @id("blocked") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor in List::"blocked" };"#;
-    let mut files = of_two(with("policy.cedar", policy));
+    let mut files = edition_two(example_with("policy.cedar", policy));
     files.insert("lists/blocked.txt".into(), blocked.into());
     files
 }
 
 /// A payment file of one transfer, as a client would send it.
-fn sent(bank: &str, account: &str) -> PaymentFacts {
+fn payment_file(bank: &str, account: &str) -> PaymentFacts {
     let file = format!(
         r#"<Document xmlns="urn:iso:std:iso:20022:tech:xsd:pain.001.001.09"><CstmrCdtTrfInitn><GrpHdr><MsgId>M</MsgId>
         <CreDtTm>2026-12-18T10:00:00</CreDtTm><NbOfTxs>1</NbOfTxs><InitgPty/></GrpHdr><PmtInf><PmtInfId>P</PmtInfId>
@@ -263,10 +263,10 @@ fn blocked_account_is_blocked_under_every_identifier() {
         for list in lists {
             let b = bundle(&blocking(list));
             for (bank, account) in names {
-                let d = denied(pay(&b, sent(bank, account)));
+                let d = denied(pay(&b, payment_file(bank, account)));
                 assert_eq!((d.forbidden_by, d.errors.len()), (vec!["blocked".to_owned()], 0), "{list} {account}");
             }
-            assert_eq!(pay(&b, sent(&bic("CHASUS33"), &number("87654321"))), permit("all"));
+            assert_eq!(pay(&b, payment_file(&bic("CHASUS33"), &number("87654321"))), permit("all"));
         }
     }
 }
@@ -280,7 +280,7 @@ fn ambiguous_match_with_a_listed_account_is_denied_with_a_hint() {
         ("SE7160000000000123456789", clearing("SESBA", "6789"), "6789123456789", "write its IBAN"),
         ("SE6030000000001212121212", clearing("SESBA", "3300"), "33001212121212", "write its IBAN"),
     ] {
-        let d = denied(pay(&bundle(&blocking(list)), sent(&bank, &number(account))));
+        let d = denied(pay(&bundle(&blocking(list)), payment_file(&bank, &number(account))));
         assert!(d.errors[0].contains(advice) && d.errors[0].contains(list), "{:?}", d.errors);
     }
 }
@@ -292,8 +292,8 @@ fn limits_by_account_count_one_account_once() {
     files.insert("limits.toml".into(), limits("by = [\"to\"]"));
     let b = bundle(&files);
     let (by_bic, by_clearing) = (bic("CHASUS33"), clearing("USABA", "021000021"));
-    assert_eq!(pay(&b, sent(&by_clearing, &number("12345678"))), permit("all"));
-    let d = denied(pay(&b, sent(&by_bic, &number("12345678"))));
+    assert_eq!(pay(&b, payment_file(&by_clearing, &number("12345678"))), permit("all"));
+    let d = denied(pay(&b, payment_file(&by_bic, &number("12345678"))));
     assert!(d.errors[0].starts_with("limit `each` goes by account") && d.errors[0].contains("ClrSysMmbId"), "{d:?}");
 
     files.insert("limits.toml".into(), limits("to = \"other:CHASUS33+USABA:021000021/12345678\""));
@@ -307,23 +307,23 @@ fn limits_by_account_count_one_account_once() {
                 client: &client,
                 key: &key,
                 action: PolicyAction::Sign(&facts),
-                statements: tally_policy::Statements::None,
+                attestations: tally_policy::Attestations::None,
             },
         )
         .unwrap()
         .len()
     };
-    assert_eq!(charged(sent(&by_clearing, &number("0012345678"))), 1);
-    assert_eq!(charged(sent(&by_clearing, &number("12345679"))), 0);
-    assert!(matches!(pay(&b, sent(&by_bic, &number("12345678"))), Decision::Deny(_)));
-    assert_eq!(pay(&b, sent(&by_bic, &number("12345679"))), permit("all"));
+    assert_eq!(charged(payment_file(&by_clearing, &number("0012345678"))), 1);
+    assert_eq!(charged(payment_file(&by_clearing, &number("12345679"))), 0);
+    assert!(matches!(pay(&b, payment_file(&by_bic, &number("12345678"))), Decision::Deny(_)));
+    assert_eq!(pay(&b, payment_file(&by_bic, &number("12345679"))), permit("all"));
 }
 
 #[test]
 fn rules_must_use_the_canonical_account_identifier() {
     let rule = r#"@id("r") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor == Account::"other:DEBLZ:37040044/532013000" };"#;
-    let e = refused(&of_two(files(rule))).to_string();
+    let e = load_error(&edition_two(files(rule))).to_string();
     assert!(e.starts_with("policy.cedar:2:") && e.contains("is normalized to `DE89370400440532013000` in every request"), "{e}");
     // Edition 1 still loads it. Nodes of the first release compare accounts as written, and have such bundles on disk.
     bundle(&files(rule));
@@ -332,7 +332,7 @@ fn rules_must_use_the_canonical_account_identifier() {
 /// The IBAN has valid check digits, but is one digit too short for Germany.
 #[test]
 fn list_rejects_an_iban_with_the_wrong_length_for_its_country() {
-    let e = refused(&blocking("DE89370400440532013000\nDE3320000000008765432")).to_string();
+    let e = load_error(&blocking("DE89370400440532013000\nDE3320000000008765432")).to_string();
     assert!(e.starts_with("lists/blocked.txt:2:1: `DE3320000000008765432`") && e.contains("22 characters"), "{e}");
     let mut released = blocking("DE3320000000008765432");
     released.insert("bundle.toml".into(), b"version = 1".to_vec());
@@ -344,24 +344,24 @@ fn rules_can_check_the_account_currency_and_every_service_level() {
     let rule = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
         @id("no-exchange") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.debtor_currency != "USD" };"#;
-    let b = bundle(&of_two(files(rule)));
-    let mut payment = sent(&clearing("USABA", "021000021"), &number("12345678"));
+    let b = bundle(&edition_two(files(rule)));
+    let mut payment = payment_file(&clearing("USABA", "021000021"), &number("12345678"));
     assert_eq!(denied(pay(&b, payment.clone())).forbidden_by, ["no-exchange"]);
     payment.blocks[0].debtor_currency = Currency::parse("USD");
     assert_eq!(pay(&b, payment.clone()), permit("all"));
-    assert!(refused(&files(rule)).to_string().contains("`debtor_currency` requires bundle edition 2"));
+    assert!(load_error(&files(rule)).to_string().contains("`debtor_currency` requires bundle edition 2"));
 
     let urgent = r#"@id("all") permit (principal, action == Action::"sign_payment", resource);
         @id("slow") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.service == "URGP" };"#;
-    let b = bundle(&of_two(files(urgent)));
+    let b = bundle(&edition_two(files(urgent)));
     payment.blocks[0].transfers[0].terms.service = "SDVA".into();
     assert_eq!(pay(&b, payment.clone()), permit("all"));
     payment.blocks[0].transfers[0].terms.other_services = vec!["URGP".into()];
     assert_eq!(denied(pay(&b, payment)).forbidden_by, ["slow"]);
 }
 
-fn unnamed(member: &str) -> String {
+fn clearing_without_system(member: &str) -> String {
     format!("<ClrSysMmbId><MmbId>{member}</MmbId></ClrSysMmbId>")
 }
 
@@ -372,27 +372,27 @@ fn blocked_account_is_blocked_in_every_bank_code_notation() {
         (
             "other:USABA:021000021/12345678",
             &[
-                (unnamed("USABA021000021"), "12345678"),
+                (clearing_without_system("USABA021000021"), "12345678"),
                 (clearing("USABA", "USABA021000021"), "12345678"),
-                (unnamed("FW021000021"), "12345678"),
-                (bic("CHASUS33") + &unnamed("FW021000021"), "12345678"),
+                (clearing_without_system("FW021000021"), "12345678"),
+                (bic("CHASUS33") + &clearing_without_system("FW021000021"), "12345678"),
             ][..],
         ),
         (
             "other:GBDSC:202015/55555555",
             &[
-                (unnamed("SC202015"), "55555555"),
+                (clearing_without_system("SC202015"), "55555555"),
                 (clearing("GBDSC", "GBDSC202015"), "55555555"),
                 (clearing("GBDSC", "20-20-15"), "20201555555555"),
             ],
         ),
         (
             "other:AUBSB:062000/10123456",
-            &[(unnamed("AU062000"), "10123456"), (clearing("AUBSB", "062000"), "06200010123456")],
+            &[(clearing_without_system("AU062000"), "10123456"), (clearing("AUBSB", "062000"), "06200010123456")],
         ),
         (
             "other:CACPA:000300123/1234567",
-            &[(unnamed("CC000300123"), "1234567"), (clearing("CACPA", "00123-003"), "1234567")],
+            &[(clearing_without_system("CC000300123"), "1234567"), (clearing("CACPA", "00123-003"), "1234567")],
         ),
         (
             "other:SESBA:5839/8257466",
@@ -405,11 +405,11 @@ fn blocked_account_is_blocked_in_every_bank_code_notation() {
     ] {
         let b = bundle(&blocking(list));
         for (bank, account) in names {
-            let d = denied(pay(&b, sent(bank, &number(account))));
+            let d = denied(pay(&b, payment_file(bank, &number(account))));
             assert_eq!(d.forbidden_by, ["blocked"], "{list} {bank} {account}");
         }
     }
-    let e = refused(&blocking("other:USABA:02100002/12345678")).to_string();
+    let e = load_error(&blocking("other:USABA:02100002/12345678")).to_string();
     assert!(e.starts_with("lists/blocked.txt:1:1:") && e.contains("has 9 digits"), "{e}");
 }
 
@@ -419,13 +419,13 @@ fn british_vendor_matches_by_iban_or_by_sort_code_and_account_number() {
     let rule = r#"@id("vendors") permit (principal, action == Action::"sign_payment", resource)
         when { context.payment.creditor in List::"vendors" };"#;
     for list in [UNKNOWN, "other:GBDSC:601613/31926819"] {
-        let mut files = of_two(with("policy.cedar", rule));
+        let mut files = edition_two(example_with("policy.cedar", rule));
         files.insert("lists/vendors.txt".into(), list.into());
         let b = bundle(&files);
-        let by_iban = sent(&bic("NWBKGB2L"), &format!("<IBAN>{UNKNOWN}</IBAN>"));
+        let by_iban = payment_file(&bic("NWBKGB2L"), &format!("<IBAN>{UNKNOWN}</IBAN>"));
         assert_eq!(pay(&b, by_iban), permit("vendors"), "{list}");
-        assert_eq!(pay(&b, sent(&clearing("GBDSC", "60-16-13"), &number("31926819"))), permit("vendors"), "{list}");
-        let other = sent(&clearing("GBDSC", "60-16-13"), &number("31926818"));
+        assert_eq!(pay(&b, payment_file(&clearing("GBDSC", "60-16-13"), &number("31926819"))), permit("vendors"), "{list}");
+        let other = payment_file(&clearing("GBDSC", "60-16-13"), &number("31926818"));
         assert!(matches!(pay(&b, other), Decision::Deny(_)));
     }
 }
@@ -438,36 +438,36 @@ fn rule_matches_a_bank_by_any_of_its_identifiers() {
             @id("bank") forbid (principal, action == Action::"sign_payment", resource)
             when {{ context.payment.banks.contains("{bank}") }};"#
         );
-        bundle(&of_two(with("policy.cedar", &rule)))
+        bundle(&edition_two(example_with("policy.cedar", &rule)))
     };
-    let both = || sent(&(bic("CHASUS33XXX") + &clearing("USABA", "021000021")), &number("12345678"));
+    let both = || payment_file(&(bic("CHASUS33XXX") + &clearing("USABA", "021000021")), &number("12345678"));
     let iban = |iban: &str| format!("<IBAN>{iban}</IBAN>");
     for (bank, payment) in [
         ("CHASUS33", both()),
         ("USABA:021000021", both()),
-        ("GBDSC:202015", sent(&clearing("GBDSC", "20-20-15"), &number("55555555"))),
-        ("DEUTDEFF", sent(&bic("DEUTDEFF500"), &iban(OURS))),
-        ("DEBLZ:37040044", sent("", &iban(OURS))),
-        ("ABNANL2A", sent("", &iban(SUPPLIER))),
-        ("GBDSC:601613", sent("", &iban(UNKNOWN))),
+        ("GBDSC:202015", payment_file(&clearing("GBDSC", "20-20-15"), &number("55555555"))),
+        ("DEUTDEFF", payment_file(&bic("DEUTDEFF500"), &iban(OURS))),
+        ("DEBLZ:37040044", payment_file("", &iban(OURS))),
+        ("ABNANL2A", payment_file("", &iban(SUPPLIER))),
+        ("GBDSC:601613", payment_file("", &iban(UNKNOWN))),
     ] {
         assert_eq!(denied(pay(&without(bank), payment)).forbidden_by, ["bank"], "{bank}");
     }
-    assert_eq!(pay(&without("INGBNL2A"), sent("", &iban(SUPPLIER))), permit("all"));
-    let mut released = with(
+    assert_eq!(pay(&without("INGBNL2A"), payment_file("", &iban(SUPPLIER))), permit("all"));
+    let mut released = example_with(
         "policy.cedar",
         r#"@id("r") forbid (principal, action == Action::"sign_payment", resource)
         when { context.payment.banks.contains("CHASUS33") };"#,
     );
     released.insert("bundle.toml".into(), b"version = 1".to_vec());
-    assert!(refused(&released).to_string().contains("`banks` requires bundle edition 2"));
+    assert!(load_error(&released).to_string().contains("`banks` requires bundle edition 2"));
 }
 
 /// An IBAN identifies its bank by itself.
 #[test]
 fn iban_in_the_account_number_field_is_treated_as_an_iban() {
     let b = bundle(&blocking(SUPPLIER));
-    let d = denied(pay(&b, sent("<Othr><Id>NOTPROVIDED</Id></Othr>", &number("NL91 ABNA 0417 1643 00"))));
+    let d = denied(pay(&b, payment_file("<Othr><Id>NOTPROVIDED</Id></Othr>", &number("NL91 ABNA 0417 1643 00"))));
     assert_eq!(d.forbidden_by, ["blocked"]);
 }
 
@@ -518,6 +518,6 @@ fn transfer_decision_does_not_depend_on_the_preceding_transfer() {
 fn rules_can_construct_decimals_only_from_literals() {
     let rule = r#"@id("a") permit (principal, action == Action::"sign_payment", resource)
                   when { context.payment.amount.lessThan(decimal(context.payment.instrument)) };"#;
-    let why = refused(&files(rule)).to_string();
+    let why = load_error(&files(rule)).to_string();
     assert!(why.contains("non-literal"), "{why}");
 }

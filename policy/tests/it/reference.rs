@@ -8,11 +8,11 @@ mod generate;
 mod model;
 
 use evaluate::{Verdict, evaluate};
-use generate::Dice;
-use model::{Asked, World};
+use generate::SplitMix;
+use model::{Request, World};
 use std::collections::BTreeMap;
 use tally_domain::facts::{Amount, AssetRef, Facts, MessageFacts, Movement, OpaqueFacts, TransactionFacts};
-use tally_domain::{ClientId, KeyName, LineId, PersonName, Reason, UnixMillis};
+use tally_domain::{ClientId, KeyName, BucketId, ApproverName, Reason, UnixMillis};
 use tally_policy::{Approvals, Bundle, Decision, DecisionRequest, PolicyAction, charges, decide_approved};
 
 /// Requests per bundle. Loading a bundle costs as much as hundreds of decisions.
@@ -42,51 +42,51 @@ fn s_2_2_decisions_match_an_independent_evaluator() {
     });
     // Every verdict must occur often enough for the comparison to be meaningful.
     let count = |word: &str| seen.iter().filter(|seen| **seen == word).count();
-    let rare: Vec<_> = Verdict::WORDS.into_iter().filter(|word| count(word) * 100 < seen.len()).collect();
+    let rare: Vec<_> = Verdict::NAMES.into_iter().filter(|word| count(word) * 100 < seen.len()).collect();
     assert!(rare.is_empty(), "verdicts that are too rare: {rare:?}");
 }
 
 /// Compares both evaluators on the requests of one bundle, and returns the names of the verdicts.
 fn compare(seed: u64) -> Vec<&'static str> {
-    let mut dice = Dice::new(seed);
-    let world = World::any(&mut dice);
+    let mut rng = SplitMix::new(seed);
+    let world = World::any(&mut rng);
     let bundle = Bundle::load(&world.files()).unwrap_or_else(|e| panic!("seed {seed}: {e}\n{}", world.policy()));
     let compared = (0..REQUESTS).map(|_| {
-        let asked = Asked::any(&mut dice, &world);
-        let expected = evaluate(&world, &asked);
-        let found = decided(&bundle, &asked);
-        assert_eq!(found, expected, "seed {seed}\n{asked:?}\n{}\n{}", world.policy(), world.limits());
-        expected.word()
+        let input = Request::any(&mut rng, &world);
+        let expected = evaluate(&world, &input);
+        let found = actual_verdict(&bundle, &input);
+        assert_eq!(found, expected, "seed {seed}\n{input:?}\n{}\n{}", world.policy(), world.limits());
+        expected.name()
     });
     compared.collect()
 }
 
-fn decided(bundle: &Bundle, asked: &Asked) -> Verdict {
-    let facts = facts(asked);
-    let (client, key) = (ClientId::parse(asked.client).unwrap(), KeyName::parse(asked.key).unwrap());
+fn actual_verdict(bundle: &Bundle, input: &Request) -> Verdict {
+    let facts = facts(input);
+    let (client, key) = (ClientId::parse(input.client).unwrap(), KeyName::parse(input.key).unwrap());
     let request = DecisionRequest {
         client: &client,
         key: &key,
         action: PolicyAction::Sign(&facts),
-        statements: tally_policy::Statements::None,
+        attestations: tally_policy::Attestations::None,
     };
-    let persons = |names: &[&str]| names.iter().map(|name| PersonName::parse(name).unwrap()).collect();
-    let approvals = Approvals::supposed(persons(&asked.approved), persons(&asked.rejected));
-    let decision = decide_approved(bundle, &request, &approvals, UnixMillis(asked.hour * 3_600_000));
+    let approvers = |names: &[&str]| names.iter().map(|name| ApproverName::parse(name).unwrap()).collect();
+    let approvals = Approvals::assumed(approvers(&input.approved), approvers(&input.rejected));
+    let decision = decide_approved(bundle, &request, &approvals, UnixMillis(input.hour * 3_600_000));
     let charged = || {
         let all = charges(bundle, &request).unwrap();
-        all.into_iter().map(|c| (c.line, c.amount)).collect::<BTreeMap<LineId, u128>>()
+        all.into_iter().map(|c| (c.bucket, c.amount)).collect::<BTreeMap<BucketId, u128>>()
     };
     match decision {
         Decision::Permit { rule } => Verdict::Permit { rule, charges: charged() },
         Decision::NeedsApproval(needs) => {
-            let paths = |need: tally_policy::Need| {
+            let paths = |need: tally_policy::ApprovalRequirement| {
                 let missing = |p: &tally_policy::ApprovalPath| p.missing.iter().map(|q| q.needed).sum::<usize>();
                 need.paths.iter().map(|p| (p.rule.clone(), missing(p))).collect()
             };
-            Verdict::Waits { needs: needs.into_iter().map(paths).collect() }
+            Verdict::Pending { needs: needs.into_iter().map(paths).collect() }
         }
-        Decision::Deny(d) if d.reason == Reason::VelocityLimit => Verdict::Over,
+        Decision::Deny(d) if d.reason == Reason::VelocityLimit => Verdict::OverLimit,
         Decision::Deny(d) if d.reason == Reason::Rejected => Verdict::Rejected,
         Decision::Deny(d) => {
             let near = d.near_misses.into_iter().map(|miss| (miss.rule, miss.condition)).collect();
@@ -99,14 +99,14 @@ fn decided(bundle: &Bundle, asked: &Asked) -> Verdict {
     }
 }
 
-fn facts(asked: &Asked) -> Facts {
-    match &asked.what {
-        model::What::Message { bytes } => Facts::Message(MessageFacts { bytes: *bytes, text: true, on_behalf: None }),
-        model::What::Opaque { to } => {
+fn facts(input: &Request) -> Facts {
+    match &input.content {
+        model::Content::Message { bytes } => Facts::Message(MessageFacts { bytes: *bytes, text: true, on_behalf: None }),
+        model::Content::Opaque { to } => {
             let to = model::ADDRESSES[*to].to_owned();
-            Facts::Opaque(OpaqueFacts { chain: model::CHAIN.into(), to, why: "why".into(), call: None })
+            Facts::Opaque(OpaqueFacts { chain: model::CHAIN.into(), to, description: "why".into(), call: None })
         }
-        model::What::Transfer { moves, fee } => {
+        model::Content::Transfer { moves, fee } => {
             let movement = |m: &model::Move| Movement {
                 asset: match m.asset {
                     model::Asset::Eth => AssetRef::Native,

@@ -6,15 +6,15 @@ use crate::common::treasury::{change, changed, key, treasury};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use tally_domain::{ClientId, KeyName, PersonName, Scope, UnixMillis};
+use tally_domain::{ClientId, KeyName, ApproverName, Scope, UnixMillis};
 use tally_policy::{
-    Approvals, Bundle, Change, Decision, DecisionRequest, PolicyAction, changes, decide_approved, takes_only_from,
-    tightened_for_0_1, tightens_only,
+    Approvals, Bundle, Change, Decision, DecisionRequest, PolicyAction, changes, decide_approved, revokes_only_from,
+    was_restrictive_in_0_1, is_restrictive,
 };
 
 const CLIENTS: [&str; 3] = ["payer", "guard", "helper"];
 const GROUPS: [&str; 3] = ["payouts", "watch", "held"];
-const PERSONS: [(&str, u8); 3] = [("alice", 11), ("bob", 12), ("carol", 14)];
+const APPROVERS: [(&str, u8); 3] = [("alice", 11), ("bob", 12), ("carol", 14)];
 
 /// The parts of a policy that these tests vary.
 #[derive(Debug, Clone)]
@@ -23,16 +23,16 @@ struct World {
     clients: Vec<(&'static str, BTreeSet<&'static str>)>,
     rules: Vec<(usize, String)>,
     /// The approvers, each with a key seed and whether they are in the group `treasury`.
-    persons: Vec<(&'static str, u8, bool)>,
+    approvers: Vec<(&'static str, u8, bool)>,
     listed: bool,
     next_rule: usize,
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
-struct Choices(Cell<u64>);
+struct SplitMix(Cell<u64>);
 
-impl Choices {
-    fn of<T: Clone>(&self, all: &[T]) -> T {
+impl SplitMix {
+    fn pick<T: Clone>(&self, all: &[T]) -> T {
         self.0.set(self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
         let mut z = self.0.get();
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -40,42 +40,42 @@ impl Choices {
         all[((z ^ (z >> 31)) % all.len() as u64) as usize].clone()
     }
 
-    fn yes(&self) -> bool {
-        self.of(&[false, true])
+    fn coin_flip(&self) -> bool {
+        self.pick(&[false, true])
     }
 }
 
 impl World {
-    fn any(choices: &Choices) -> Self {
-        let groups = || GROUPS.into_iter().filter(|_| choices.yes()).collect();
+    fn any(rng: &SplitMix) -> Self {
+        let groups = || GROUPS.into_iter().filter(|_| rng.coin_flip()).collect();
         let mut world = Self {
             clients: CLIENTS.map(|client| (client, groups())).to_vec(),
             rules: vec![],
-            persons: PERSONS.map(|(name, seed)| (name, seed, choices.yes())).to_vec(),
-            listed: choices.yes(),
+            approvers: APPROVERS.map(|(name, seed)| (name, seed, rng.coin_flip())).to_vec(),
+            listed: rng.coin_flip(),
             next_rule: 0,
         };
-        (0..choices.of(&[2, 3, 4, 5])).for_each(|_| world.add_rule(choices));
+        (0..rng.pick(&[2, 3, 4, 5])).for_each(|_| world.add_rule(rng));
         world
     }
 
-    fn add_rule(&mut self, choices: &Choices) {
-        let who = match choices.of(&[0, 1, 1, 2]) {
+    fn add_rule(&mut self, rng: &SplitMix) {
+        let principal = match rng.pick(&[0, 1, 1, 2]) {
             0 => "principal".to_owned(),
-            1 => format!("principal in Group::\"{}\"", choices.of(&GROUPS)),
-            _ => format!("principal == Client::\"{}\"", choices.of(&CLIENTS)),
+            1 => format!("principal in Group::\"{}\"", rng.pick(&GROUPS)),
+            _ => format!("principal == Client::\"{}\"", rng.pick(&CLIENTS)),
         };
-        let permits = choices.of(&[true, true, false]);
+        let permits = rng.pick(&[true, true, false]);
         let named = ["action == Action::\"sign\"", "action == Action::\"freeze\"", "action == Action::\"veto_policy\""];
         let several = ["action in [Action::\"freeze\", Action::\"unfreeze\"]", "action"];
         let action = if permits {
-            choices.of(&[named[0], named[1], named[2], several[0]])
+            rng.pick(&[named[0], named[1], named[2], several[0]])
         } else {
-            choices.of(&[named[0], several[0], several[1]])
+            rng.pick(&[named[0], several[0], several[1]])
         };
         let approvals =
-            if permits && action == named[0] && choices.yes() { "@approvals(\"1 of treasury\") " } else { "" };
-        let condition = choices.of(&[
+            if permits && action == named[0] && rng.coin_flip() { "@approvals(\"1 of treasury\") " } else { "" };
+        let condition = rng.pick(&[
             "",
             "",
             "when { context.now.hour < 6 }",
@@ -89,26 +89,26 @@ impl World {
             "when { context.now.hour + 9223372036854775800 > 0 && principal in Group::\"payouts\" }",
         ]);
         let effect = if permits { "permit" } else { "forbid" };
-        self.rules.push((self.next_rule, format!("{approvals}{effect} ({who}, {action}, resource) {condition};")));
+        self.rules.push((self.next_rule, format!("{approvals}{effect} ({principal}, {action}, resource) {condition};")));
         self.next_rule += 1;
     }
 
     /// Applies one random change. Many of them only remove rights.
-    fn change(&mut self, choices: &Choices) {
-        match choices.of(&[0, 0, 1, 2, 3, 3, 4, 5, 6, 7, 8]) {
+    fn change(&mut self, rng: &SplitMix) {
+        match rng.pick(&[0, 0, 1, 2, 3, 3, 4, 5, 6, 7, 8]) {
             0 if !self.rules.is_empty() => {
-                drop(self.rules.remove(choices.of(&(0..self.rules.len()).collect::<Vec<_>>())))
+                drop(self.rules.remove(rng.pick(&(0..self.rules.len()).collect::<Vec<_>>())))
             }
-            1 => self.add_rule(choices),
+            1 => self.add_rule(rng),
             2 if !self.clients.is_empty() => {
                 // Also remove the rules that name the client, or the bundle would not load.
-                let (gone, _) = self.clients.remove(choices.of(&(0..self.clients.len()).collect::<Vec<_>>()));
-                self.rules.retain(|(_, rule)| !rule.contains(&format!("\"{gone}\"")));
+                let (removed, _) = self.clients.remove(rng.pick(&(0..self.clients.len()).collect::<Vec<_>>()));
+                self.rules.retain(|(_, rule)| !rule.contains(&format!("\"{removed}\"")));
             }
-            3 => self.clients.iter_mut().for_each(|(_, groups)| groups.retain(|_| choices.yes())),
-            4 => self.clients.iter_mut().take(1).for_each(|(_, groups)| groups.extend([choices.of(&GROUPS)])),
-            5 => drop(self.persons.pop()),
-            6 => self.persons.iter_mut().take(1).for_each(|person| person.2 = !person.2),
+            3 => self.clients.iter_mut().for_each(|(_, groups)| groups.retain(|_| rng.coin_flip())),
+            4 => self.clients.iter_mut().take(1).for_each(|(_, groups)| groups.extend([rng.pick(&GROUPS)])),
+            5 => drop(self.approvers.pop()),
+            6 => self.approvers.iter_mut().take(1).for_each(|approver| approver.2 = !approver.2),
             7 => self.listed = !self.listed,
             _ => {
                 for (_, rule) in &mut self.rules {
@@ -134,17 +134,17 @@ impl World {
             writeln!(roster, "tls_spki_sha256 = [\"{spki}\"]\ngroups = {groups:?}").unwrap();
         }
         write!(roster, "[[admin]]{admins}").unwrap();
-        let mut persons = String::new();
-        for (name, seed, _) in &self.persons {
-            writeln!(persons, "[[person]]\nname = \"{name}\"\nkeys = [\"{}\"]", key(*seed).verifying_key()).unwrap();
+        let mut approvers = String::new();
+        for (name, seed, _) in &self.approvers {
+            writeln!(approvers, "[[person]]\nname = \"{name}\"\nkeys = [\"{}\"]", key(*seed).verifying_key()).unwrap();
         }
-        let treasury: Vec<_> = self.persons.iter().filter(|person| person.2).map(|person| person.0).collect();
-        writeln!(persons, "[[group]]\nname = \"treasury\"\npersons = {treasury:?}").unwrap();
+        let treasury: Vec<_> = self.approvers.iter().filter(|approver| approver.2).map(|approver| approver.0).collect();
+        writeln!(approvers, "[[group]]\nname = \"treasury\"\npersons = {treasury:?}").unwrap();
         let rules = self.rules.iter().map(|(id, rule)| format!("@id(\"r{id}\") {rule}\n")).collect::<String>();
         let list = if self.listed { STRANGER } else { "" };
         for (path, text) in [
             ("roster.toml", roster.as_str()),
-            ("groups.toml", &persons),
+            ("groups.toml", &approvers),
             ("policy.cedar", &rules),
             ("lists/vendors.txt", list),
         ] {
@@ -160,23 +160,23 @@ fn permitted(bundle: &Bundle) -> BTreeSet<(String, bool)> {
     let (hot, everything) = (KeyName::parse("hot").unwrap(), Scope::All);
     let frozen = Scope::Key(hot.clone());
     let payout = payout(1);
-    let asked = [
+    let actions = [
         ("sign", PolicyAction::Sign(&payout), false),
         ("freeze hot", PolicyAction::Freeze(&frozen), true),
         ("freeze everything", PolicyAction::Freeze(&everything), true),
         ("unfreeze", PolicyAction::Unfreeze(&frozen), false),
         ("veto", PolicyAction::VetoPolicy(2), true),
     ];
-    let persons = |names: &[&str]| names.iter().map(|name| PersonName::parse(name).unwrap()).collect();
+    let approvers = |names: &[&str]| names.iter().map(|name| ApproverName::parse(name).unwrap()).collect();
     let mut all = BTreeSet::new();
     for client in &bundle.roster().clients {
         let client: &ClientId = &client.id;
         for (hour, approved) in
             [(3, &["alice", "bob", "carol"][..]), (12, &["alice", "bob"]), (12, &["carol"]), (23, &[])]
         {
-            let approvals = Approvals::supposed(persons(approved), BTreeSet::new());
-            for (what, action, protects) in asked {
-                let request = DecisionRequest { client, key: &hot, action, statements: tally_policy::Statements::None };
+            let approvals = Approvals::assumed(approvers(approved), BTreeSet::new());
+            for (what, action, protects) in actions {
+                let request = DecisionRequest { client, key: &hot, action, attestations: tally_policy::Attestations::None };
                 let decision = decide_approved(bundle, &request, &approvals, UnixMillis(hour * 3_600_000));
                 if matches!(decision, Decision::Permit { .. }) {
                     all.insert((format!("{client} {what} at {hour} by {approved:?}"), protects));
@@ -194,36 +194,36 @@ const FAMILY: usize = 10;
 
 #[test]
 fn restrictive_change_permits_nothing_new_and_removes_no_protective_right() {
-    let (mut tightened, mut less, mut disarming) = (0, 0, 0);
+    let (mut restrictive, mut less, mut revoking) = (0, 0, 0);
     for seed in 0..FAMILIES {
-        let choices = Choices(Cell::new(seed));
-        let mut world = World::any(&choices);
+        let rng = SplitMix(Cell::new(seed));
+        let mut world = World::any(&rng);
         let mut family = Vec::new();
         for _ in 0..FAMILY {
             // Skip bundles that do not load because a rule can never match or a group has too few approvers.
             if let Ok(bundle) = Bundle::load(&world.files()) {
                 family.push((permitted(&bundle), bundle, world.clone()));
             }
-            if let Some((.., before)) = family.get(choices.of(&[0, 1, 2, 3, 4, 5])) {
+            if let Some((.., before)) = family.get(rng.pick(&[0, 1, 2, 3, 4, 5])) {
                 world = before.clone();
             }
-            world.change(&choices);
+            world.change(&rng);
         }
-        for ((was, old, before), (is, new, after)) in family.iter().flat_map(|a| family.iter().map(move |b| (a, b))) {
+        for ((old_permitted, old, before), (new_permitted, new, after)) in family.iter().flat_map(|a| family.iter().map(move |b| (a, b))) {
             let changes = changes(old, new);
-            if changes.is_empty() || !tightens_only(&changes) {
-                disarming += usize::from(changes.iter().any(Change::only_disarms));
+            if changes.is_empty() || !is_restrictive(&changes) {
+                revoking += usize::from(changes.iter().any(Change::only_revokes_protection));
                 continue;
             }
-            let more: Vec<_> = is.difference(was).collect();
+            let more: Vec<_> = new_permitted.difference(old_permitted).collect();
             assert!(more.is_empty(), "seed {seed}, newly permitted: {more:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
-            let taken: Vec<_> = was.difference(is).filter(|(_, protects)| *protects).collect();
-            assert!(taken.is_empty(), "seed {seed}, revoked without a time lock: {taken:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
-            tightened += 1;
-            less += usize::from(is.len() < was.len());
+            let revoked: Vec<_> = old_permitted.difference(new_permitted).filter(|(_, protects)| *protects).collect();
+            assert!(revoked.is_empty(), "seed {seed}, revoked without a time lock: {revoked:?}\n{changes:#?}\n{before:#?}\n{after:#?}");
+            restrictive += 1;
+            less += usize::from(new_permitted.len() < old_permitted.len());
         }
     }
-    let seen = [tightened, less, disarming];
+    let seen = [restrictive, less, revoking];
     assert!(seen.iter().all(|count| *count >= 20), "too few samples: {seen:?}");
 }
 
@@ -232,11 +232,11 @@ fn between(old: &Files, new: &Files) -> Vec<Change> {
 }
 
 /// Returns the restrictive and the permissive changes, each as `item: words`.
-fn told(old: &Files, new: &Files) -> (Vec<String>, Vec<String>) {
-    let (tighter, looser): (Vec<_>, Vec<_>) =
-        between(old, new).into_iter().partition(|change| tightens_only(std::slice::from_ref(change)));
-    let words = |all: Vec<Change>| all.into_iter().map(|c| format!("{}: {}", c.item, c.words)).collect();
-    (words(tighter), words(looser))
+fn classified(old: &Files, new: &Files) -> (Vec<String>, Vec<String>) {
+    let (restrictive, permissive): (Vec<_>, Vec<_>) =
+        between(old, new).into_iter().partition(|change| is_restrictive(std::slice::from_ref(change)));
+    let describe = |all: Vec<Change>| all.into_iter().map(|c| format!("{}: {}", c.item, c.description)).collect();
+    (describe(restrictive), describe(permissive))
 }
 
 const SERVICE: &str = r#"[[client]]
@@ -260,27 +260,27 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
         "[[limit]]",
         "[[limit]]\nid = \"own\"\nclient = \"payout-service\"\ncount = 9\nper = \"1h\"\n\n[[limit]]",
     );
-    let mut gone = base.clone();
-    change(&mut gone, "roster.toml", SERVICE, "");
-    change(&mut gone, "roster.toml", "groups = [\"operators\"]", "groups = [\"operators\", \"payouts\"]");
-    change(&mut gone, "groups.toml", "clients = [\"payout-service\"]\n", "");
-    let (tighter, looser) = told(&before, &gone);
-    assert_eq!(looser, [""; 0]);
+    let mut removed = base.clone();
+    change(&mut removed, "roster.toml", SERVICE, "");
+    change(&mut removed, "roster.toml", "groups = [\"operators\"]", "groups = [\"operators\", \"payouts\"]");
+    change(&mut removed, "groups.toml", "clients = [\"payout-service\"]\n", "");
+    let (restrictive, permissive) = classified(&before, &removed);
+    assert_eq!(permissive, [""; 0]);
     let expected = [
         "own: a forbid is removed with payout-service, the only client it applied to",
         "own: a limit is removed with payout-service, the only client it applied to",
         "payout-service: the client is removed (tenant acme, groups payouts)",
     ];
-    assert_eq!(tighter, expected);
-    let (_, back) = told(&gone, &base);
+    assert_eq!(restrictive, expected);
+    let (_, back) = classified(&removed, &base);
     assert!(back.contains(&"payout-service: the client is added (tenant acme, groups payouts)".to_owned()), "{back:?}");
 
     let spki = "4".repeat(64);
     let second = changed("roster.toml", &format!("[\"{spki}\"]"), &format!("[\"{spki}\", \"{}\"]", "6".repeat(64)));
-    assert_eq!(told(&second, &base), (vec![format!("payout-service: TLS key {} is removed", "6".repeat(64))], vec![]));
-    assert_eq!(told(&base, &second).0, [""; 0]);
+    assert_eq!(classified(&second, &base), (vec![format!("payout-service: TLS key {} is removed", "6".repeat(64))], vec![]));
+    assert_eq!(classified(&base, &second).0, [""; 0]);
 
-    let keys = |file, from: &str, to: &str| told(&base, &changed(file, from, to));
+    let keys = |file, from: &str, to: &str| classified(&base, &changed(file, from, to));
     let bobs = "    \"ed25519:91a28a0b74381593a4d9469579208926afc8ad82c8839b7644359b9eba9a4b3a\",\n";
     assert!(keys("groups.toml", bobs, "").0[0].starts_with("bob: key ed25519:91a28a0b"));
     let graces = "    \"ed25519:66cd608b928b88e50e0efeaa33faf1c43cefe07294b0b87e9fe0aba6a3cf7633\",\n";
@@ -288,9 +288,9 @@ fn removing_a_principal_is_reported_by_name_and_takes_effect_immediately() {
     let frank = "[[admin]]\nname = \"frank\"\nkeys = [\"ed25519:d04ab232742bb4ab3a1368bd4615e4e6d0224ab71a016baf8520a332c9778737\"]\n";
     assert_eq!(keys("roster.toml", frank, ""), (vec!["frank: the admin is removed".into()], vec![]));
     // Replacing a key is also a permissive change.
-    let (tighter, looser) =
+    let (restrictive, permissive) =
         keys("groups.toml", "91a28a0b74381593a4d9469579208926afc8ad82c8839b7644359b9eba9a4b3a", &public(77));
-    assert!(tighter[0].ends_with("is removed") && looser[0].ends_with("is added"), "{tighter:?} {looser:?}");
+    assert!(restrictive[0].ends_with("is removed") && permissive[0].ends_with("is added"), "{restrictive:?} {permissive:?}");
 }
 
 /// The hex digits of a public key that nobody has yet.
@@ -307,9 +307,9 @@ fn removing_an_admin_while_lowering_the_admin_quorum_is_permissive() {
     change(&mut two, "roster.toml", "admins_needed = 3", "admins_needed = 2");
     change(&mut two, "roster.toml", frank, "");
     assert!(String::from_utf8(two["roster.toml"].clone()).unwrap().contains(grace));
-    let (tighter, looser) = told(&three, &two);
-    assert_eq!((tighter.len(), looser.len()), (0, 2), "{tighter:?} {looser:?}");
-    assert!(looser.contains(&": the number of admins who must sign changes from 3 to 2".to_owned()));
+    let (restrictive, permissive) = classified(&three, &two);
+    assert_eq!((restrictive.len(), permissive.len()), (0, 2), "{restrictive:?} {permissive:?}");
+    assert!(permissive.contains(&": the number of admins who must sign changes from 3 to 2".to_owned()));
 }
 
 #[test]
@@ -319,12 +319,12 @@ fn leaving_a_group_that_a_forbid_names_is_permissive() {
     change(&mut free, "roster.toml", "groups = [\"operators\"]\nadmins", "groups = [\"operators\", \"held\"]\nadmins");
     let mut bound = free.clone();
     change(&mut bound, "roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"held\"]");
-    assert_eq!(told(&free, &bound), (vec!["payout-service: the client joins group held".into()], vec![]));
-    assert_eq!(told(&bound, &free), (vec![], vec!["payout-service: the client leaves group held".into()]));
+    assert_eq!(classified(&free, &bound), (vec!["payout-service: the client joins group held".into()], vec![]));
+    assert_eq!(classified(&bound, &free), (vec![], vec!["payout-service: the client leaves group held".into()]));
     // Auditors' access to the logs does not come from a rule, but granting it is still never immediate.
     let auditor = changed("roster.toml", "groups = [\"payouts\"]", "groups = [\"payouts\", \"auditors\"]");
-    assert_eq!(told(&auditor, &treasury()), (vec!["payout-service: the client leaves group auditors".into()], vec![]));
-    assert_eq!(told(&treasury(), &auditor).0, [""; 0]);
+    assert_eq!(classified(&auditor, &treasury()), (vec!["payout-service: the client leaves group auditors".into()], vec![]));
+    assert_eq!(classified(&treasury(), &auditor).0, [""; 0]);
 }
 
 /// Of the example's two clients `operator` may freeze keys and veto.
@@ -335,7 +335,7 @@ fn removing_freeze_or_veto_rights_is_never_immediate() {
     let rule =
         |text: &str| changed("policy.cedar", "@id(\"deed-seven\")", &format!("@id(\"x\") {text}\n@id(\"deed-seven\")"));
     let mut left = changed("roster.toml", "groups = [\"operators\"]\n\n[[admin]]", "groups = []\n\n[[admin]]");
-    let takes = [
+    let revocations = [
         changed(
             "policy.cedar",
             "@id(\"operators-veto\")\npermit (principal in Group::\"operators\", action == Action::\"veto_policy\", resource == Key::\"*\");",
@@ -348,29 +348,29 @@ fn removing_freeze_or_veto_rights_is_never_immediate() {
         left.clone(),
         changed("roster.toml", &format!("[\"{}\"]", "5".repeat(64)), "[]"),
     ];
-    for (n, next) in takes.iter().enumerate() {
+    for (n, next) in revocations.iter().enumerate() {
         let all = between(&base, next);
-        assert!(!tightens_only(&all) && all.iter().any(Change::only_disarms), "{n}: {all:?}");
-        assert!(all.iter().any(|change| change.takes.iter().any(|taken| taken.client == operator)), "{n}");
-        assert!(all.iter().any(|change| change.words.contains(" from operator")), "{n}: {all:?}");
-        assert!(takes_only_from(&all, &operator), "nobody else has these powers: {n}");
-        assert!(!takes_only_from(&all, &ClientId::parse("payout-service").unwrap()), "{n}");
+        assert!(!is_restrictive(&all) && all.iter().any(Change::only_revokes_protection), "{n}: {all:?}");
+        assert!(all.iter().any(|change| change.revokes.iter().any(|revoked| revoked.client == operator)), "{n}");
+        assert!(all.iter().any(|change| change.description.contains(" from operator")), "{n}: {all:?}");
+        assert!(revokes_only_from(&all, &operator), "nobody else has these powers: {n}");
+        assert!(!revokes_only_from(&all, &ClientId::parse("payout-service").unwrap()), "{n}");
     }
     // Nodes of release 0.1 do not check for protective rights, so their logs call a new forbid restrictive.
-    assert!(tightened_for_0_1(&between(&base, &takes[1])) && !tightened_for_0_1(&between(&base, &left)));
+    assert!(was_restrictive_in_0_1(&between(&base, &revocations[1])) && !was_restrictive_in_0_1(&between(&base, &left)));
     // If the client's keys are stolen, all its other rights can be removed immediately.
     let stop = "forbid (principal == Client::\"operator\", action, resource)\nunless { action in [Action::\"freeze\", Action::\"veto_policy\"] };";
-    assert!(tightens_only(&between(&base, &rule(stop))));
+    assert!(is_restrictive(&between(&base, &rule(stop))));
     // The client may veto a bundle that also takes another client's rights or has another permissive change.
     change(&mut left, "limits.toml", "count = 20", "count = 21");
-    assert!(!takes_only_from(&between(&base, &left), &operator));
+    assert!(!revokes_only_from(&between(&base, &left), &operator));
 }
 
 #[test]
 fn freeze_and_veto_remain_permitted_after_the_bundle_expires() {
     let first = crate::common::treasury::signed(&treasury(), None, &[16, 17]);
     let late = crate::common::treasury::month().not_after.plus(3_600_000);
-    let over = first.open(tally_policy::Trust::Reopened(first.digest()), late).unwrap();
+    let expired = first.verify(tally_policy::Trust::Reopened(first.digest()), late).unwrap();
     let key = KeyName::parse("hot").unwrap();
     let scope = Scope::Key(key);
     for (action, permitted) in [
@@ -378,7 +378,7 @@ fn freeze_and_veto_remain_permitted_after_the_bundle_expires() {
         (PolicyAction::VetoPolicy(2), true),
         (PolicyAction::Unfreeze(&scope), false),
     ] {
-        let decision = ask(&over, "operator", "hot", action, late);
+        let decision = decide_action(&expired, "operator", "hot", action, late);
         assert_eq!(matches!(decision, Decision::Permit { .. }), permitted, "{decision:?}");
     }
 }

@@ -3,10 +3,10 @@
 
 use crate::common::bundle::*;
 use tally_domain::dsse::SigningKey;
-use tally_domain::source::SourceStatement;
+use tally_domain::source::Attestation;
 use tally_domain::*;
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, Direction, PolicyAction, Unfounded, VoidStatement, changes, decide,
+    Bundle, Case, Decision, DecisionRequest, Direction, PolicyAction, UnjustifiedPermit, InvalidAttestation, changes, decide,
 };
 
 const SIGN: &str = r#"(principal, action == Action::"sign", resource)"#;
@@ -16,23 +16,23 @@ fn engine() -> SigningKey {
     SigningKey::p256(&[77; 32]).unwrap()
 }
 
-fn sources() -> String {
+fn providers() -> String {
     let key = engine().verifying_key();
     format!(
         "[[source]]\nname = \"risk\"\nkeys = [\"{key}\"]\nmodels = [\"m1\", \"m2\"]\nmax_score = 100\nverdicts = [\"low\", \"high\"]\n"
     )
 }
 
-fn files(sources: &str, rules: &[(&str, &str)]) -> Files {
+fn files(providers: &str, rules: &[(&str, &str)]) -> Files {
     let rule = |(n, (effect, when)): (usize, &(&str, &str))| format!("@id(\"r{n}\") {effect} {SIGN} {when};\n");
-    let mut files = with("policy.cedar", &rules.iter().enumerate().map(rule).collect::<String>());
+    let mut files = example_with("policy.cedar", &rules.iter().enumerate().map(rule).collect::<String>());
     files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
-    files.insert("sources.toml".into(), sources.into());
+    files.insert("sources.toml".into(), providers.into());
     files
 }
 
-fn under(rules: &[(&str, &str)]) -> Bundle {
-    bundle(&files(&sources(), rules))
+fn bundle_with(rules: &[(&str, &str)]) -> Bundle {
+    bundle(&files(&providers(), rules))
 }
 
 fn unscored() -> Intent {
@@ -57,8 +57,8 @@ fn unscored() -> Intent {
     }
 }
 
-fn said(score: u32) -> SourceStatement {
-    SourceStatement {
+fn attestation_with(score: u32) -> Attestation {
+    Attestation {
         source: "risk".parse().unwrap(),
         subject: unscored().digest(),
         model: "m1".parse().unwrap(),
@@ -68,12 +68,12 @@ fn said(score: u32) -> SourceStatement {
     }
 }
 
-fn with_statement(statement: &SourceStatement, key: &SigningKey) -> Intent {
-    Intent { statements: vec![statement.sign(key)], ..unscored() }
+fn with_attestation(attestation: &Attestation, key: &SigningKey) -> Intent {
+    Intent { statements: vec![attestation.sign(key)], ..unscored() }
 }
 
 fn scored(score: u32) -> Intent {
-    with_statement(&said(score), &engine())
+    with_attestation(&attestation_with(score), &engine())
 }
 
 fn pay(bundle: &Bundle, intent: &Intent, whole: u128) -> Decision {
@@ -82,36 +82,36 @@ fn pay(bundle: &Bundle, intent: &Intent, whole: u128) -> Decision {
 
 #[test]
 fn attestation_must_match_its_provider_the_request_and_the_bundle() {
-    let changed = |change: fn(&mut SourceStatement)| {
-        let mut statement = said(0);
-        change(&mut statement);
-        with_statement(&statement, &engine())
+    let changed = |change: fn(&mut Attestation)| {
+        let mut attestation = attestation_with(0);
+        change(&mut attestation);
+        with_attestation(&attestation, &engine())
     };
-    let void = [
-        (unscored(), VoidStatement::Absent),
-        (changed(|s| s.source = "riks".parse().unwrap()), VoidStatement::OfUnknown("riks".parse().unwrap())),
-        (with_statement(&said(0), &SigningKey::ed25519(&[1; 32])), VoidStatement::Signature),
-        (Intent { content: vec![3], ..scored(0) }, VoidStatement::OtherRequest),
-        (Intent { request_id: RequestId([2; 16]), ..scored(0) }, VoidStatement::OtherRequest),
-        (changed(|s| s.model = "m0".parse().unwrap()), VoidStatement::Model("m0".parse().unwrap())),
-        (changed(|s| s.score = None), VoidStatement::Values),
-        (scored(101), VoidStatement::Values),
-        (changed(|s| s.verdict = "LOW".parse().ok()), VoidStatement::Values),
-        (changed(|s| s.expires_at = EVENING), VoidStatement::Expired(EVENING)),
+    let invalid = [
+        (unscored(), InvalidAttestation::Absent),
+        (changed(|s| s.source = "riks".parse().unwrap()), InvalidAttestation::UnknownProvider("riks".parse().unwrap())),
+        (with_attestation(&attestation_with(0), &SigningKey::ed25519(&[1; 32])), InvalidAttestation::Signature),
+        (Intent { content: vec![3], ..scored(0) }, InvalidAttestation::OtherRequest),
+        (Intent { request_id: RequestId([2; 16]), ..scored(0) }, InvalidAttestation::OtherRequest),
+        (changed(|s| s.model = "m0".parse().unwrap()), InvalidAttestation::Model("m0".parse().unwrap())),
+        (changed(|s| s.score = None), InvalidAttestation::Values),
+        (scored(101), InvalidAttestation::Values),
+        (changed(|s| s.verdict = "LOW".parse().ok()), InvalidAttestation::Values),
+        (changed(|s| s.expires_at = EVENING), InvalidAttestation::Expired(EVENING)),
     ];
-    let ways: [&[_]; 4] = [
+    let rule_sets: [&[_]; 4] = [
         &[("permit", "when { context.risk.score <= 70 }")],
         &[("permit", "unless { context.risk.score > 70 }")],
         &[("forbid", "when { context.risk.score > 70 }"), ("permit", "")],
         &[("forbid", "unless { context[\"risk\"].score <= 70 }"), ("permit", "")],
     ];
-    for rules in ways {
-        let bundle = under(rules);
+    for rules in rule_sets {
+        let bundle = bundle_with(rules);
         assert!([0, 70].iter().all(|score| matches!(pay(&bundle, &scored(*score), 1), Decision::Permit { .. })));
         assert_eq!(denied(pay(&bundle, &scored(71), 1)).reason, Reason::PolicyDenied);
-        for (intent, why) in &void {
+        for (intent, why) in &invalid {
             let denial = denied(pay(&bundle, intent, 1));
-            let missing = denial.statement.unwrap();
+            let missing = denial.attestation.unwrap();
             assert_eq!((denial.reason, &*missing.rule, &missing.why), (Reason::StatementMissing, "r0", why));
         }
     }
@@ -120,17 +120,17 @@ fn attestation_must_match_its_provider_the_request_and_the_bundle() {
 #[test]
 fn missing_attestation_matters_only_if_rule_evaluation_reads_it() {
     let large = r#"when { context.tx.amount.greaterThan(decimal("100")) && context.risk.verdict == "high" }"#;
-    let bundle = under(&[("permit", "when { context.risk.score < 10 }"), ("permit", ""), ("forbid", large)]);
+    let bundle = bundle_with(&[("permit", "when { context.risk.score < 10 }"), ("permit", ""), ("forbid", large)]);
     assert_eq!([pay(&bundle, &scored(9), 100), pay(&bundle, &unscored(), 100)], [permit("r0"), permit("r1")]);
-    assert_eq!(denied(pay(&bundle, &unscored(), 101)).statement.unwrap().rule, "r2");
-    let hopeless =
-        denied(pay(&under(&[("permit", "when { context.risk.score < 10 }"), ("forbid", "")]), &unscored(), 1));
-    assert_eq!((hopeless.reason, hopeless.forbidden_by), (Reason::PolicyDenied, vec!["r1".to_owned()]));
+    assert_eq!(denied(pay(&bundle, &unscored(), 101)).attestation.unwrap().rule, "r2");
+    let forbidden =
+        denied(pay(&bundle_with(&[("permit", "when { context.risk.score < 10 }"), ("forbid", "")]), &unscored(), 1));
+    assert_eq!((forbidden.reason, forbidden.forbidden_by), (Reason::PolicyDenied, vec!["r1".to_owned()]));
 }
 
 #[test]
 fn invalid_risk_rules_and_providers_are_rejected() {
-    for (when, said) in [
+    for (when, expected) in [
         ("when { context has risk && context.risk.score > 70 }", "cannot test whether an attestation is present"),
         ("when { context has risk.score }", "cannot test whether an attestation is present"),
         ("when { {all: context}.all has risk }", "nor use `context` as a whole"),
@@ -141,29 +141,29 @@ fn invalid_risk_rules_and_providers_are_rejected() {
         ("when { context.risk.score == 101 }", "bound for a score"),
         ("when { context.fraud.score > 1 }", "fraud"),
     ] {
-        let error = refused(&files(&sources(), &[("forbid", when)])).to_string();
-        assert!(error.starts_with("policy.cedar") && error.contains(said), "{when}: {error}");
+        let error = load_error(&files(&providers(), &[("forbid", when)])).to_string();
+        assert!(error.starts_with("policy.cedar") && error.contains(expected), "{when}: {error}");
     }
-    let mut freezes = files(&sources(), &[]);
+    let mut freezes = files(&providers(), &[]);
     freezes.insert(
         "policy.cedar".into(),
         b"@id(\"r\") forbid (principal, action, resource) when { context.risk.score > 1 };".into(),
     );
-    assert!(refused(&freezes).to_string().contains("risk"), "a risk provider must not be able to block a freeze");
+    assert!(load_error(&freezes).to_string().contains("risk"), "a risk provider must not be able to block a freeze");
     let (own, of_client) =
         (engine().verifying_key().to_string(), bundle(&example()).roster().clients[0].intent_key.to_string());
-    for (from, to, said) in [
+    for (from, to, expected) in [
         ("\"risk\"", "\"tx\"", "risk provider name"),
         ("\"risk\"", "\"a: Long, b\"", "risk provider name"),
         (&own, &of_client, "roster.toml already uses this one"),
         ("[\"m1\", \"m2\"]", "[]", "`models`"),
         ("max_score = 100\nverdicts = [\"low\", \"high\"]", "", "`max_score`, `verdicts` or both"),
-        ("[[source]]", &(sources() + "[[source]]"), "appears twice"),
+        ("[[source]]", &(providers() + "[[source]]"), "appears twice"),
     ] {
-        let error = refused(&files(&sources().replace(from, to), &[])).to_string();
-        assert!(error.starts_with("sources.toml") && error.contains(said), "{to}: {error}");
+        let error = load_error(&files(&providers().replace(from, to), &[])).to_string();
+        assert!(error.starts_with("sources.toml") && error.contains(expected), "{to}: {error}");
     }
-    assert!(refused(&with("sources.toml", &sources())).to_string().contains("edition"));
+    assert!(load_error(&example_with("sources.toml", &providers())).to_string().contains("edition"));
 }
 
 #[test]
@@ -171,29 +171,29 @@ fn new_provider_with_a_forbid_or_model_removal_is_restrictive_but_a_new_key_is_n
     let directions =
         |old: &Files, new: &Files| changes(&bundle(old), &bundle(new)).iter().map(|c| c.direction).collect::<Vec<_>>();
     let rules = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
-    let usual = files(&sources(), &rules);
-    assert_eq!(directions(&files("", &rules[..1]), &usual), [Direction::Tighter; 2]);
+    let usual = files(&providers(), &rules);
+    assert_eq!(directions(&files("", &rules[..1]), &usual), [Direction::Restrictive; 2]);
     let other_key = SigningKey::ed25519(&[78; 32]).verifying_key().to_string();
     for (from, to, direction) in [
-        (", \"m2\"", "", Direction::Tighter),
-        ("\"m2\"", "\"m3\"", Direction::Looser),
-        ("= 100", "= 1000", Direction::Looser),
-        (&engine().verifying_key().to_string(), &other_key, Direction::Looser),
+        (", \"m2\"", "", Direction::Restrictive),
+        ("\"m2\"", "\"m3\"", Direction::Permissive),
+        ("= 100", "= 1000", Direction::Permissive),
+        (&engine().verifying_key().to_string(), &other_key, Direction::Permissive),
     ] {
-        assert_eq!(directions(&usual, &files(&sources().replace(from, to), &rules)), [direction], "{to}");
+        assert_eq!(directions(&usual, &files(&providers().replace(from, to), &rules)), [direction], "{to}");
     }
 }
 
 #[test]
 fn audit_flags_exactly_the_permits_that_contradict_the_attestations() {
-    let audit = |rules: &[(&str, &str)], intent: &Intent| under(rules).audit_statements("r0", intent, EVENING);
+    let audit = |rules: &[(&str, &str)], intent: &Intent| bundle_with(rules).audit_attestations("r0", intent, EVENING);
     let permit = [("permit", "when { context.tx.asset == \"USDC\" && context.risk.score < 10 }")];
     let forbid = [("permit", ""), ("forbid", "when { context.risk.score > 70 }")];
     for intent in [unscored(), scored(71)] {
         assert!(
-            matches!(audit(&permit, &intent), Err(Unfounded::Condition { condition, .. }) if condition.contains("< 10"))
+            matches!(audit(&permit, &intent), Err(UnjustifiedPermit::Condition { condition, .. }) if condition.contains("< 10"))
         );
-        assert_eq!(audit(&forbid, &intent), Err(Unfounded::Forbidden { rule: "r1".into() }));
+        assert_eq!(audit(&forbid, &intent), Err(UnjustifiedPermit::Forbidden { rule: "r1".into() }));
         let by_amount = ("forbid", "when { context.tx.units > 5 && context.risk.score > 70 }");
         assert!(audit(&[("permit", ""), by_amount], &intent).is_ok(), "the amount is not known");
         assert!(audit(&[("permit", "when { context has tx }")], &intent).is_ok());
@@ -204,7 +204,7 @@ fn audit_flags_exactly_the_permits_that_contradict_the_attestations() {
 
 #[test]
 fn cases_can_simulate_risk_providers() {
-    let mut files = files(&sources(), &[("permit", "when { context.risk.score < 10 }")]);
+    let mut files = files(&providers(), &[("permit", "when { context.risk.score < 10 }")]);
     let case = |name: &str, more: &str| {
         format!(
             "[[case]]\nname = \"{name}\"\nclient = \"payouts-1\"\nkey = \"hot\"\nat = 2026-11-21T12:00:00Z\n\
@@ -216,7 +216,7 @@ fn cases_can_simulate_risk_providers() {
         + &case("none", "expect = \"deny\"\nreason = \"STATEMENT_MISSING\"");
     files.insert("tests/risk.case.toml".into(), cases.into());
     let bundle = bundle(&files);
-    let wrong: Vec<_> = Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).wrong).collect();
+    let wrong: Vec<_> = Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).mismatch).collect();
     assert_eq!(wrong, [None, None]);
     let beyond = case("beyond", "statements = { risk = { score = 710, verdict = \"low\" } }\nexpect = \"deny\"");
     files.insert("tests/risk.case.toml".into(), beyond.into());

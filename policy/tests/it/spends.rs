@@ -2,9 +2,9 @@
 
 use crate::common::bundle::*;
 use crate::common::treasury::change;
-use tally_domain::facts::{AssetRef, DurableNonce, Facts, Kept, Payee, Payout, SpendFacts, SpendTerms};
+use tally_domain::facts::{AssetRef, DurableNonce, Facts, SelfPayment, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{ClientId, DerivationPath, KeyName, Network, Reason};
-use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, happens_once, summary};
+use tally_policy::{Case, Decision, DecisionRequest, Direction, PolicyAction, changes, charges, single_use_id, summary};
 
 const PAPER: &str = "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4";
 const FREIGHT: &str = "FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z";
@@ -40,7 +40,7 @@ fn btc(amount: u64, fee: u64) -> SpendFacts {
     SpendFacts {
         network: Network::Bitcoin,
         payouts: vec![payout(AssetRef::Native, amount, PAPER)],
-        kept: vec![Kept { asset: AssetRef::Native, amount: 1, path: DerivationPath::parse("m/1/3").unwrap() }],
+        retained: vec![SelfPayment { asset: AssetRef::Native, amount: 1, path: DerivationPath::parse("m/1/3").unwrap() }],
         fee,
         fee_rate: 10,
         memos: Vec::new(),
@@ -51,7 +51,7 @@ fn btc(amount: u64, fee: u64) -> SpendFacts {
 fn usdc(to: &str, payee: Payee) -> SpendFacts {
     let payouts = vec![Payout { payee, decimals: Some(6), ..payout(AssetRef::Contract(MINT.into()), 1, to) }];
     let terms = SpendTerms::Solana { fee_payer: None, rent: 0, nonce: None };
-    SpendFacts { network: Network::Solana, payouts, kept: Vec::new(), terms, ..btc(0, 5_000) }
+    SpendFacts { network: Network::Solana, payouts, retained: Vec::new(), terms, ..btc(0, 5_000) }
 }
 
 /// Returns the permitting rule, the denial's reason, or `waits` if approval is needed.
@@ -67,9 +67,9 @@ fn verdict(files: &Files, key: &str, spend: &SpendFacts) -> String {
 fn the_examples_cases_pass() {
     let (files, bundle) = (wallets(), bundle(&wallets()));
     let cases = Case::load_all(&bundle, &files).unwrap();
-    assert_eq!((cases.len(), bundle.doubts()), (10, &[][..]));
+    assert_eq!((cases.len(), bundle.warnings()), (10, &[][..]));
     for report in cases.iter().map(|case| case.run(&bundle)) {
-        assert_eq!(report.wrong, None, "{}: {}", report.name, report.found);
+        assert_eq!(report.mismatch, None, "{}: {}", report.name, report.actual);
     }
 }
 
@@ -91,8 +91,8 @@ fn key_signs_only_for_its_configured_network_and_defaults_to_mainnet() {
     let of_evm = sign_as(&bundle(&wallets()), "payout-service", "btc", &crate::common::bundle::payout(1), EVENING);
     assert_eq!(denied(of_evm).reason, Reason::ChainMismatch);
     let changed = changes(&bundle(&wallets()), &bundle(&unbound));
-    let told: Vec<_> = changed.iter().map(|change| (change.item.as_str(), change.direction)).collect();
-    assert_eq!(told, [("rehearsal", Direction::Looser), ("unused", Direction::Looser)]);
+    let directions: Vec<_> = changed.iter().map(|change| (change.item.as_str(), change.direction)).collect();
+    assert_eq!(directions, [("rehearsal", Direction::Permissive), ("unused", Direction::Permissive)]);
 }
 
 #[test]
@@ -103,9 +103,9 @@ fn excessive_fees_are_denied_unless_the_key_raises_the_cap() {
     assert_eq!(verdict(&wallets(), "btc", &btc(1_000, 100_001)), "FEE_TOO_HIGH");
     assert_eq!(verdict(&wallets(), "btc", &btc(9_000_000, 900_000)), "btc-small");
     assert_eq!(verdict(&more("max_fee = 100_001"), "btc", &btc(1_000, 100_001)), "btc-small");
-    let hurried = SpendFacts { fee_rate: 1_001, ..btc(1_000, 500) };
-    assert_eq!(verdict(&wallets(), "btc", &hurried), "FEE_TOO_HIGH");
-    assert_eq!(verdict(&more("max_fee_rate = 2000"), "btc", &hurried), "POLICY_DENIED");
+    let high_rate = SpendFacts { fee_rate: 1_001, ..btc(1_000, 500) };
+    assert_eq!(verdict(&wallets(), "btc", &high_rate), "FEE_TOO_HIGH");
+    assert_eq!(verdict(&more("max_fee_rate = 2000"), "btc", &high_rate), "POLICY_DENIED");
     assert_eq!(
         verdict(&wallets(), "sol", &SpendFacts { fee: 10_000_001, ..usdc(FREIGHT, Payee::Wallet) }),
         "FEE_TOO_HIGH"
@@ -151,28 +151,28 @@ fn solana_sponsors_and_non_wallet_payees_must_be_listed_in_the_bundle() {
 #[test]
 fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("btc").unwrap());
-    let taken = |limit: &str, spend: SpendFacts| {
+    let charged = |limit: &str, spend: SpendFacts| {
         let files = changed("limits.toml", "asset = \"BTC\"\nmax = \"2\"", limit);
         let request = DecisionRequest {
             client: &client,
             key: &key,
             action: PolicyAction::Sign(&Facts::Spend(spend)),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         };
         charges(&bundle(&files), &request).unwrap().iter().map(|charge| charge.amount).sum::<u128>()
     };
     let amount = "asset = \"BTC\"\nmax = \"2\"";
-    assert_eq!(taken(amount, btc(1_001, 7)), 1_008);
+    assert_eq!(charged(amount, btc(1_001, 7)), 1_008);
     for by_payee in ["by = [\"to\"]".into(), "list = \"vendors\"".into(), format!("to = \"{}\"", PAPER.to_uppercase())]
     {
-        assert_eq!(taken(&format!("{amount}\n{by_payee}"), btc(1_001, 7)), 1_001, "{by_payee}");
+        assert_eq!(charged(&format!("{amount}\n{by_payee}"), btc(1_001, 7)), 1_001, "{by_payee}");
     }
     assert_eq!(
-        [btc(1_001, 7), SpendFacts { payouts: Vec::new(), ..btc(0, 7) }].map(|spend| taken("count = 5", spend)),
+        [btc(1_001, 7), SpendFacts { payouts: Vec::new(), ..btc(0, 7) }].map(|spend| charged("count = 5", spend)),
         [1, 1]
     );
 
-    let once = |spend| happens_once(&bundle(&wallets()), &Facts::Spend(spend));
+    let once = |spend| single_use_id(&bundle(&wallets()), &Facts::Spend(spend));
     let other_coin = SpendTerms::Bitcoin { inputs: 2, lock_time: 0, anchor: [2; 36] };
     assert_eq!(once(btc(1_001, 7)).unwrap(), once(btc(1_001, 700)).unwrap());
     assert_ne!(once(btc(1_001, 7)), once(SpendFacts { terms: other_coin, ..btc(1_001, 7) }));
@@ -181,9 +181,9 @@ fn fee_counts_towards_amount_limits_not_grouped_by_payee() {
 
 #[test]
 fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
-    let shown = |spend| summary(&bundle(&wallets()), &Facts::Spend(spend));
+    let render = |spend| summary(&bundle(&wallets()), &Facts::Spend(spend));
     assert_eq!(
-        shown(SpendFacts { memos: vec!["a; b".into()], ..btc(546, 2_091) }),
+        render(SpendFacts { memos: vec!["a; b".into()], ..btc(546, 2_091) }),
         format!(
             "1 payment on bitcoin; 0.00002637 BTC leave in all, from 2 coins; fee 0.00002091 BTC, 10 sat/vB; 0.00000546 BTC to \
              {PAPER}, which the policy calls Paper vendor; 0.00000001 BTC stay with the key, at m/1/3; memo: a\u{fffd} b"
@@ -193,7 +193,7 @@ fn approvers_see_exact_satoshi_amounts_and_that_a_nonce_does_not_expire() {
     let durable =
         SpendFacts { terms: SpendTerms::Solana { fee_payer: None, rent: 0, nonce }, ..usdc(FREIGHT, Payee::Wallet) };
     assert!(
-        shown(durable)
+        render(durable)
             .contains(&format!("DOES NOT EXPIRE once signed, until this key advances the nonce account {OTHER}"))
     );
 }
@@ -203,7 +203,7 @@ fn addresses_and_settings_are_validated_wherever_they_appear() {
     let (mistyped, short) = (PAPER.replace("508", "509"), &FREIGHT[..40]);
     let in_rule = |address: &str| format!("context.tx.to == Address::\"{address}\"");
     let listed = "context.tx.to in List::\"vendors\"";
-    for (file, from, to, said) in [
+    for (file, from, to, expected) in [
         ("lists/vendors.txt", PAPER, mistyped.as_str(), "with a valid checksum"),
         ("lists/vendors.txt", PAPER, "1BgGZ9tcN4rm9KBzDn7KprQz87SZ26SAMh", "with a valid checksum"),
         ("lists/vendors.txt", FREIGHT, short, "32 bytes in Base58"),
@@ -222,8 +222,8 @@ fn addresses_and_settings_are_validated_wherever_they_appear() {
         ("networks.toml", "\"solana\"", "\"solana\"\nmax_fee_rate = 1", "max_fee_rate"),
         ("networks.toml", "\"solana\"", &format!("\"solana\"\nsponsors = [\"{PAPER}\"]"), "32 bytes in Base58"),
     ] {
-        let error = refused(&changed(file, from, to)).to_string();
-        assert!(error.starts_with(file) && error.contains(said), "{to}: {error}");
+        let error = load_error(&changed(file, from, to)).to_string();
+        assert!(error.starts_with(file) && error.contains(expected), "{to}: {error}");
     }
     assert_eq!(
         verdict(&changed("lists/vendors.txt", PAPER, &PAPER.to_uppercase()), "btc", &btc(1_000, 500)),
@@ -243,9 +243,9 @@ fn a_denial_names_its_payment() {
 fn admins_see_key_setting_changes_and_a_warning_for_a_network_without_its_coin() {
     let new = bundle(&changed("networks.toml", "\"bitcoin-signet\"", "\"bitcoin-regtest\"\nmax_fee = 7"));
     let [change] = changes(&bundle(&wallets()), &new).try_into().unwrap();
-    assert_eq!((change.direction, change.item.as_str()), (Direction::Looser, "rehearsal"));
+    assert_eq!((change.direction, change.item.as_str()), (Direction::Permissive, "rehearsal"));
     assert_eq!(change.before.zip(change.after), Some(("bitcoin-signet".into(), "bitcoin-regtest, max_fee 7".into())));
-    assert!(new.doubts().iter().any(|doubt| doubt.to_string().contains("does not have this network's coin")));
+    assert!(new.warnings().iter().any(|warning| warning.to_string().contains("does not have this network's coin")));
 }
 
 /// Nodes of the first release would not load such a bundle.
@@ -260,7 +260,7 @@ fn first_edition_rejects_bitcoin_and_solana_features() {
         ("policy.cedar", rule("context.tx.units < 5")),
         ("policy.cedar", rule(&format!("context.tx.to == Address::\"{FREIGHT}\""))),
     ] {
-        assert!(refused(&with(file, &text)).to_string().contains("edition = 2"), "{text}");
+        assert!(load_error(&example_with(file, &text)).to_string().contains("edition = 2"), "{text}");
     }
-    assert!(refused_policy(&rule("context.tx.method == \"consolidate\"")).contains("no method"));
+    assert!(policy_error(&rule("context.tx.method == \"consolidate\"")).contains("no method"));
 }

@@ -6,7 +6,7 @@ use tally_domain::facts::{Facts, MessageFacts};
 use tally_domain::intent::Action;
 use tally_domain::token::{DomainFacts, TokenFacts};
 use tally_domain::{ClientId, KeyName};
-use tally_policy::{Bundle, Decision, DecisionRequest, PolicyAction, charges, lines, shown};
+use tally_policy::{Bundle, Decision, DecisionRequest, PolicyAction, charges, buckets, approval_text};
 
 const POLICY: &str = r#"
 @id("keep-cards")
@@ -29,18 +29,18 @@ fn facts(action: Action) -> TokenFacts<'static> {
 }
 
 fn of(b: &Bundle, domain: &str, facts: TokenFacts<'_>) -> Decision {
-    ask(b, "payout-service", domain, PolicyAction::Token(facts), EVENING)
+    decide_action(b, "payout-service", domain, PolicyAction::Token(facts), EVENING)
 }
 
 #[test]
 fn rules_check_purpose_form_and_rows_and_streams_use_the_underlying_action() {
-    let b = bundle(&with("policy.cedar", POLICY));
+    let b = bundle(&example_with("policy.cedar", POLICY));
     let reveal = facts(Action::Reveal);
     assert_eq!(of(&b, "cards", reveal), permit("show-for-refunds"));
     let many = TokenFacts { rows: 100, ..facts(Action::RevealMany) };
     assert_eq!(of(&b, "cards", many), permit("show-for-refunds"));
     assert_eq!(of(&b, "cards", facts(Action::TokenizeMany)), permit("keep-cards"));
-    let condition = |facts| near(&denied(of(&b, "cards", facts)))[0].1.to_owned();
+    let condition = |facts| near_misses(&denied(of(&b, "cards", facts)))[0].1.to_owned();
     assert_eq!(condition(TokenFacts { purpose: "", ..reveal }), r#"context.token.purpose == "refund""#);
     assert_eq!(condition(TokenFacts { form: "full", ..reveal }), r#"context.token.form != "full""#);
     assert_eq!(condition(TokenFacts { rows: 101, ..many }), "context.token.rows <= 100");
@@ -52,10 +52,10 @@ fn rules_check_purpose_form_and_rows_and_streams_use_the_underlying_action() {
 
 #[test]
 fn domain_management_rules_check_the_mode_and_the_requested_change() {
-    let b = bundle(&with("policy.cedar", POLICY));
+    let b = bundle(&example_with("policy.cedar", POLICY));
     let manage = |change, mode| {
         let facts = DomainFacts { change, key: "", mode, format: "opaque" };
-        ask(&b, "payout-service", "cards", PolicyAction::ManageDomain(facts), EVENING)
+        decide_action(&b, "payout-service", "cards", PolicyAction::ManageDomain(facts), EVENING)
     };
     assert_eq!(manage("create", "strict"), permit("keep-house"));
     denied(manage("create", "hybrid"));
@@ -66,21 +66,21 @@ fn domain_management_rules_check_the_mode_and_the_requested_change() {
 fn values_that_never_match_are_rejected_at_load() {
     for (from, to) in [("\"full\"", "\"Full\""), ("\"strict\"", "\"safe\""), ("\"delete\"", "\"drop\"")] {
         let policy = POLICY.replace(from, to);
-        assert!(tally_policy::Bundle::load(&with("policy.cedar", &policy)).is_err(), "{to}");
+        assert!(tally_policy::Bundle::load(&example_with("policy.cedar", &policy)).is_err(), "{to}");
     }
 }
 
 /// Returns the approval text for a request of the payout service, and its digest.
-fn seen(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
+fn text_and_digest(domain: &str, facts: TokenFacts<'_>) -> (String, tally_domain::Digest) {
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
     let request = DecisionRequest {
         client: &client,
         key: &key,
         action: PolicyAction::Token(facts),
-        statements: tally_policy::Statements::None,
+        attestations: tally_policy::Attestations::None,
     };
-    let shown = shown(&bundle(&treasury()), &request);
-    (shown.text, shown.digest)
+    let approval = approval_text(&bundle(&treasury()), &request);
+    (approval.text, approval.digest)
 }
 
 #[test]
@@ -88,30 +88,30 @@ fn approvers_see_the_token_domain_view_and_purpose() {
     let one = TokenFacts { token: "tok_a", ..facts(Action::Reveal) };
     let text = "client payout-service asks to reveal a card number of token domain cards\n\
                 token tok_a, shown masked, for purpose `refund`";
-    assert_eq!(seen("cards", one).0, text);
+    assert_eq!(text_and_digest("cards", one).0, text);
     let many = TokenFacts { rows: 300, ..facts(Action::RevealMany) };
     let text = "client payout-service asks to reveal up to 300 card numbers of token domain cards\n\
                 of tokens that it names later, shown masked, for purpose `refund`";
-    assert_eq!(seen("cards", many).0, text);
+    assert_eq!(text_and_digest("cards", many).0, text);
     // The digest that approvers sign covers all of these.
     let others = [
-        seen("other", one),
-        seen("cards", TokenFacts { token: "tok_b", ..one }),
-        seen("cards", TokenFacts { form: "full", ..one }),
-        seen("cards", TokenFacts { purpose: "support", ..one }),
-        seen("cards", many),
+        text_and_digest("other", one),
+        text_and_digest("cards", TokenFacts { token: "tok_b", ..one }),
+        text_and_digest("cards", TokenFacts { form: "full", ..one }),
+        text_and_digest("cards", TokenFacts { purpose: "support", ..one }),
+        text_and_digest("cards", many),
     ];
-    assert!(others.iter().all(|(_, digest)| *digest != seen("cards", one).1));
+    assert!(others.iter().all(|(_, digest)| *digest != text_and_digest("cards", one).1));
 }
 
 /// Returns the amounts that a request is charged under a limit with these fields.
-fn taken(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
+fn charged(fields: &str, domain: &str, action: PolicyAction<'_>) -> Vec<u128> {
     let mut files = treasury();
     let limit = format!("[[limit]]\nid = \"l\"\n{fields}\ncount = 500\nper = \"24h\"\n");
     files.insert("limits.toml".into(), limit.into_bytes());
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse(domain).unwrap());
     let bundle = bundle(&files);
-    let request = DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None };
+    let request = DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None };
     charges(&bundle, &request).unwrap().into_iter().map(|charge| charge.amount).collect()
 }
 
@@ -127,15 +127,15 @@ fn i4_limit_counts_cards_and_charges_a_stream_its_declared_row_count() {
         ("action = \"tokenize\"", vec![], vec![]),
         ("client = \"operator\"", vec![], vec![]),
     ] {
-        assert_eq!(taken(fields, "cards", PolicyAction::Token(facts(Action::Reveal))), one, "{fields}");
-        assert_eq!(taken(fields, "cards", PolicyAction::Token(many)), stream, "{fields}");
+        assert_eq!(charged(fields, "cards", PolicyAction::Token(facts(Action::Reveal))), one, "{fields}");
+        assert_eq!(charged(fields, "cards", PolicyAction::Token(many)), stream, "{fields}");
     }
-    let of = |action| taken("domain = \"cards\"", "cards", PolicyAction::Token(facts(action)));
+    let of = |action| charged("domain = \"cards\"", "cards", PolicyAction::Token(facts(action)));
     assert_eq!([of(Action::Tokenize), of(Action::SearchToken)], [[1], [1]]);
     // No limit keeps a card number from being destroyed.
     assert!(of(Action::DeleteToken).is_empty() && of(Action::ShowToken).is_empty());
     let message = Facts::Message(MessageFacts { bytes: 4, text: true, on_behalf: None });
-    assert!(taken("domain = \"hot\"", "hot", PolicyAction::Sign(&message)).is_empty());
+    assert!(charged("domain = \"hot\"", "hot", PolicyAction::Sign(&message)).is_empty());
 }
 
 #[test]
@@ -148,13 +148,13 @@ fn limit_by_domain_has_one_bucket_per_domain() {
     let named = |domain: &str| {
         let key = KeyName::parse(domain).unwrap();
         let action = PolicyAction::Token(facts(Action::Reveal));
-        lines(
+        buckets(
             &bundle,
-            &DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None },
+            &DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None },
         )
         .remove(0)
     };
-    assert_ne!(named("cards").line, named("other").line);
+    assert_ne!(named("cards").bucket, named("other").bucket);
     let by = [("domain".to_owned(), "cards".to_owned()), ("client".to_owned(), "payout-service".to_owned())];
     assert_eq!(named("cards").by, by);
 }
@@ -179,5 +179,5 @@ when { context.token.purpose == "refund" && context.token.rows <= 10000 };
     denied(many(10_001));
     let elsewhere = rules.replace("\"reveal\"", "\"tokenize\"");
     files.insert("policy.cedar".into(), elsewhere.into());
-    assert!(refused(&files).to_string().contains("names action `tokenize`"));
+    assert!(load_error(&files).to_string().contains("names action `tokenize`"));
 }

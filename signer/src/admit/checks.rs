@@ -9,13 +9,13 @@ pub(crate) fn expect_action(intent: &Intent, action: Action) -> Result<(), Refus
 }
 
 pub(crate) fn check_times(intent: &Intent, now: UnixMillis) -> Result<(), Refusal> {
-    check_short(intent)?;
+    check_short_validity(intent)?;
     check_sign_times(intent, now)
 }
 
 /// Checks the short maximum validity. Only a request that needs approval may be valid for longer, and that is known
 /// only after the decision.
-pub(crate) fn check_short(intent: &Intent) -> Result<(), Refusal> {
+pub(crate) fn check_short_validity(intent: &Intent) -> Result<(), Refusal> {
     check_validity(intent, INTENT_VALIDITY_MAX_MS)
 }
 
@@ -54,10 +54,10 @@ pub(crate) fn check_bundle_version(intent: &Intent, bundle: &Bundle) -> Result<(
 }
 
 /// Checks that the key's purpose, and the one that the client expects, are for this kind of payload.
-pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, of_key: Purpose) -> Result<(), Refusal> {
-    if of_key != kind.purpose() || intent.purpose != of_key {
+pub(crate) fn check_purpose(intent: &Intent, kind: PayloadKind, key_purpose: Purpose) -> Result<(), Refusal> {
+    if key_purpose != kind.purpose() || intent.purpose != key_purpose {
         return Err(Refusal::new(Reason::KeyPurpose)
-            .with("purpose", of_key.as_str())
+            .with("purpose", key_purpose.as_str())
             .with("needed", kind.purpose().as_str()));
     }
     Ok(())

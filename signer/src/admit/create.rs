@@ -1,12 +1,12 @@
 //! Admission of new threshold keys.
 
-use super::{Opened, check_bundle_version, check_times, expect_action};
+use super::{VerifiedIntent, check_bundle_version, check_times, expect_action};
 use crate::freeze::Freezes;
-use crate::request::{Ask, Permit};
+use crate::request::{Operation, Permit};
 use tally_domain::{Action, Edition, Intent, KeySpec, NodeName, Purpose, Reason, Refusal, Scheme, UnixMillis};
 use tally_policy::{Bundle, PolicyAction};
 
-impl Ask for KeySpec {
+impl Operation for KeySpec {
     fn policy_action(&self) -> PolicyAction<'_> {
         PolicyAction::CreateKey(self)
     }
@@ -16,21 +16,21 @@ impl Ask for KeySpec {
     }
 }
 
-/// Decides whether this node takes part in creating a key. `taken` is the error to return if the name is in use. It is
+/// Decides whether this node takes part in creating a key. `name_conflict` is the error to return if the name is in use. It is
 /// returned only after the policy has permitted the creation. All tenants share one namespace, and only a client that
 /// may create keys learns that another tenant uses the name.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub fn admit_create(
-    opened: Opened,
-    taken: Option<Refusal>,
+    verified: VerifiedIntent,
+    name_conflict: Option<Refusal>,
     freezes: &Freezes,
     me: &NodeName,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<Permit<KeySpec>, Refusal> {
-    let intent = &opened.intent;
+    let intent = &verified.intent;
     expect_action(intent, Action::CreateKey)?;
     check_times(intent, now)?;
     check_bundle_version(intent, bundle)?;
@@ -51,8 +51,8 @@ pub fn admit_create(
         let detail = format!("n must be {signers}, the number of signer nodes in the roster");
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    let permit = Permit::decide(opened, spec, me, bundle, now)?;
-    taken.map_or(Ok(()), Err)?;
+    let permit = Permit::decide(verified, spec, me, bundle, now)?;
+    name_conflict.map_or(Ok(()), Err)?;
     freezes.check(&permit.intent().key)?;
     Ok(permit)
 }

@@ -33,7 +33,7 @@ pub(crate) fn for_hsm_key(edition: Edition, intent: &Intent, record: &HsmKeyReco
     }
     if let PayloadKind::Wallet(kind) = kind {
         let other_scheme = || refusal(ChainError::WalletScheme { main: Wallet::main_network_of(kind) });
-        return for_wallet(edition, kind, intent, &Wallet::of_hsm(public_key).ok_or_else(other_scheme)?);
+        return for_wallet(edition, kind, intent, &Wallet::from_hsm_key(public_key).ok_or_else(other_scheme)?);
     }
     let decoded = decode_hsm_as(edition, kind, public_key.scheme(), &intent.chain, &intent.content).map_err(refusal)?;
     Ok(decoded.sent_by(edition, &intent.content, || public_key.secp256k1_compressed()))

@@ -3,19 +3,19 @@
 
 use crate::approval;
 use crate::boot::BootIdentity;
-use crate::claims::voter::Claimed;
-use crate::result::hints_are_true;
+use crate::claims::voter::ReservedPermit;
+use crate::result::key_ids_match;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_audit::event::What;
-use tally_domain::boot::{BadStatement, Statement};
-use tally_domain::ports::store::{AttemptId, Step, Write};
+use tally_audit::event::EventBody;
+use tally_domain::boot::{BadSignedMessage, SignedMessage};
+use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
 use tally_domain::roster::Roster;
-use tally_domain::vote::{Certificate, VOTE_TYPE, VoteBody};
+use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, Quorum, UnixMillis};
 
 /// The data that a session adds to a permit, so that it can be voted for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Binding {
+pub struct SessionBinding {
     /// The attempt number.
     pub attempt: Attempt,
     /// Nodes of S, in the order of their party index.
@@ -28,14 +28,14 @@ pub struct Binding {
 
 /// Builds the content of this node's vote. It requires a permit and reservations for the charges, so a node can neither
 /// vote for a request that it did not admit nor omit the reservations.
-pub fn vote_body(claimed: &Claimed, binding: &Binding) -> VoteBody {
-    let permit = claimed.permit();
+pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBody {
+    let permit = reserved.permit();
     let subject = permit.subject();
     let intent = subject.intent();
     VoteBody {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
-        intent_digest: subject.opened().digest(),
+        intent_digest: subject.verified().digest(),
         attempt: binding.attempt,
         signers: binding.signers.clone(),
         digest: subject.digest_to_sign(),
@@ -43,27 +43,27 @@ pub fn vote_body(claimed: &Claimed, binding: &Binding) -> VoteBody {
         session: binding.session,
         bundle: permit.bundle(),
         rule: permit.rule().into(),
-        claims: claimed.claims().cloned(),
+        reservations: reserved.reservations().cloned(),
         approvals: approval::digests(permit.approvals()),
-        once: permit.once(),
+        exclusion_key: permit.exclusion_key(),
     }
 }
 
 /// Signs the vote, and returns the write batch that must be durable before the vote is sent. The store refuses the
 /// whole batch if another request holds any of the reserved ranges.
-pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
+pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
     use prost::Message as _;
-    let statement = body.sign(boot.key(), boot.cert());
+    let message = body.sign(boot.key(), boot.cert());
     let attempt = AttemptId { tenant: body.tenant.clone(), request: body.request_id, attempt: body.attempt };
-    let vote = Write::Vote { attempt, statement: statement.encode_to_vec(), body: body.to_bytes() };
-    let leaf = boot.leaf(now, What::Voted { vote: statement.clone() });
-    (statement, Step { writes: write(body).into_iter().chain([vote]).collect(), leaves: vec![leaf] })
+    let vote = Write::Vote { attempt, message: message.encode_to_vec(), body: body.to_bytes() };
+    let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
+    (message, WriteBatch { writes: reservation_write(body).into_iter().chain([vote]).collect(), log_entries: vec![entry] })
 }
 
 /// The write that stores a vote's limit reservations, if it has any.
-pub(super) fn write(body: &VoteBody) -> Option<Write> {
-    let claims = body.claims.clone()?;
-    Some(Write::Claim { tenant: body.tenant.clone(), by: body.claimant(), claims })
+pub(super) fn reservation_write(body: &VoteBody) -> Option<Write> {
+    let reservations = body.reservations.clone()?;
+    Some(Write::ReserveBudget { tenant: body.tenant.clone(), claimant: body.claimant(), reservations })
 }
 
 /// Collects votes: those of S, and where a limit applies those of a quorum of all voters.
@@ -71,7 +71,7 @@ pub(super) fn write(body: &VoteBody) -> Option<Write> {
 pub struct Ballot {
     body: VoteBody,
     quorum: Quorum,
-    votes: BTreeMap<NodeName, Statement>,
+    votes: BTreeMap<NodeName, SignedMessage>,
     refused: BTreeSet<NodeName>,
 }
 
@@ -80,20 +80,20 @@ pub struct Ballot {
 pub enum BadVote {
     /// The signature, boot certificate or format is invalid.
     #[error(transparent)]
-    Statement(#[from] BadStatement),
+    Statement(#[from] BadSignedMessage),
     /// The key ID does not match the key that signed the vote.
     #[error("the vote's key ID does not match the key that signed it")]
-    Hint,
+    KeyIdMismatch,
     /// The vote was not signed by the node that sent it.
     #[error("the vote was not signed by its sender")]
-    NotTheSenders,
+    WrongSigner,
     /// The content differs from this node's own vote.
     #[error("the vote differs from this node's vote")]
     Differs {
         /// Whether the vote contradicts the sender's own earlier messages. Every member of the session has shown, in
         /// its handshake and its echo, that it computes the same session ID. That ID covers everything except the
         /// intent's envelope and the one-time material. A difference in those may have been caused by a third member.
-        own_words: bool,
+        self_contradictory: bool,
     },
 }
 
@@ -101,26 +101,26 @@ pub enum BadVote {
 /// [`Ballot::close`] mints it; a partial signature cannot be computed without it.
 #[derive(Debug)]
 #[must_use]
-pub struct Certified {
+pub struct CertifiedVote {
     body: VoteBody,
-    certificate: Certificate,
+    certificate: QuorumCertificate,
 }
 
-impl Certified {
+impl CertifiedVote {
     /// The certified content.
     pub fn body(&self) -> &VoteBody {
         &self.body
     }
 
     /// The votes.
-    pub fn certificate(&self) -> &Certificate {
+    pub fn certificate(&self) -> &QuorumCertificate {
         &self.certificate
     }
 }
 
 /// Why a ballot yields no quorum certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unclosed {
+pub enum BallotError {
     /// Votes are missing.
     #[error("votes are missing")]
     Missing,
@@ -136,7 +136,7 @@ pub enum Unclosed {
 impl Ballot {
     /// Opens a ballot with this node's own vote. The vote is either already durable or in the same write batch as its
     /// partial signature.
-    pub fn open(body: VoteBody, me: NodeName, own: Statement, quorum: Quorum) -> Self {
+    pub fn open(body: VoteBody, me: NodeName, own: SignedMessage, quorum: Quorum) -> Self {
         Self { body, quorum, votes: BTreeMap::from([(me, own)]), refused: BTreeSet::new() }
     }
 
@@ -144,28 +144,28 @@ impl Ballot {
     ///
     /// # Errors
     /// [`BadVote`]; the ballot is unchanged.
-    pub fn add(&mut self, from: &NodeName, vote: Statement, roster: &Roster) -> Result<(), BadVote> {
-        let (voter, theirs) = read(&vote, roster)?;
+    pub fn add(&mut self, from: &NodeName, vote: SignedMessage, roster: &Roster) -> Result<(), BadVote> {
+        let (voter, peer_body) = verify_vote(&vote, roster)?;
         if voter != *from {
-            return Err(BadVote::NotTheSenders);
+            return Err(BadVote::WrongSigner);
         }
-        self.count(voter, &theirs, vote)
+        self.count(voter, &peer_body, vote)
     }
 
     /// Counts a vote that another node has forwarded.
     ///
     /// # Errors
     /// [`BadVote`]; the ballot is unchanged.
-    pub fn add_passed_on(&mut self, vote: Statement, roster: &Roster) -> Result<(), BadVote> {
-        let (voter, theirs) = read(&vote, roster)?;
-        self.count(voter, &theirs, vote)
+    pub fn add_forwarded(&mut self, vote: SignedMessage, roster: &Roster) -> Result<(), BadVote> {
+        let (voter, peer_body) = verify_vote(&vote, roster)?;
+        self.count(voter, &peer_body, vote)
     }
 
-    fn count(&mut self, voter: NodeName, theirs: &VoteBody, vote: Statement) -> Result<(), BadVote> {
-        if *theirs != self.body {
-            let VoteBody { intent_digest, nonce_binding, .. } = theirs.clone();
+    fn count(&mut self, voter: NodeName, peer_body: &VoteBody, vote: SignedMessage) -> Result<(), BadVote> {
+        if *peer_body != self.body {
+            let VoteBody { intent_digest, nonce_binding, .. } = peer_body.clone();
             let blameless = VoteBody { intent_digest, nonce_binding, ..self.body.clone() };
-            return Err(BadVote::Differs { own_words: *theirs != blameless });
+            return Err(BadVote::Differs { self_contradictory: *peer_body != blameless });
         }
         self.votes.insert(voter, vote);
         Ok(())
@@ -200,7 +200,7 @@ impl Ballot {
     }
 
     /// The votes of voters outside S, for forwarding.
-    pub fn outside_votes(&self) -> Vec<Statement> {
+    pub fn outside_votes(&self) -> Vec<SignedMessage> {
         let others = self.votes.iter().filter(|(voter, _)| !self.body.signers.contains(voter));
         others.map(|(_, vote)| vote.clone()).collect()
     }
@@ -209,33 +209,33 @@ impl Ballot {
     /// this consumes the ballot even on failure.
     ///
     /// # Errors
-    /// [`Unclosed`].
-    pub fn close(self, now: UnixMillis) -> Result<Certified, Unclosed> {
+    /// [`BallotError`].
+    pub fn close(self, now: UnixMillis) -> Result<CertifiedVote, BallotError> {
         if self.body.home().is_some() {
-            return Err(Unclosed::NoSession);
+            return Err(BallotError::NoSession);
         }
         let (body, certificate) = self.into_certificate(now)?;
-        Ok(Certified { body, certificate })
+        Ok(CertifiedVote { body, certificate })
     }
 
     /// Returns the certified content and the votes, for a session or for a home node's work.
-    pub(super) fn into_certificate(self, now: UnixMillis) -> Result<(VoteBody, Certificate), Unclosed> {
+    pub(super) fn into_certificate(self, now: UnixMillis) -> Result<(VoteBody, QuorumCertificate), BallotError> {
         if !self.is_complete() {
-            return Err(Unclosed::Missing);
+            return Err(BallotError::Missing);
         }
-        if !self.body.claims.as_ref().is_none_or(|claims| claims.alive(now)) {
-            return Err(Unclosed::Expired);
+        if !self.body.reservations.as_ref().is_none_or(|reservations| reservations.is_valid_at(now)) {
+            return Err(BallotError::Expired);
         }
         // Order the votes of S by party, so that every member encodes them identically.
-        let of_signers = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
-        let votes = of_signers.chain(self.outside_votes()).collect();
-        Ok((self.body, Certificate { votes }))
+        let signer_votes = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
+        let votes = signer_votes.chain(self.outside_votes()).collect();
+        Ok((self.body, QuorumCertificate { votes }))
     }
 
     /// Whether all needed votes are there.
     pub fn is_complete(&self) -> bool {
         let voted = self.votes.keys().cloned().collect();
-        self.missing().is_empty() && (self.body.claims.is_none() || self.quorum.reached(&voted))
+        self.missing().is_empty() && (self.body.reservations.is_none() || self.quorum.reached(&voted))
     }
 }
 
@@ -243,17 +243,17 @@ impl Ballot {
 /// arrive without being requested, so they count as present.
 pub(crate) fn missing_voters(body: &VoteBody, quorum: &Quorum, voted: &BTreeSet<NodeName>) -> Vec<NodeName> {
     let with_signers = voted.iter().chain(&body.signers).cloned().collect();
-    if body.claims.is_none() || quorum.reached(&with_signers) {
+    if body.reservations.is_none() || quorum.reached(&with_signers) {
         return Vec::new();
     }
     quorum.voters().difference(&with_signers).cloned().collect()
 }
 
 /// Checks a vote; returns its voter and its content.
-fn read(vote: &Statement, roster: &Roster) -> Result<(NodeName, VoteBody), BadVote> {
+fn verify_vote(vote: &SignedMessage, roster: &Roster) -> Result<(NodeName, VoteBody), BadVote> {
     let (cert, bytes) = vote.open(VOTE_TYPE, roster)?;
-    if !hints_are_true(vote, roster) {
-        return Err(BadVote::Hint);
+    if !key_ids_match(vote, roster) {
+        return Err(BadVote::KeyIdMismatch);
     }
     Ok((cert.node, VoteBody::from_bytes(bytes)?))
 }

@@ -7,30 +7,30 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::claim::Claimant;
-use tally_domain::{Claims, Interval, LineId};
+use tally_domain::{Reservations, Interval, BucketId};
 
 /// The held ranges of each limit bucket, with their owners.
-type Held = BTreeMap<LineId, Vec<(Claimant, Interval)>>;
+type HeldRanges = BTreeMap<BucketId, Vec<(Claimant, Interval)>>;
 
 /// All ranges held by this node's sessions. Their number is bounded by the number of sessions.
 #[derive(Default)]
-pub struct Holds(Mutex<Held>);
+pub struct Holds(Mutex<HeldRanges>);
 
 /// The ranges held by one session, released on drop.
 pub struct Hold {
     holds: Arc<Holds>,
     by: Claimant,
-    lines: Vec<LineId>,
+    buckets: Vec<BucketId>,
 }
 
 impl Holds {
-    /// Holds the ranges in `claims`, unless another request holds part of them.
-    pub(crate) fn take(self: &Arc<Self>, by: &Claimant, claims: Option<&Claims>) -> Option<Hold> {
+    /// Holds the ranges in `reservations`, unless another request holds part of them.
+    pub(crate) fn try_hold(self: &Arc<Self>, by: &Claimant, reservations: Option<&Reservations>) -> Option<Hold> {
         self.reserve(by, |held| {
-            let free = claims.is_none_or(|claims| {
-                claims.lines().iter().all(|l| l.intervals().iter().all(|i| !held.of(l.line()).any(|h| h.overlaps(*i))))
+            let free = reservations.is_none_or(|reservations| {
+                reservations.buckets().iter().all(|l| l.intervals().iter().all(|i| !held.in_bucket(l.bucket()).any(|h| h.overlaps(*i))))
             });
-            free.then(|| claims.cloned())
+            free.then(|| reservations.cloned())
         })
         .map(|(_, hold)| hold)
     }
@@ -39,46 +39,46 @@ impl Holds {
     pub(crate) fn reserve(
         self: &Arc<Self>,
         by: &Claimant,
-        choose: impl FnOnce(&Others<'_>) -> Option<Option<Claims>>,
-    ) -> Option<(Option<Claims>, Hold)> {
+        choose: impl FnOnce(&OtherHolds<'_>) -> Option<Option<Reservations>>,
+    ) -> Option<(Option<Reservations>, Hold)> {
         let mut held = self.lock();
-        let claims = choose(&Others { by, held: &held })?;
-        let lines = claims.as_ref().map(Claims::lines).unwrap_or_default();
-        for line in lines {
-            let pieces = line.intervals().iter().map(|i| (by.clone(), *i));
-            held.entry(line.line()).or_default().extend(pieces);
+        let reservations = choose(&OtherHolds { by, held: &held })?;
+        let buckets = reservations.as_ref().map(Reservations::buckets).unwrap_or_default();
+        for bucket in buckets {
+            let ranges = bucket.intervals().iter().map(|i| (by.clone(), *i));
+            held.entry(bucket.bucket()).or_default().extend(ranges);
         }
-        let lines = lines.iter().map(tally_domain::LineClaim::line).collect();
-        Some((claims, Hold { holds: self.clone(), by: by.clone(), lines }))
+        let buckets = buckets.iter().map(tally_domain::BucketReservation::bucket).collect();
+        Some((reservations, Hold { holds: self.clone(), by: by.clone(), buckets }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Held> {
+    fn lock(&self) -> MutexGuard<'_, HeldRanges> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The ranges that other requests hold.
-pub(crate) struct Others<'a> {
+pub(crate) struct OtherHolds<'a> {
     by: &'a Claimant,
-    held: &'a Held,
+    held: &'a HeldRanges,
 }
 
-impl Others<'_> {
+impl OtherHolds<'_> {
     /// The ranges of one limit bucket that other requests hold.
-    pub(crate) fn of(&self, line: LineId) -> impl Iterator<Item = Interval> {
-        let pieces = self.held.get(&line).into_iter().flatten();
-        pieces.filter(|(by, _)| !by.is_same(self.by)).map(|(_, piece)| *piece)
+    pub(crate) fn in_bucket(&self, bucket: BucketId) -> impl Iterator<Item = Interval> {
+        let ranges = self.held.get(&bucket).into_iter().flatten();
+        ranges.filter(|(by, _)| !by.is_same(self.by)).map(|(_, range)| *range)
     }
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
         let mut held = self.holds.lock();
-        for line in &self.lines {
-            if let Some(pieces) = held.get_mut(line) {
-                pieces.retain(|(by, _)| *by != self.by);
-                if pieces.is_empty() {
-                    held.remove(line);
+        for bucket in &self.buckets {
+            if let Some(ranges) = held.get_mut(bucket) {
+                ranges.retain(|(by, _)| *by != self.by);
+                if ranges.is_empty() {
+                    held.remove(bucket);
                 }
             }
         }

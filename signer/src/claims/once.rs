@@ -5,11 +5,11 @@
 use tally_domain::claim::account_nonce;
 use tally_domain::facts::Facts;
 use tally_domain::{Digest, Edition, Intent};
-use tally_policy::{Bundle, happens_once};
+use tally_policy::{Bundle, single_use_id};
 
 /// Returns the ID of the intent's one-time effect, or `None` if only the request itself identifies it. `public_key`
 /// returns the sending account's key, which each node computes from its own record.
-pub(crate) fn once(
+pub(crate) fn exclusion_key(
     bundle: &Bundle,
     intent: &Intent,
     facts: &Facts,
@@ -18,7 +18,7 @@ pub(crate) fn once(
 ) -> Option<Digest> {
     match (bundle.edition(), nonce) {
         (Edition::One, _) => None,
-        (Edition::Two, None) => happens_once(bundle, facts),
+        (Edition::Two, None) => single_use_id(bundle, facts),
         (Edition::Two, Some(nonce)) => {
             let sender = tally_chains::evm_address(&public_key()?).ok()?;
             Some(account_nonce(&intent.chain, &sender, nonce))

@@ -7,34 +7,34 @@ mod gaps;
 use gaps::Gaps;
 use rand_core::Rng;
 use std::collections::BTreeSet;
-use tally_domain::claim::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, LineMemory, Voted, horizon_ms};
-use tally_domain::{Charge, Interval, LineClaim, UnixMillis};
+use tally_domain::claim::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, BucketLedger, VotedReservation, horizon_ms};
+use tally_domain::{Charge, Interval, BucketReservation, UnixMillis};
 
-/// Maximum number of expiry times that [`Room::room_at`] examines, so that it returns in about a millisecond. If a
+/// Maximum number of expiry times that [`FreeBudget::available_at`] examines, so that it returns in about a millisecond. If a
 /// charge needs more reservations to expire, the last time examined is returned as a lower bound.
-const WAITS_MAX: usize = 1024;
+const EXPIRIES_MAX: usize = 1024;
 
 /// One request's search for free budget in one limit bucket.
 #[derive(Debug, Clone, Copy)]
-pub struct LineSearch<'a> {
+pub struct BucketSearch<'a> {
     /// The charge that needs budget.
     pub charge: &'a Charge,
     /// The partition of the bucket to search first.
-    pub begin: Option<Interval>,
+    pub preferred: Option<Interval>,
     /// Ranges reserved by other requests, as reported by voters.
     pub hints: &'a [Interval],
 }
 
 /// A limit bucket as one request's search sees it.
 #[derive(Debug, Clone)]
-pub struct LineView {
+pub struct BucketView {
     gaps: Vec<Interval>,
-    kept: Option<Vec<Interval>>,
+    previous: Option<Vec<Interval>>,
     replaced: Vec<Interval>,
     overdrawn: bool,
 }
 
-impl LineView {
+impl BucketView {
     /// Candidate gaps in ascending order, or all gaps if the bucket has few. If the charge fits in one gap or in eight
     /// gaps of the bucket, such gaps are included.
     pub fn gaps(&self) -> &[Interval] {
@@ -43,8 +43,8 @@ impl LineView {
 
     /// The ranges reserved by an earlier attempt, unless the charge has changed or another reservation now overlaps
     /// them.
-    pub fn kept(&self) -> Option<&[Interval]> {
-        self.kept.as_deref()
+    pub fn previous(&self) -> Option<&[Interval]> {
+        self.previous.as_deref()
     }
 
     /// The ranges that earlier requests reserved for the same one-time effect, with a different amount.
@@ -61,152 +61,152 @@ impl LineView {
 
 /// The remaining budget of one limit bucket, as free ranges computed from one node's records.
 #[derive(Debug, Clone)]
-pub struct Room {
+pub struct FreeBudget {
     max: u128,
     window_ms: u64,
     at: UnixMillis,
     gaps: Gaps,
     /// The expiry time of each reserved range.
-    frees: BTreeSet<(UnixMillis, Interval)>,
+    expiries: BTreeSet<(UnixMillis, Interval)>,
 }
 
-impl Room {
+impl FreeBudget {
     /// Computes the ranges of the charged bucket that are free at `at`. Scans all its reservations once.
-    pub fn of(memory: &LineMemory, charge: &Charge, at: UnixMillis) -> Self {
+    pub fn of(ledger: &BucketLedger, charge: &Charge, at: UnixMillis) -> Self {
         let gaps = Gaps::of(charge.max);
-        let mut room = Self { max: charge.max, window_ms: charge.window_ms, at, gaps, frees: BTreeSet::new() };
-        memory.voted().for_each(|voted| room.note(voted));
-        room
+        let mut budget = Self { max: charge.max, window_ms: charge.window_ms, at, gaps, expiries: BTreeSet::new() };
+        ledger.voted().for_each(|voted| budget.record(voted));
+        budget
     }
 
     /// Whether this still matches the charge's maximum and window, and the clock has not gone back. If not, rebuild it.
-    pub fn is_of(&self, charge: &Charge, at: UnixMillis) -> bool {
+    pub fn is_valid_for(&self, charge: &Charge, at: UnixMillis) -> bool {
         (self.max, self.window_ms) == (charge.max, charge.window_ms) && self.at <= at.plus(ISSUED_AT_TOLERANCE_MS)
     }
 
     /// Accounts for a reservation that the node has recorded.
-    pub fn note(&mut self, voted: &Voted) {
+    pub fn record(&mut self, voted: &VotedReservation) {
         let free_at = self.free_at(voted);
         if free_at > self.at {
-            for piece in &voted.intervals {
-                self.gaps.take(*piece);
-                self.frees.insert((free_at, *piece));
+            for range in &voted.intervals {
+                self.gaps.reserve(*range);
+                self.expiries.insert((free_at, *range));
             }
         }
     }
 
     /// Frees the ranges whose reservations have expired by `at`.
-    pub fn advance(&mut self, memory: &LineMemory, at: UnixMillis) {
+    pub fn advance(&mut self, ledger: &BucketLedger, at: UnixMillis) {
         self.at = self.at.max(at);
-        while let Some((free_at, piece)) = self.frees.first().copied()
+        while let Some((free_at, range)) = self.expiries.first().copied()
             && free_at <= self.at
         {
-            self.frees.pop_first();
-            let still = memory.over(piece).filter(|(_, v)| self.free_at(v) > self.at).map(|(piece, _)| piece);
-            for free in without(piece, &joined(still.collect())) {
-                self.gaps.give(free);
+            self.expiries.pop_first();
+            let still_reserved = ledger.overlapping(range).filter(|(_, v)| self.free_at(v) > self.at).map(|(range, _)| range);
+            for free in subtract(range, &merged(still_reserved.collect())) {
+                self.gaps.release(free);
             }
         }
     }
 
     /// Returns one request's view of the bucket, excluding the ranges that other requests hold temporarily (`held`).
-    pub fn see<R: Rng>(
+    pub fn view<R: Rng>(
         &self,
-        memory: &LineMemory,
+        ledger: &BucketLedger,
         by: &Claimant,
-        search: &LineSearch<'_>,
+        search: &BucketSearch<'_>,
         held: impl Iterator<Item = Interval>,
         rng: &mut R,
-    ) -> LineView {
+    ) -> BucketView {
         let charge = search.charge;
-        let beside = joined(held.chain(search.hints.iter().copied()).collect());
+        let excluded = merged(held.chain(search.hints.iter().copied()).collect());
         // Use the request's own latest reservation, or else the latest one for the same effect.
-        let own = memory.own(by).max_by_key(|v| if v.by == *by { (true, v.nth.into()) } else { (false, v.last.0) });
-        let kept = own.filter(|voted| {
+        let own = ledger.own(by).max_by_key(|v| if v.claimant == *by { (true, v.nth.into()) } else { (false, v.last.0) });
+        let previous = own.filter(|voted| {
             let is_free =
-                |piece: &Interval| self.others(memory, by, *piece).is_empty() && without(*piece, &beside) == [*piece];
-            voted.intervals.iter().all(is_free) && LineClaim::new(charge, voted.intervals.clone()).is_ok()
+                |range: &Interval| self.other_ranges(ledger, by, *range).is_empty() && subtract(*range, &excluded) == [*range];
+            voted.intervals.iter().all(is_free) && BucketReservation::new(charge, voted.intervals.clone()).is_ok()
         });
-        LineView {
-            gaps: self.gaps.some(&self.own(memory, by), &beside, search.begin, rng),
-            kept: kept.map(|voted| voted.intervals.clone()),
+        BucketView {
+            gaps: self.gaps.candidates(&self.own_ranges(ledger, by), &excluded, search.preferred, rng),
+            previous: previous.map(|voted| voted.intervals.clone()),
             replaced: match own {
-                Some(voted) if voted.by != *by => {
-                    self.own(memory, by).into_iter().flat_map(|piece| without(piece, &beside)).collect()
+                Some(voted) if voted.claimant != *by => {
+                    self.own_ranges(ledger, by).into_iter().flat_map(|range| subtract(range, &excluded)).collect()
                 }
                 _ => Vec::new(),
             },
-            overdrawn: memory.is_overdrawn(by, self.at, charge.window_ms, charge.max, charge.amount),
+            overdrawn: ledger.is_overdrawn(by, self.at, charge.window_ms, charge.max, charge.amount),
         }
     }
 
     /// Returns the time at which the charge will fit if no other request takes the budget. That is the current time if
     /// it already fits.
-    pub fn room_at(&mut self, memory: &LineMemory, by: &Claimant, charge: &Charge) -> UnixMillis {
-        let mut given = self.own(memory, by);
-        given.iter().for_each(|piece| self.gaps.give(*piece));
+    pub fn available_at(&mut self, ledger: &BucketLedger, by: &Claimant, charge: &Charge) -> UnixMillis {
+        let mut freed = self.own_ranges(ledger, by);
+        freed.iter().for_each(|range| self.gaps.release(*range));
         let mut at = self.at;
-        let mut frees = self.frees.iter().copied().peekable();
-        for _ in 0..WAITS_MAX {
-            let has_room = self.gaps.largest(INTERVALS_MAX) >= charge.amount;
-            if has_room && !memory.is_overdrawn(by, at, charge.window_ms, charge.max, charge.amount) {
+        let mut expiries = self.expiries.iter().copied().peekable();
+        for _ in 0..EXPIRIES_MAX {
+            let has_budget = self.gaps.sum_of_largest(INTERVALS_MAX) >= charge.amount;
+            if has_budget && !ledger.is_overdrawn(by, at, charge.window_ms, charge.max, charge.amount) {
                 break;
             }
-            let Some((next, _)) = frees.peek().copied() else { break };
+            let Some((next, _)) = expiries.peek().copied() else { break };
             at = next;
-            while let Some((_, piece)) = frees.next_if(|(free_at, _)| *free_at == next) {
+            while let Some((_, range)) = expiries.next_if(|(free_at, _)| *free_at == next) {
                 let horizon = horizon_ms(self.window_ms);
-                let still = memory.over(piece).filter(|(_, v)| !v.by.is_same(by) && v.last.plus(horizon) > at);
-                for free in without(piece, &joined(still.map(|(piece, _)| piece).collect())) {
-                    self.gaps.give(free);
-                    given.push(free);
+                let still_reserved = ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && v.last.plus(horizon) > at);
+                for free in subtract(range, &merged(still_reserved.map(|(range, _)| range).collect())) {
+                    self.gaps.release(free);
+                    freed.push(free);
                 }
             }
         }
-        given.iter().for_each(|piece| self.gaps.take(*piece));
+        freed.iter().for_each(|range| self.gaps.reserve(*range));
         at
     }
 
     /// Returns the ranges that only this request has reserved.
-    fn own(&self, memory: &LineMemory, by: &Claimant) -> Vec<Interval> {
-        let live = memory.own(by).filter(|voted| self.free_at(voted) > self.at);
-        let pieces = live.flat_map(|voted| &voted.intervals);
-        pieces.flat_map(|piece| without(*piece, &joined(self.others(memory, by, *piece)))).collect()
+    fn own_ranges(&self, ledger: &BucketLedger, by: &Claimant) -> Vec<Interval> {
+        let live = ledger.own(by).filter(|voted| self.free_at(voted) > self.at);
+        let ranges = live.flat_map(|voted| &voted.intervals);
+        ranges.flat_map(|range| subtract(*range, &merged(self.other_ranges(ledger, by, *range)))).collect()
     }
 
-    fn others(&self, memory: &LineMemory, by: &Claimant, piece: Interval) -> Vec<Interval> {
-        let others = memory.over(piece).filter(|(_, v)| !v.by.is_same(by) && self.free_at(v) > self.at);
-        others.map(|(piece, _)| piece).collect()
+    fn other_ranges(&self, ledger: &BucketLedger, by: &Claimant, range: Interval) -> Vec<Interval> {
+        let others = ledger.overlapping(range).filter(|(_, v)| !v.claimant.is_same(by) && self.free_at(v) > self.at);
+        others.map(|(range, _)| range).collect()
     }
 
-    fn free_at(&self, voted: &Voted) -> UnixMillis {
+    fn free_at(&self, voted: &VotedReservation) -> UnixMillis {
         voted.last.plus(horizon_ms(self.window_ms))
     }
 }
 
 /// Sorts the ranges and merges those that overlap or touch.
-pub(super) fn joined(mut pieces: Vec<Interval>) -> Vec<Interval> {
-    pieces.sort_unstable();
-    let mut joined: Vec<Interval> = Vec::new();
-    for piece in pieces {
-        match joined.last_mut() {
-            Some(last) if piece.from() <= last.to() => *last = union(*last, piece),
-            _ => joined.push(piece),
+pub(super) fn merged(mut ranges: Vec<Interval>) -> Vec<Interval> {
+    ranges.sort_unstable();
+    let mut merged: Vec<Interval> = Vec::new();
+    for range in ranges {
+        match merged.last_mut() {
+            Some(last) if range.from() <= last.to() => *last = union(*last, range),
+            _ => merged.push(range),
         }
     }
-    joined
+    merged
 }
 
-/// Returns the parts of `piece` outside `taken`, which must be sorted and merged.
-pub(super) fn without(piece: Interval, taken: &[Interval]) -> Vec<Interval> {
-    let first = taken.partition_point(|t| t.to() <= piece.from());
+/// Returns the parts of `range` outside `taken`, which must be sorted and merged.
+pub(super) fn subtract(range: Interval, taken: &[Interval]) -> Vec<Interval> {
+    let first = taken.partition_point(|t| t.to() <= range.from());
     let mut left = Vec::new();
-    let mut from = piece.from();
-    for taken in taken.iter().skip(first).take_while(|t| t.from() < piece.to()) {
+    let mut from = range.from();
+    for taken in taken.iter().skip(first).take_while(|t| t.from() < range.to()) {
         left.extend(Interval::new(from, taken.from()));
         from = taken.to();
     }
-    left.extend(Interval::new(from, piece.to()));
+    left.extend(Interval::new(from, range.to()));
     left
 }
 

@@ -1,45 +1,45 @@
 //! Reports how much of each limit bucket is used. Approvers see this before a decision, and the audit log records it
 //! with the decision. It is only informational, because votes enforce the limits.
 
-use crate::claims::room::{Room, joined, without};
-use tally_audit::event::LineStood;
-use tally_domain::claim::{Claimant, LineMemory};
+use crate::claims::room::{FreeBudget, merged, subtract};
+use tally_audit::event::BucketSnapshot;
+use tally_domain::claim::{Claimant, BucketLedger};
 use tally_domain::{Charge, Interval, UnixMillis};
 
 /// Returns the usage of the charged bucket, from this node's records and the ranges that voters `reported`.
-pub fn usage_then(
+pub fn bucket_usage(
     charge: &Charge,
     by: &Claimant,
-    memory: &LineMemory,
+    ledger: &BucketLedger,
     reported: &[Interval],
     now: UnixMillis,
-) -> LineStood {
-    LineStood {
+) -> BucketSnapshot {
+    BucketSnapshot {
         limit: charge.limit.clone(),
-        line: charge.line,
+        bucket: charge.bucket,
         max: charge.max,
         window_ms: charge.window_ms,
         amount: charge.amount,
-        taken: taken(charge, by, memory, reported, now),
-        room_at: None,
+        used: reserved_units(charge, by, ledger, reported, now),
+        available_at: None,
     }
 }
 
-/// Like [`usage_then`], but adds the time at which the charge will fit if it does not fit now. `room` must have been
+/// Like [`bucket_usage`], but adds the time at which the charge will fit if it does not fit now. `budget` must have been
 /// advanced to `now`.
-pub fn usage_now(charge: &Charge, by: &Claimant, memory: &LineMemory, room: &mut Room, now: UnixMillis) -> LineStood {
-    let room_at = Some(room.room_at(memory, by, charge)).filter(|at| *at > now);
-    LineStood { room_at, ..usage_then(charge, by, memory, &[], now) }
+pub fn usage_with_forecast(charge: &Charge, by: &Claimant, ledger: &BucketLedger, budget: &mut FreeBudget, now: UnixMillis) -> BucketSnapshot {
+    let available_at = Some(budget.available_at(ledger, by, charge)).filter(|at| *at > now);
+    BucketSnapshot { available_at, ..bucket_usage(charge, by, ledger, &[], now) }
 }
 
 /// Counts the units reserved by other requests: those in this node's records, and any others that voters reported.
-fn taken(charge: &Charge, by: &Claimant, memory: &LineMemory, reported: &[Interval], now: UnixMillis) -> u128 {
-    let held = memory.held(by, now, charge.window_ms);
-    let others = |piece: &Interval| memory.others(*piece, by, now, charge.window_ms);
-    let reported: u128 = joined(reported.to_vec())
+fn reserved_units(charge: &Charge, by: &Claimant, ledger: &BucketLedger, reported: &[Interval], now: UnixMillis) -> u128 {
+    let held = ledger.reserved_by_others(by, now, charge.window_ms);
+    let others = |range: &Interval| ledger.conflicts(*range, by, now, charge.window_ms);
+    let reported: u128 = merged(reported.to_vec())
         .iter()
-        .map(|piece| without(*piece, &joined(others(piece).collect())))
-        .map(|left| left.iter().fold(0, |sum: u128, piece| sum.saturating_add(piece.units())))
+        .map(|range| subtract(*range, &merged(others(range).collect())))
+        .map(|left| left.iter().fold(0, |sum: u128, range| sum.saturating_add(range.units())))
         .fold(0, u128::saturating_add);
     held.saturating_add(reported)
 }
@@ -48,8 +48,8 @@ fn taken(charge: &Charge, by: &Claimant, memory: &LineMemory, reported: &[Interv
 #[allow(clippy::unwrap_used, reason = "tests fail loudly")]
 mod tests {
     use super::*;
-    use tally_domain::claim::{Voted, horizon_ms};
-    use tally_domain::{Digest, LimitId, LineId, RequestId, Tenant};
+    use tally_domain::claim::{VotedReservation, horizon_ms};
+    use tally_domain::{Digest, LimitId, BucketId, RequestId, Tenant};
 
     const AT: UnixMillis = UnixMillis(1_795_298_460_000);
     const HOUR_MS: u64 = 3_600_000;
@@ -58,29 +58,29 @@ mod tests {
         Claimant::of_intent(&Tenant::parse("acme").unwrap(), RequestId([n; 16]), &Digest([0; 32]))
     }
 
-    fn voted(n: u8, nth: u32, from: u128, to: u128, last: UnixMillis) -> Voted {
-        Voted { by: by(n), nth, intervals: vec![Interval::new(from, to).unwrap()], first: last, last }
+    fn voted(n: u8, nth: u32, from: u128, to: u128, last: UnixMillis) -> VotedReservation {
+        VotedReservation { claimant: by(n), nth, intervals: vec![Interval::new(from, to).unwrap()], first: last, last }
     }
 
     #[test]
     fn reservations_of_others_within_the_window_are_counted_once() {
-        let (limit, line) = (LimitId::parse("day").unwrap(), LineId(Digest([1; 32])));
-        let charge = Charge { limit, line, max: 100, window_ms: HOUR_MS, amount: 30 };
-        let memory = |voted| LineMemory::new(UnixMillis(0), voted);
+        let (limit, bucket) = (LimitId::parse("day").unwrap(), BucketId(Digest([1; 32])));
+        let charge = Charge { limit, bucket, max: 100, window_ms: HOUR_MS, amount: 30 };
+        let ledger = |voted| BucketLedger::new(UnixMillis(0), voted);
         let long_ago = AT.minus(horizon_ms(HOUR_MS));
-        let plain = memory(vec![voted(1, 1, 0, 40, AT), voted(2, 1, 50, 60, AT), voted(9, 1, 60, 90, long_ago)]);
-        assert_eq!(usage_then(&charge, &by(3), &plain, &[], AT).taken, 50);
-        assert_eq!(usage_then(&charge, &by(1), &plain, &[], AT).taken, 10, "a request's own ranges are not counted");
+        let plain = ledger(vec![voted(1, 1, 0, 40, AT), voted(2, 1, 50, 60, AT), voted(9, 1, 60, 90, long_ago)]);
+        assert_eq!(bucket_usage(&charge, &by(3), &plain, &[], AT).used, 50);
+        assert_eq!(bucket_usage(&charge, &by(1), &plain, &[], AT).used, 10, "a request's own ranges are not counted");
         let reported = [Interval::new(30, 55).unwrap()];
-        assert_eq!(usage_then(&charge, &by(3), &plain, &reported, AT).taken, 60);
-        let again = memory(vec![voted(1, 1, 0, 40, AT), voted(1, 2, 20, 60, AT)]);
-        assert_eq!(usage_then(&charge, &by(3), &again, &[], AT).taken, 40, "a request is signed once");
+        assert_eq!(bucket_usage(&charge, &by(3), &plain, &reported, AT).used, 60);
+        let again = ledger(vec![voted(1, 1, 0, 40, AT), voted(1, 2, 20, 60, AT)]);
+        assert_eq!(bucket_usage(&charge, &by(3), &again, &[], AT).used, 40, "a request is signed once");
 
-        let look = |memory: &LineMemory| usage_now(&charge, &by(3), memory, &mut Room::of(memory, &charge, AT), AT);
-        let has_room = look(&plain);
-        assert_eq!((has_room.taken, has_room.room_at), (50, None));
-        let full = memory(vec![voted(1, 1, 0, 80, AT.minus(60_000))]);
-        let frees = AT.minus(60_000).plus(horizon_ms(HOUR_MS));
-        assert_eq!(look(&full).room_at, Some(frees));
+        let usage = |ledger: &BucketLedger| usage_with_forecast(&charge, &by(3), ledger, &mut FreeBudget::of(ledger, &charge, AT), AT);
+        let has_budget = usage(&plain);
+        assert_eq!((has_budget.used, has_budget.available_at), (50, None));
+        let full = ledger(vec![voted(1, 1, 0, 80, AT.minus(60_000))]);
+        let expires_at = AT.minus(60_000).plus(horizon_ms(HOUR_MS));
+        assert_eq!(usage(&full).available_at, Some(expires_at));
     }
 }

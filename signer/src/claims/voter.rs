@@ -3,54 +3,54 @@
 
 use crate::admit::Permit;
 use crate::boot::BootIdentity;
-use crate::claims::ballot::{Binding, vote_body, write};
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
-use tally_domain::claim::{Claimant, Excluded, ISSUED_AT_TOLERANCE_MS, LineMemory};
-use tally_domain::ports::store::Step;
-use tally_domain::time::span_words;
+use crate::claims::ballot::{SessionBinding, vote_body, reservation_write};
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
+use tally_domain::claim::{Claimant, ReservationConflict, ISSUED_AT_TOLERANCE_MS, BucketLedger};
+use tally_domain::ports::store::WriteBatch;
+use tally_domain::time::format_duration;
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Charge, Claims, Interval, LimitId, LineClaim, LineId, NodeName, Reason, Refusal, SignerSet, UnixMillis,
+    Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, NodeName, Reason, Refusal, SignerSet, UnixMillis,
 };
 
 /// Maximum number of reserved ranges that a voter reports to a leader. A busy limit bucket has more, but these are
 /// enough to find free budget.
-pub const TAKEN_MAX: usize = 256;
+pub const REPORTED_RANGES_MAX: usize = 256;
 
-/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`claim`] creates it, and
+/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`attach_reservations`] creates it, and
 /// every vote is built from it. A charged request therefore cannot get a vote without reservations.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct Claimed {
+pub struct ReservedPermit {
     permit: Permit,
-    claims: Option<Claims>,
+    reservations: Option<Reservations>,
 }
 
-impl Claimed {
+impl ReservedPermit {
     /// The permit.
     pub fn permit(&self) -> &Permit {
         &self.permit
     }
 
     /// The limit reservations.
-    pub fn claims(&self) -> Option<&Claims> {
-        self.claims.as_ref()
+    pub fn reservations(&self) -> Option<&Reservations> {
+        self.reservations.as_ref()
     }
 }
 
 /// Checks a leader's reservations and attaches them to this node's own permit.
 ///
 /// # Errors
-/// [`NotAccepted`].
-pub fn claim(permit: Permit, claims: Option<Claims>, now: UnixMillis) -> Result<Claimed, NotAccepted> {
-    check(permit.charges(), claims.as_ref(), now)?;
-    Ok(Claimed { permit, claims })
+/// [`ReservationError`].
+pub fn attach_reservations(permit: Permit, reservations: Option<Reservations>, now: UnixMillis) -> Result<ReservedPermit, ReservationError> {
+    check(permit.charges(), reservations.as_ref(), now)?;
+    Ok(ReservedPermit { permit, reservations })
 }
 
 /// The reason why this node does not vote for these reservations. The cause is always the leader or a clock.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotAccepted {
+pub enum ReservationError {
     /// A limit applies, but nothing is reserved in its bucket.
     #[error("limit {limit} applies but has no reservation")]
     Missing {
@@ -59,26 +59,26 @@ pub enum NotAccepted {
     },
     /// The reservation differs from this node's charge.
     #[error("the reservation on limit {limit} does not match this node's charge")]
-    Differs {
+    Mismatch {
         /// The limit.
         limit: LimitId,
     },
     /// The reservations cover more buckets than this node charges.
     #[error("the reservations cover more limit buckets than this node charges")]
-    TooMuch,
+    ExtraBuckets,
     /// The issue time is too far from this node's clock.
-    #[error("the timestamp of the limit reservations is {} away from this node's clock", span_words(*.apart_ms))]
-    Clock {
+    #[error("the timestamp of the limit reservations is {} away from this node's clock", format_duration(*.skew_ms))]
+    ClockSkew {
         /// The time difference.
-        apart_ms: u64,
+        skew_ms: u64,
     },
 }
 
-impl From<NotAccepted> for Refusal {
-    fn from(why: NotAccepted) -> Self {
+impl From<ReservationError> for Refusal {
+    fn from(why: ReservationError) -> Self {
         let reason = match &why {
-            NotAccepted::Clock { .. } => Reason::ClockSkew,
-            NotAccepted::Missing { .. } | NotAccepted::Differs { .. } | NotAccepted::TooMuch => {
+            ReservationError::ClockSkew { .. } => Reason::ClockSkew,
+            ReservationError::Missing { .. } | ReservationError::Mismatch { .. } | ReservationError::ExtraBuckets => {
                 Reason::ProtocolViolation
             }
         };
@@ -89,26 +89,26 @@ impl From<NotAccepted> for Refusal {
 /// Checks reservations against this node's own charges and clock.
 ///
 /// # Errors
-/// [`NotAccepted`].
-pub fn check(charges: &[Charge], claims: Option<&Claims>, now: UnixMillis) -> Result<(), NotAccepted> {
-    let lines = claims.map(Claims::lines).unwrap_or_default();
+/// [`ReservationError`].
+pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixMillis) -> Result<(), ReservationError> {
+    let buckets = reservations.map(Reservations::buckets).unwrap_or_default();
     for charge in charges {
         let limit = || charge.limit.clone();
-        let claim = lines.iter().find(|l| l.line() == charge.line);
-        let claim = claim.ok_or_else(|| NotAccepted::Missing { limit: limit() })?;
-        if !claim.covers(charge) {
-            return Err(NotAccepted::Differs { limit: limit() });
+        let reservation = buckets.iter().find(|l| l.bucket() == charge.bucket);
+        let reservation = reservation.ok_or_else(|| ReservationError::Missing { limit: limit() })?;
+        if !reservation.covers(charge) {
+            return Err(ReservationError::Mismatch { limit: limit() });
         }
     }
     // Buckets are distinct, and so are charges. Every charge has been matched, so equal counts rule out an extra
     // bucket.
-    if lines.len() != charges.len() {
-        return Err(NotAccepted::TooMuch);
+    if buckets.len() != charges.len() {
+        return Err(ReservationError::ExtraBuckets);
     }
-    if let Some(claims) = claims {
-        let apart_ms = claims.issued_at().0.abs_diff(now.0);
-        if apart_ms > ISSUED_AT_TOLERANCE_MS {
-            return Err(NotAccepted::Clock { apart_ms });
+    if let Some(reservations) = reservations {
+        let skew_ms = reservations.issued_at().0.abs_diff(now.0);
+        if skew_ms > ISSUED_AT_TOLERANCE_MS {
+            return Err(ReservationError::ClockSkew { skew_ms });
         }
     }
     Ok(())
@@ -124,44 +124,44 @@ pub fn check(charges: &[Charge], claims: Option<&Claims>, now: UnixMillis) -> Re
 /// # Errors
 /// `PROTOCOL_VIOLATION` if the leader requests a different vote or asks a member of S. `CLOCK_SKEW` if the leader's
 /// time differs.
-pub fn concur(permit: Permit, asked: VoteBody, me: &NodeName, now: UnixMillis) -> Result<Concurring, Refusal> {
-    let violation = |what: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", what);
-    if asked.signers.contains(me) {
+pub fn check_vote_request(permit: Permit, requested: VoteBody, me: &NodeName, now: UnixMillis) -> Result<NonSignerVote, Refusal> {
+    let violation = |detail: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail);
+    if requested.signers.contains(me) {
         return Err(violation("a signer may vote only inside the signing session"));
     }
-    let binding = Binding {
-        attempt: asked.attempt,
-        signers: asked.signers.clone(),
-        nonce: asked.nonce_binding,
-        session: asked.session,
+    let binding = SessionBinding {
+        attempt: requested.attempt,
+        signers: requested.signers.clone(),
+        nonce: requested.nonce_binding,
+        session: requested.session,
     };
-    let claimed = claim(permit, asked.claims.clone(), now)?;
-    if vote_body(&claimed, &binding) != asked {
+    let reserved = attach_reservations(permit, requested.reservations.clone(), now)?;
+    if vote_body(&reserved, &binding) != requested {
         return Err(violation("the requested vote does not match this node's own decision"));
     }
-    let record = claimed.permit().subject().record();
-    let parties = asked.signers.iter().map(|s| record.party(s)).collect::<Option<Vec<_>>>();
+    let record = reserved.permit().subject().record();
+    let parties = requested.signers.iter().map(|s| record.party(s)).collect::<Option<Vec<_>>>();
     if parties.is_none_or(|parties| SignerSet::new(record.threshold, &parties).is_err()) {
         return Err(violation("the signer set is not valid for this key"));
     }
-    if asked.claims.is_none() {
+    if requested.reservations.is_none() {
         return Err(violation("the requested vote has no limit reservation"));
     }
-    Ok(Concurring { claimed, body: asked })
+    Ok(NonSignerVote { reserved, body: requested })
 }
 
-/// A vote that this node may cast without being one of the signers. Only [`concur`] creates it.
+/// A vote that this node may cast without being one of the signers. Only [`check_vote_request`] creates it.
 #[derive(Debug)]
 #[must_use]
-pub struct Concurring {
-    claimed: Claimed,
+pub struct NonSignerVote {
+    reserved: ReservedPermit,
     body: VoteBody,
 }
 
-impl Concurring {
+impl NonSignerVote {
     /// The permit.
     pub fn permit(&self) -> &Permit {
-        self.claimed.permit()
+        self.reserved.permit()
     }
 
     /// The content of the vote.
@@ -171,18 +171,18 @@ impl Concurring {
 
     /// Signs the vote. Also returns the write batch that must be durable before the vote is sent. A repeated request
     /// gets the same vote.
-    pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (Statement, Step) {
-        let statement = self.body.sign(boot.key(), boot.cert());
-        let leaf = boot.leaf(now, What::Voted { vote: statement.clone() });
-        (statement, Step { writes: write(&self.body).into_iter().collect(), leaves: vec![leaf] })
+    pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
+        let message = self.body.sign(boot.key(), boot.cert());
+        let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
+        (message, WriteBatch { writes: reservation_write(&self.body).into_iter().collect(), log_entries: vec![entry] })
     }
 }
 
 /// The ranges that conflict with a reservation at one voter, reported so that the leader can choose others.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClaimConflict {
+pub struct BucketConflict {
     /// The limit bucket.
-    pub line: LineId,
+    pub bucket: BucketId,
     /// Ranges reserved by other requests.
     pub taken: Vec<Interval>,
 }
@@ -194,18 +194,18 @@ pub struct ClaimConflict {
 /// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range in the bucket would be accepted either.
 pub fn find_conflict(
     by: &Claimant,
-    claim: &LineClaim,
+    reservation: &BucketReservation,
     at: UnixMillis,
-    memory: &LineMemory,
-) -> Result<Option<ClaimConflict>, Refusal> {
-    let (reason, why) = match memory.consider(by, claim, at) {
+    ledger: &BucketLedger,
+) -> Result<Option<BucketConflict>, Refusal> {
+    let (reason, why) = match ledger.evaluate(by, reservation, at) {
         Ok(_) => return Ok(None),
-        Err(Excluded::Taken(_)) => {
-            let taken = memory.around(by, claim, at).take(TAKEN_MAX).collect();
-            return Ok(Some(ClaimConflict { line: claim.line(), taken }));
+        Err(ReservationConflict::Overlap(_)) => {
+            let taken = ledger.occupied_around(by, reservation, at).take(REPORTED_RANGES_MAX).collect();
+            return Ok(Some(BucketConflict { bucket: reservation.bucket(), taken }));
         }
-        Err(why @ Excluded::Forgotten) => (Reason::ClockSkew, why),
-        Err(why @ (Excluded::TooMany | Excluded::Lowered)) => (Reason::VelocityLimit, why),
+        Err(why @ ReservationConflict::Pruned) => (Reason::ClockSkew, why),
+        Err(why @ (ReservationConflict::TooMany | ReservationConflict::LimitLowered)) => (Reason::VelocityLimit, why),
     };
     Err(Refusal::new(reason).with("round", "claims").with("detail", why.to_string()))
 }

@@ -1,6 +1,6 @@
 //! The freezes that a node knows, and the checks that enforce them.
 
-use super::Frozen;
+use super::SignedFreeze;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::freeze::{IN_FORCE_MAX, Unfreeze};
 use tally_domain::roster::Roster;
@@ -10,14 +10,14 @@ use tally_domain::{FreezeName, KeyName, NodeName, Reason, Refusal, Scope};
 /// keys are tracked here too.
 #[derive(Debug, Clone, Default)]
 pub struct Freezes {
-    known: BTreeMap<FreezeName, KnownFreeze>,
+    known: BTreeMap<FreezeName, FreezeEntry>,
     retired: BTreeSet<KeyName>,
 }
 
 /// The known state of one freeze.
 #[derive(Debug, Clone)]
-enum KnownFreeze {
-    InForce(Box<Frozen>),
+enum FreezeEntry {
+    InForce(Box<SignedFreeze>),
     Lifted,
 }
 
@@ -55,7 +55,7 @@ impl Freezes {
     ///
     /// # Errors
     /// `FROZEN` if the cluster is frozen.
-    pub fn check_making(&self) -> Result<(), Refusal> {
+    pub fn check_key_creation(&self) -> Result<(), Refusal> {
         match self.in_force().find(|frozen| frozen.freeze.scope == Scope::All) {
             Some(frozen) => Err(Refusal::frozen(&frozen.name(), &frozen.freeze.scope)),
             None => Ok(()),
@@ -63,28 +63,28 @@ impl Freezes {
     }
 
     /// Whether this node knows the freeze, in force or lifted.
-    pub fn knows(&self, name: &FreezeName) -> bool {
+    pub fn contains(&self, name: &FreezeName) -> bool {
         self.known.contains_key(name)
     }
 
     /// Whether the freeze has been lifted.
     pub fn is_lifted(&self, name: &FreezeName) -> bool {
-        matches!(self.known.get(name), Some(KnownFreeze::Lifted))
+        matches!(self.known.get(name), Some(FreezeEntry::Lifted))
     }
 
     /// The scope of the freeze, while it is in force.
     pub fn scope(&self, name: &FreezeName) -> Option<&Scope> {
         match self.known.get(name)? {
-            KnownFreeze::InForce(frozen) => Some(&frozen.freeze.scope),
-            KnownFreeze::Lifted => None,
+            FreezeEntry::InForce(frozen) => Some(&frozen.freeze.scope),
+            FreezeEntry::Lifted => None,
         }
     }
 
     /// Returns the active freezes, ordered by imposing node and ID.
-    pub fn in_force(&self) -> impl Iterator<Item = &Frozen> {
+    pub fn in_force(&self) -> impl Iterator<Item = &SignedFreeze> {
         self.known.values().filter_map(|known| match known {
-            KnownFreeze::InForce(frozen) => Some(&**frozen),
-            KnownFreeze::Lifted => None,
+            FreezeEntry::InForce(frozen) => Some(&**frozen),
+            FreezeEntry::Lifted => None,
         })
     }
 
@@ -94,8 +94,8 @@ impl Freezes {
     ///
     /// # Errors
     /// `OVERLOADED`.
-    pub fn check_room(&self, by: &NodeName, scope: &Scope, roster: &Roster, former: bool) -> Result<(), Refusal> {
-        let same = |frozen: &&Frozen| {
+    pub fn check_quota(&self, by: &NodeName, scope: &Scope, roster: &Roster, former: bool) -> Result<(), Refusal> {
+        let same = |frozen: &&SignedFreeze| {
             frozen.by == *by && frozen.freeze.scope.as_str() == scope.as_str() && frozen.is_former(roster) == former
         };
         if self.in_force().filter(same).count() < IN_FORCE_MAX {
@@ -106,8 +106,8 @@ impl Freezes {
     }
 
     /// Notes a freeze, after it is durable. A known freeze keeps its state.
-    pub fn note(&mut self, frozen: Frozen) {
-        self.known.entry(frozen.name()).or_insert_with(|| KnownFreeze::InForce(Box::new(frozen)));
+    pub fn note(&mut self, frozen: SignedFreeze) {
+        self.known.entry(frozen.name()).or_insert_with(|| FreezeEntry::InForce(Box::new(frozen)));
     }
 
     /// Notes the freezes that a majority has lifted, after that is durable.
@@ -117,6 +117,6 @@ impl Freezes {
 
     /// Notes that one freeze is lifted.
     pub fn note_lifted(&mut self, name: FreezeName) {
-        self.known.insert(name, KnownFreeze::Lifted);
+        self.known.insert(name, FreezeEntry::Lifted);
     }
 }

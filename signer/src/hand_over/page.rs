@@ -9,38 +9,38 @@ pub struct Page {
     /// Where the next page begins; none after the last.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub next: Option<Vec<u8>>,
-    /// Each is an encoded [`BoundRequest`](tally_domain::bound::BoundRequest).
+    /// Each is an encoded [`InheritedRequest`](tally_domain::bound::BoundRequest).
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub requests: Vec<Vec<u8>>,
     /// Limit reservations.
     #[prost(message, repeated, tag = "4")]
-    pub claims: Vec<Claim>,
+    pub reservations: Vec<Reservation>,
     /// Limit buckets.
     #[prost(message, repeated, tag = "5")]
-    pub lines: Vec<Line>,
+    pub buckets: Vec<Bucket>,
     /// Names of keys.
     #[prost(message, repeated, tag = "6")]
-    pub names: Vec<Name>,
+    pub names: Vec<KeyEntry>,
     /// Encoded certificates that lift freezes.
     #[prost(bytes = "vec", repeated, tag = "7")]
-    pub lifts: Vec<Vec<u8>>,
+    pub unfreezes: Vec<Vec<u8>>,
     /// Encoded signed messages of the active freezes.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub freezes: Vec<Vec<u8>>,
     /// Encoded certificates that retire or destroy keys.
     #[prost(bytes = "vec", repeated, tag = "9")]
-    pub key_ends: Vec<Vec<u8>>,
+    pub retirements: Vec<Vec<u8>>,
 }
 
 /// A reservation ([`Voted`](tally_domain::claim::Voted)) with its limit bucket.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Claim {
+pub struct Reservation {
     /// The limit bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
-    pub line: Vec<u8>,
+    pub bucket: Vec<u8>,
     /// The one-time event that it pays for.
     #[prost(bytes = "vec", tag = "2")]
-    pub once: Vec<u8>,
+    pub exclusion_key: Vec<u8>,
     /// The request that made the reservation.
     #[prost(bytes = "vec", tag = "3")]
     pub request: Vec<u8>,
@@ -55,15 +55,15 @@ pub struct Claim {
     pub last_ms: u64,
 }
 
-/// A limit bucket ([`LineRow`](tally_domain::ports::store::LineRow)).
+/// A limit bucket ([`BucketRow`](tally_domain::ports::store::LineRow)).
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Line {
+pub struct Bucket {
     /// The bucket's ID.
     #[prost(bytes = "vec", tag = "1")]
-    pub line: Vec<u8>,
+    pub bucket: Vec<u8>,
     /// Reservations last issued before this time may have been pruned.
     #[prost(uint64, tag = "2")]
-    pub forgotten_ms: u64,
+    pub pruned_before_ms: u64,
     /// The bucket's limit, or empty if the sync source does not know it.
     #[prost(string, tag = "3")]
     pub limit: String,
@@ -75,9 +75,9 @@ pub struct Line {
     pub values: Vec<String>,
 }
 
-/// A [`ToldName`](tally_domain::ports::store::ToldName).
+/// A [`SyncedKeyName`](tally_domain::ports::store::ToldName).
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Name {
+pub struct KeyEntry {
     /// The name.
     #[prost(string, tag = "1")]
     pub name: String,

@@ -1,19 +1,19 @@
 //! Decodes a sync source's page into writes. A malicious source can make this machine withhold votes, just as it can
 //! withhold its own. For a velocity limit, the effect lasts at most one window.
 
-use super::page::{Claim, Line, Name, Page};
+use super::page::{Reservation, Bucket, KeyEntry, Page};
 use prost::Message;
 use tally_domain::approval::Verdict;
-use tally_domain::boot::Statement;
-use tally_domain::bound::{BoundRequest, Objection};
+use tally_domain::boot::SignedMessage;
+use tally_domain::bound::{InheritedRequest, Objection};
 use tally_domain::cancel::Cancellation;
-use tally_domain::claim::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, Voted};
+use tally_domain::claim::{Claimant, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, VotedReservation};
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
-use tally_domain::key::end::KeyEndCertificate;
-use tally_domain::ports::store::{HandOverWrite, NamedLine, TellerRow, ToldName, Write};
-use tally_domain::time::{CLOCK_TOLERANCE_MS, span_words};
-use tally_domain::{Approval, Digest, Interval, KeyName, LimitId, LineId, Reason, Refusal, RequestId, UnixMillis};
+use tally_domain::key::end::RetirementCertificate;
+use tally_domain::ports::store::{StateSyncWrite, NamedBucket, SyncSourceRow, SyncedKeyName, Write};
+use tally_domain::time::{CLOCK_TOLERANCE_MS, format_duration};
+use tally_domain::{Approval, Digest, Interval, KeyName, LimitId, BucketId, Reason, Refusal, RequestId, UnixMillis};
 use tally_policy::Bundle;
 
 /// Maximum number of pages from one sync source. This allows a billion requests, more than a node's disk holds.
@@ -29,106 +29,106 @@ const PAGE_SKEW_MAX_MS: u64 = 60_000;
 const AHEAD_MAX_MS: u64 = ISSUED_AT_TOLERANCE_MS + 2 * CLOCK_TOLERANCE_MS;
 
 /// An unverified signed message that disables or re-enables keys. Nodes also gossip these outside state sync.
-pub enum Stop {
+pub enum KeyControl {
     /// Lifts freezes.
-    Lift(UnfreezeCertificate),
+    Unfreeze(UnfreezeCertificate),
     /// A freeze.
-    Freeze(Statement),
+    Freeze(SignedMessage),
     /// Retires or destroys a key.
-    KeyEnd(KeyEndCertificate),
+    Retirement(RetirementCertificate),
 }
 
 /// Returns a page's signed messages and the writes for the rest of it. The first write records the source's progress.
-pub(super) fn take(
+pub(super) fn decode_page(
     bytes: &[u8],
-    before: TellerRow,
+    progress: SyncSourceRow,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<(Vec<Stop>, Vec<Write>), Refusal> {
+) -> Result<(Vec<KeyControl>, Vec<Write>), Refusal> {
     let violation = || Refusal::new(Reason::ProtocolViolation).with("round", "hand-over");
     // Reject unknown fields, because they may carry commitments that this node must honour.
     let page = Page::decode(bytes).ok().filter(|page| page.encode_to_vec() == bytes).ok_or_else(violation)?;
-    if before.pages >= PAGES_MAX || page.next.as_ref().is_some_and(|next| next.len() > CURSOR_MAX_BYTES) {
+    if progress.pages >= PAGES_MAX || page.next.as_ref().is_some_and(|next| next.len() > CURSOR_MAX_BYTES) {
         return Err(violation());
     }
-    let apart = page.time_ms.abs_diff(now.0);
-    if apart > PAGE_SKEW_MAX_MS {
-        let detail = format!("the clocks of this node and its sync source are {} apart", span_words(apart));
-        return Err(Refusal::new(Reason::ClockSkew).with("node", before.teller.as_str()).with("detail", detail));
+    let skew_ms = page.time_ms.abs_diff(now.0);
+    if skew_ms > PAGE_SKEW_MAX_MS {
+        let detail = format!("the clocks of this node and its sync source are {} apart", format_duration(skew_ms));
+        return Err(Refusal::new(Reason::ClockSkew).with("node", progress.sync_source.as_str()).with("detail", detail));
     }
     let latest = now.max(UnixMillis(page.time_ms)).plus(AHEAD_MAX_MS);
-    stops(&page).zip(writes(page, before, bundle, latest)).ok_or_else(violation)
+    controls(&page).zip(writes(page, progress, bundle, latest)).ok_or_else(violation)
 }
 
-fn stops(page: &Page) -> Option<Vec<Stop>> {
-    fn each<M: Message + Default>(all: &[Vec<u8>], kind: fn(M) -> Stop) -> impl Iterator<Item = Option<Stop>> {
+fn controls(page: &Page) -> Option<Vec<KeyControl>> {
+    fn decode_all<M: Message + Default>(all: &[Vec<u8>], kind: fn(M) -> KeyControl) -> impl Iterator<Item = Option<KeyControl>> {
         all.iter().map(move |bytes| M::decode(bytes.as_slice()).ok().map(kind))
     }
-    let freezes = each(&page.lifts, Stop::Lift).chain(each(&page.freezes, Stop::Freeze));
-    freezes.chain(each(&page.key_ends, Stop::KeyEnd)).collect()
+    let freezes = decode_all(&page.unfreezes, KeyControl::Unfreeze).chain(decode_all(&page.freezes, KeyControl::Freeze));
+    freezes.chain(decode_all(&page.retirements, KeyControl::Retirement)).collect()
 }
 
 /// Times are capped at `latest`. Otherwise one false timestamp would block a limit bucket forever.
-fn writes(page: Page, before: TellerRow, bundle: &Bundle, latest: UnixMillis) -> Option<Vec<Write>> {
-    let mut writes = vec![HandOverWrite::Progress(TellerRow {
-        teller: before.teller.clone(),
+fn writes(page: Page, progress: SyncSourceRow, bundle: &Bundle, latest: UnixMillis) -> Option<Vec<Write>> {
+    let mut writes = vec![StateSyncWrite::Progress(SyncSourceRow {
+        sync_source: progress.sync_source.clone(),
         next: page.next,
-        pages: before.pages + 1,
-        ids: before.ids + page.requests.len() as u64,
-        claims: before.claims + page.claims.len() as u64,
-        names: before.names + page.names.len() as u64,
+        pages: progress.pages + 1,
+        ids: progress.ids + page.requests.len() as u64,
+        reservations: progress.reservations + page.reservations.len() as u64,
+        names: progress.names + page.names.len() as u64,
     })];
     for bytes in &page.requests {
-        writes.push(HandOverWrite::Request(checked(BoundRequest::from_bytes(bytes)?, bundle)));
+        writes.push(StateSyncWrite::Request(check_objection(InheritedRequest::from_bytes(bytes)?, bundle)));
     }
-    for claim in &page.claims {
-        writes.push(HandOverWrite::Claim(LineId(Digest::from_slice(&claim.line)?), voted(claim, latest)?));
+    for reservation in &page.reservations {
+        writes.push(StateSyncWrite::Reservation(BucketId(Digest::from_slice(&reservation.bucket)?), decode_reservation(reservation, latest)?));
     }
-    for line in &page.lines {
-        let forgotten = UnixMillis(line.forgotten_ms).min(latest);
-        writes.push(HandOverWrite::Forgotten(LineId(Digest::from_slice(&line.line)?), forgotten));
+    for bucket in &page.buckets {
+        let pruned_before = UnixMillis(bucket.pruned_before_ms).min(latest);
+        writes.push(StateSyncWrite::PrunedBefore(BucketId(Digest::from_slice(&bucket.bucket)?), pruned_before));
     }
-    for Name { name, record, certificate, intent } in page.names {
-        let (name, teller) = (KeyName::parse(&name).ok()?, before.teller.clone());
-        writes.push(HandOverWrite::Name(ToldName { name, teller, record, certificate, intent }));
+    for KeyEntry { name, record, certificate, intent } in page.names {
+        let (name, sync_source) = (KeyName::parse(&name).ok()?, progress.sync_source.clone());
+        writes.push(StateSyncWrite::Name(SyncedKeyName { name, sync_source, record, certificate, intent }));
     }
-    let named = page.lines.into_iter().filter_map(named).map(Write::NameLine);
-    Some(writes.into_iter().map(Write::HandOver).chain(named).collect())
+    let named_bucket = page.buckets.into_iter().filter_map(named_bucket).map(Write::NameBucket);
+    Some(writes.into_iter().map(Write::StateSync).chain(named_bucket).collect())
 }
 
 /// An objection whose signature does not verify may be from an approver or key that has since left the bundle. It is
 /// still final, so the request ID is barred without attribution.
-fn checked(bound: BoundRequest, bundle: &Bundle) -> BoundRequest {
-    let Some(objection) = &bound.objection else { return bound };
-    let told = bound.intent.map(|intent| (bound.request, intent));
-    if told.is_some() && signed_for(objection, &bound, bundle) == told { bound } else { bound.barred() }
+fn check_objection(inherited: InheritedRequest, bundle: &Bundle) -> InheritedRequest {
+    let Some(objection) = &inherited.objection else { return inherited };
+    let reported = inherited.intent.map(|intent| (inherited.request, intent));
+    if reported.is_some() && signed_for(objection, &inherited, bundle) == reported { inherited } else { inherited.barred() }
 }
 
 /// The request and intent that an objection is signed for.
-fn signed_for(objection: &Objection, bound: &BoundRequest, bundle: &Bundle) -> Option<(RequestId, Digest)> {
+fn signed_for(objection: &Objection, inherited: &InheritedRequest, bundle: &Bundle) -> Option<(RequestId, Digest)> {
     let envelope = Envelope::decode(objection.envelope.as_slice()).ok()?;
-    if let Some(person) = &objection.rejected_by {
-        let said = Approval::open(&envelope, &bundle.keys_of(person)?).ok()?;
-        return (said.verdict == Verdict::Reject).then_some((said.request_id, said.intent_digest));
+    if let Some(approver) = &objection.rejected_by {
+        let signed = Approval::verify(&envelope, &bundle.keys_of(approver)?).ok()?;
+        return (signed.verdict == Verdict::Reject).then_some((signed.request_id, signed.intent_digest));
     }
     let client = bundle.roster().client(&Cancellation::claimed_client(&envelope).ok()?)?;
-    let said = client.open_cancellation(&envelope).ok()?;
-    (client.tenant == bound.tenant).then_some((said.request_id, said.intent_digest))
+    let signed = client.verify_cancellation(&envelope).ok()?;
+    (client.tenant == inherited.tenant).then_some((signed.request_id, signed.intent_digest))
 }
 
-fn voted(claim: &Claim, latest: UnixMillis) -> Option<Voted> {
-    let intervals: Vec<_> = claim.intervals.iter().map(|bytes| Interval::from_bytes(bytes)).collect::<Option<_>>()?;
+fn decode_reservation(reservation: &Reservation, latest: UnixMillis) -> Option<VotedReservation> {
+    let intervals: Vec<_> = reservation.intervals.iter().map(|bytes| Interval::from_bytes(bytes)).collect::<Option<_>>()?;
     let ascending = intervals.is_sorted_by(|a, b| a.to() < b.from());
-    let fits = ascending && (1..=INTERVALS_MAX).contains(&intervals.len()) && claim.first_ms <= claim.last_ms;
-    let by = Claimant { once: Digest::from_slice(&claim.once)?, request: RequestId::from_slice(&claim.request)? };
-    let [first, last] = [claim.first_ms, claim.last_ms].map(|ms| UnixMillis(ms).min(latest));
-    fits.then_some(Voted { by, nth: 1, intervals, first, last })
+    let is_valid = ascending && (1..=INTERVALS_MAX).contains(&intervals.len()) && reservation.first_ms <= reservation.last_ms;
+    let by = Claimant { exclusion_key: Digest::from_slice(&reservation.exclusion_key)?, request: RequestId::from_slice(&reservation.request)? };
+    let [first, last] = [reservation.first_ms, reservation.last_ms].map(|ms| UnixMillis(ms).min(latest));
+    is_valid.then_some(VotedReservation { claimant: by, nth: 1, intervals, first, last })
 }
 
 /// Returns a limit bucket's name, if the name hashes to the bucket's ID.
-fn named(told: Line) -> Option<NamedLine> {
-    let limit = LimitId::parse(&told.limit).ok()?;
-    let by: Vec<_> = told.fields.into_iter().zip(told.values).collect();
-    let line = LineId::of(&limit, &by.iter().map(|(field, value)| (&**field, &**value)).collect::<Vec<_>>());
-    (line.0.0[..] == told.line).then_some(NamedLine { line, limit, by })
+fn named_bucket(reported: Bucket) -> Option<NamedBucket> {
+    let limit = LimitId::parse(&reported.limit).ok()?;
+    let by: Vec<_> = reported.fields.into_iter().zip(reported.values).collect();
+    let bucket = BucketId::of(&limit, &by.iter().map(|(field, value)| (&**field, &**value)).collect::<Vec<_>>());
+    (bucket.0.0[..] == reported.bucket).then_some(NamedBucket { bucket, limit, by })
 }

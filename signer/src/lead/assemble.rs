@@ -4,35 +4,35 @@ use super::LeaderHost;
 use super::attempt::AttemptError;
 use crate::admit::Permit;
 use crate::checks;
-use crate::claims::RoomSearch;
+use crate::claims::BudgetSearch;
 use crate::host::SessionKey;
-use crate::member::{Ahead, Proposal, ProposalAnswer};
-use crate::presign::{self, Shelf};
+use crate::member::{ProposedPresignature, Proposal, ProposalResponse};
+use crate::presign::{self, PoolScope};
 use crate::session::{Members, SessionError};
 use rand_core::Rng as _;
 use std::collections::BTreeSet;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::reason::Cause;
-use tally_domain::{Attempt, Claims, NodeName, Reason, Refusal, SignerSet};
+use tally_domain::{Attempt, Reservations, NodeName, Reason, Refusal, SignerSet};
 use tally_mpc::Presigned;
 
 /// Peers to leave out, or to ask last, for the rest of this call.
 #[derive(Default)]
-pub(super) struct Shunned {
+pub(super) struct Exclusions {
     /// Peers that were blamed for a failed attempt, or that refused.
     pub(super) excluded: BTreeSet<NodeName>,
     /// Peers that took part in a failed attempt with no identified culprit. They are asked last.
     suspects: BTreeSet<NodeName>,
     /// The first storage error reported by a peer.
-    full_disk: Option<Refusal>,
+    storage_error: Option<Refusal>,
 }
 
-impl Shunned {
+impl Exclusions {
     /// Remembers a peer's error if it is a storage failure.
     pub(super) fn note_refusal(&mut self, refusal: &Refusal) {
         if refusal.reason == Reason::Storage {
-            self.full_disk.get_or_insert_with(|| refusal.clone());
+            self.storage_error.get_or_insert_with(|| refusal.clone());
         }
     }
 
@@ -40,7 +40,7 @@ impl Shunned {
     /// that failure, whichever peer was tried last. It tells the operator what to repair.
     pub(super) fn explain(&mut self, refusal: Refusal) -> Refusal {
         let has_run_out = matches!(refusal.reason, Reason::Signers | Reason::SessionAborted);
-        self.full_disk.take().filter(|_| has_run_out).unwrap_or(refusal)
+        self.storage_error.take().filter(|_| has_run_out).unwrap_or(refusal)
     }
 
     /// Marks the members of a failed attempt with no identified culprit as suspects, to be asked last.
@@ -50,37 +50,37 @@ impl Shunned {
 }
 
 /// The peers to ask, best first. Culprits and banned, blocked or fenced peers are left out; suspects and new machines come last.
-fn candidates(host: &impl LeaderHost, record: &KeyRecord, shunned: &Shunned, needed: usize) -> Vec<NodeName> {
+fn candidates(host: &impl LeaderHost, record: &KeyRecord, exclusions: &Exclusions, needed: usize) -> Vec<NodeName> {
     let mut peers = host.peers();
     peers.retain(|p| {
-        let barred = shunned.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
-        record.party(p).is_some() && !barred && checks::allowed(host, record, p).is_ok()
+        let barred = exclusions.excluded.contains(p) || host.is_banned(&record.name, p) || host.is_fenced(p);
+        record.party(p).is_some() && !barred && checks::check_not_blocked(host, record, p).is_ok()
     });
-    peers.sort_by_key(|p| (host.is_learning(p), shunned.suspects.contains(p)));
+    peers.sort_by_key(|p| (host.is_syncing(p), exclusions.suspects.contains(p)));
     peers.truncate(needed);
     peers
 }
 
 /// Takes a stored presignature whose peers are all ready and neither excluded nor suspect. Returns it with those peers.
-fn from_pool(host: &impl LeaderHost, permit: &Permit, shunned: &Shunned) -> Option<(Presigned, Vec<NodeName>)> {
+fn from_pool(host: &impl LeaderHost, permit: &Permit, exclusions: &Exclusions) -> Option<(Presigned, Vec<NodeName>)> {
     let record = permit.subject().record();
     let usable = |peer: &NodeName| {
-        !shunned.excluded.contains(peer)
-            && !shunned.suspects.contains(peer)
+        !exclusions.excluded.contains(peer)
+            && !exclusions.suspects.contains(peer)
             && presign::is_ready(host, &record.name, peer)
     };
     (permit.subject().jobs().count() == 1).then(|| host.pool().take_own(record, host.now(), usable))?
 }
 
 /// The attempt's number, and the signed promises that end the attempts before it.
-pub(super) struct Try<'a> {
+pub(super) struct AttemptParams<'a> {
     pub(super) attempt: Attempt,
-    pub(super) abandonments: &'a [Statement],
+    pub(super) abandonments: &'a [SignedMessage],
 }
 
 /// The signer set S, every member of which has agreed to take part.
-pub(super) struct Assembled<Seat> {
-    pub(super) seat: Seat,
+pub(super) struct AssembledSigners<Seat> {
+    pub(super) inbox: Seat,
     pub(super) members: Members,
     pub(super) signers: SignerSet,
     /// The presignature that all have taken from their pools, if there is one.
@@ -91,25 +91,25 @@ pub(super) struct Assembled<Seat> {
 pub(super) async fn assemble<H: LeaderHost>(
     host: &H,
     permit: &Permit,
-    claims: Option<&Claims>,
-    attempt: &Try<'_>,
-    shunned: &mut Shunned,
-    room_search: &mut RoomSearch,
-) -> Result<Assembled<H::Seat>, AttemptError> {
+    reservations: Option<&Reservations>,
+    attempt: &AttemptParams<'_>,
+    exclusions: &mut Exclusions,
+    budget_search: &mut BudgetSearch,
+) -> Result<AssembledSigners<H::Inbox>, AttemptError> {
     let record = permit.subject().record();
     let needed = usize::from(record.threshold.t()) - 1;
-    let mut away: Option<Refusal> = None;
+    let mut peer_error: Option<Refusal> = None;
     // If too few signers are left because one is blocked, the client must be told that a refresh helps.
     let detail_of = |refusal: &Refusal| refusal.metadata.get("detail").cloned();
     let mut detail = None;
     loop {
-        let (presigned, peers) = from_pool(host, permit, shunned).unzip();
-        let peers = peers.unwrap_or_else(|| candidates(host, record, shunned, needed));
+        let (presigned, peers) = from_pool(host, permit, exclusions).unzip();
+        let peers = peers.unwrap_or_else(|| candidates(host, record, exclusions, needed));
         if peers.len() < needed {
-            let refusal = away.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
+            let refusal = peer_error.filter(|r| r.reason != Reason::Signers).unwrap_or_else(|| {
                 let too_few = Cause::TooFew { needed: needed + 1, available: peers.len() + 1 };
-                let own = record.participants.iter().find_map(|p| detail_of(&checks::allowed(host, record, p).err()?));
-                let refusal = Refusal::new(Reason::Signers).because(too_few);
+                let own = record.participants.iter().find_map(|p| detail_of(&checks::check_not_blocked(host, record, p).err()?));
+                let refusal = Refusal::new(Reason::Signers).with_cause(too_few);
                 own.or(detail).into_iter().fold(refusal, |refusal, text| refusal.with("detail", text))
             });
             return Err(AttemptError::Refused(refusal));
@@ -117,36 +117,36 @@ pub(super) async fn assemble<H: LeaderHost>(
         let (members, signers) = signer_set(record, host.name(), &peers)?;
         let mut session = SessionKey::default();
         host.rng().fill_bytes(&mut session);
-        let seat = host.open_seat(session, &members)?;
+        let inbox = host.open_inbox(session, &members)?;
         let proposal = Proposal {
             session,
             attempt: attempt.attempt,
             signers: signers.to_bytes(),
-            claims: claims.map(Claims::to_bytes).unwrap_or_default(),
+            reservations: reservations.map(Reservations::to_bytes).unwrap_or_default(),
             abandonments: attempt.abandonments.to_vec(),
-            ahead: presigned.as_ref().map(|presigned| Ahead { presignature: presigned.binding(), offer: None }),
+            pooled: presigned.as_ref().map(|presigned| ProposedPresignature { presignature: presigned.binding(), offer: None }),
         };
-        let answers = host.propose(&peers, permit, &proposal).await;
-        if answers.iter().all(|answer| matches!(answer, Ok(ProposalAnswer::Joins(())))) {
-            return Ok(Assembled { seat, members, signers, presigned });
+        let responses = host.propose(&peers, permit, &proposal).await;
+        if responses.iter().all(|response| matches!(response, Ok(ProposalResponse::Joined(())))) {
+            return Ok(AssembledSigners { inbox, members, signers, presigned });
         }
-        let (mut refused, mut completed, mut in_the_way) = (Vec::new(), None, false);
-        for (peer, answer) in peers.into_iter().zip(answers) {
-            match answer {
-                Ok(ProposalAnswer::Joins(())) => {
+        let (mut refused, mut completed, mut has_conflict) = (Vec::new(), None, false);
+        for (peer, response) in peers.into_iter().zip(responses) {
+            match response {
+                Ok(ProposalResponse::Joined(())) => {
                     host.send(&peer, &record.name, session, members.me(), SessionError::dismissal());
                 }
-                Ok(ProposalAnswer::Completed(result)) => completed = Some(result),
-                Ok(ProposalAnswer::InTheWay(found)) => {
-                    room_search.note_conflicts(&found);
-                    in_the_way = true;
+                Ok(ProposalResponse::Completed(result)) => completed = Some(result),
+                Ok(ProposalResponse::Conflict(found)) => {
+                    budget_search.note_conflicts(&found);
+                    has_conflict = true;
                 }
-                Ok(ProposalAnswer::OutOfStock) if presigned.is_some() => {
-                    host.pool().clear(&Shelf::of(record, host.name(), &members));
-                    shunned.suspects.insert(peer);
+                Ok(ProposalResponse::PresignatureMissing) if presigned.is_some() => {
+                    host.pool().clear(&PoolScope::of(record, host.name(), &members));
+                    exclusions.suspects.insert(peer);
                 }
                 // The answer does not match the proposal, so treat the peer as unreachable.
-                Ok(ProposalAnswer::OutOfStock | ProposalAnswer::Signs(_)) => {
+                Ok(ProposalResponse::PresignatureMissing | ProposalResponse::Signed(_)) => {
                     refused.push((peer, Reason::Signers.into()))
                 }
                 Err(refusal) => refused.push((peer, refusal)),
@@ -155,29 +155,29 @@ pub(super) async fn assemble<H: LeaderHost>(
         if let Some(result) = completed {
             return Err(AttemptError::Completed(result));
         }
-        if in_the_way {
-            return Err(AttemptError::InTheWay);
+        if has_conflict {
+            return Err(AttemptError::Conflict);
         }
         detail = detail.or_else(|| refused.iter().find_map(|(_, refusal)| detail_of(refusal)));
-        leave_out(refused, shunned, &mut away)?;
+        exclude_peers(refused, exclusions, &mut peer_error)?;
     }
 }
 
 /// Excludes peers that cannot take part. A refusal that any other node would give too ends the call.
-fn leave_out(
+fn exclude_peers(
     refused: Vec<(NodeName, Refusal)>,
-    shunned: &mut Shunned,
-    away: &mut Option<Refusal>,
+    exclusions: &mut Exclusions,
+    peer_error: &mut Option<Refusal>,
 ) -> Result<(), AttemptError> {
     for (peer, refusal) in refused {
         match refusal.reason {
-            Reason::InDoubt => return Err(AttemptError::Prior),
+            Reason::InDoubt => return Err(AttemptError::NeedsRecovery),
             reason if reason.is_of_the_node() => {
-                shunned.excluded.insert(peer);
-                shunned.note_refusal(&refusal);
+                exclusions.excluded.insert(peer);
+                exclusions.note_refusal(&refusal);
                 // Prefer any other reason to "unreachable", because it better explains why there are too few signers.
-                if away.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
-                    *away = Some(refusal);
+                if peer_error.as_ref().is_none_or(|r| r.reason == Reason::Signers) {
+                    *peer_error = Some(refusal);
                 }
             }
             _ => return Err(AttemptError::Refused(refusal)),

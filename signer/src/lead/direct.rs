@@ -3,114 +3,114 @@
 use super::attempt::AttemptError;
 use super::{LeaderHost, signer_set};
 use crate::admit::Permit;
-use crate::claims::claim;
-use crate::direct::{Reply, STAGE, Voted, record_failure, together};
+use crate::claims::attach_reservations;
+use crate::direct::{Reply, STAGE, DirectVote, record_failure, concat_batches};
 use crate::freeze::unless_frozen;
-use crate::member::{Ahead, Proposal, ProposalAnswer};
-use crate::presign::{self, Shelf};
+use crate::member::{ProposedPresignature, Proposal, ProposalResponse};
+use crate::presign::{self, PoolScope};
 use crate::result::{self, SignResult};
-use crate::session::{Failed, SessionError};
-use crate::sign_session::{Start, failure};
+use crate::session::{FailedSession, SessionError};
+use crate::sign_session::{SignInputs, failure};
 use prost::Message as _;
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Attempt, NodeName, Reason, Refusal, UnixMillis};
 
 /// A first attempt for which the leader has voted before asking its peer.
-pub(super) struct Begun {
-    start: Start,
+pub(super) struct DirectAttempt {
+    start: SignInputs,
     peer: NodeName,
-    voted: Voted,
+    voted: DirectVote,
 }
 
 /// Votes for a request that [fits](crate::direct::fits) and has had no attempt, if a presignature is available. The
 /// caller commits the write batch together with the permit.
-pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(Begun, Step)> {
+pub(super) async fn begin(host: &impl LeaderHost, permit: &Permit) -> Option<(DirectAttempt, WriteBatch)> {
     let record = permit.subject().record();
     let (presigned, peers) =
         host.pool().take_own(record, host.now(), |peer| presign::is_ready(host, &record.name, peer))?;
     // Errors are dropped here, because the session path hits them again and reports them.
     let share = host.share(record).await.ok()?;
     let (members, signers) = signer_set(record, host.name(), &peers).ok()?;
-    let claimed = claim(permit.clone(), None, host.now()).ok()?;
+    let reserved = attach_reservations(permit.clone(), None, host.now()).ok()?;
     let (boot, bundle, leader) = (host.boot().clone(), host.bundle(), host.name().clone());
-    let start = Start { claimed, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
-    let (voted, step) = Voted::new(&start, presigned, host.now());
-    Some((Begun { start, peer: peers.into_iter().next()?, voted }, step))
+    let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: Attempt(1), leader };
+    let (voted, batch) = DirectVote::new(&start, presigned, host.now());
+    Some((DirectAttempt { start, peer: peers.into_iter().next()?, voted }, batch))
 }
 
 /// Offers the durable vote to the peer, and completes the signature with its reply. Returns the encoded result.
-pub(super) async fn finish(host: &impl LeaderHost, begun: Begun) -> Result<Vec<u8>, AttemptError> {
-    let Begun { start, peer, voted } = begun;
-    let (permit, stage) = (start.claimed.permit(), host.begin_stage(STAGE));
+pub(super) async fn finish(host: &impl LeaderHost, direct_attempt: DirectAttempt) -> Result<Vec<u8>, AttemptError> {
+    let DirectAttempt { start, peer, voted } = direct_attempt;
+    let (permit, stage) = (start.reserved.permit(), host.begin_stage(STAGE));
     if host.is_banned(&permit.subject().intent().key, &peer) {
-        return Err(give_up(host, &start, &SessionError::Banned { peer }).await);
+        return Err(abandon(host, &start, &SessionError::Banned { peer }).await);
     }
     let proposal = Proposal {
         session: Default::default(),
         attempt: start.attempt,
         signers: start.signers.to_bytes(),
-        claims: Vec::new(),
+        reservations: Vec::new(),
         abandonments: Vec::new(),
-        ahead: Some(Ahead { presignature: voted.binding(), offer: Some(voted.offer()) }),
+        pooled: Some(ProposedPresignature { presignature: voted.binding(), offer: Some(voted.offer()) }),
     };
-    let answer = host.propose(std::slice::from_ref(&peer), permit, &proposal).await.pop();
+    let response = host.propose(std::slice::from_ref(&peer), permit, &proposal).await.pop();
     drop(stage);
-    let reply = match answer.unwrap_or(Err(Reason::Bug.into())) {
-        Ok(ProposalAnswer::Signs(reply)) => *reply,
-        Ok(ProposalAnswer::Completed(result)) => return Err(AttemptError::Completed(result)),
-        Ok(ProposalAnswer::OutOfStock) => {
-            host.pool().clear(&Shelf::of(permit.subject().record(), host.name(), &start.members));
-            return Err(AttemptError::Prior);
+    let reply = match response.unwrap_or(Err(Reason::Bug.into())) {
+        Ok(ProposalResponse::Signed(reply)) => *reply,
+        Ok(ProposalResponse::Completed(result)) => return Err(AttemptError::Completed(result)),
+        Ok(ProposalResponse::PresignatureMissing) => {
+            host.pool().clear(&PoolScope::of(permit.subject().record(), host.name(), &start.members));
+            return Err(AttemptError::NeedsRecovery);
         }
-        Ok(ProposalAnswer::Joins(()) | ProposalAnswer::InTheWay(_)) => {
+        Ok(ProposalResponse::Joined(()) | ProposalResponse::Conflict(_)) => {
             let what = "the response is neither a partial signature nor an error".into();
-            return Err(give_up(host, &start, &SessionError::Violation { from: peer, stage: STAGE, what }).await);
+            return Err(abandon(host, &start, &SessionError::Violation { from: peer, stage: STAGE, what }).await);
         }
-        Err(refusal) => return Err(refused(host, &start, refusal).await),
+        Err(refusal) => return Err(on_refusal(host, &start, refusal).await),
     };
     let stage = host.begin_stage("combine");
     let combined = host.compute(|| combine(&start, voted, reply, host.now())).await;
     drop(stage);
     match combined.unwrap_or(Err(SessionError::Crashed { stage: STAGE })) {
-        Ok((result, step)) => {
+        Ok((result, batch)) => {
             let _stage = host.begin_stage("record");
             // A commit that reports an error may still be on disk, so do not abandon the attempt. The next call finds
             // out.
-            host.commit(step).await?;
+            host.commit(batch).await?;
             // The member never saw this node's partial. Send it the result before answering the client, so that a
             // second machine has it. The member also gets the audit log position with which it can detect a rollback of
             // this node.
             let bytes = result.encode_to_vec();
-            host.hand_result(&peer, permit.subject(), &bytes).await;
+            host.deliver_result(&peer, permit.subject(), &bytes).await;
             Ok(bytes)
         }
-        Err(trouble) => Err(give_up(host, &start, &trouble).await),
+        Err(error) => Err(abandon(host, &start, &error).await),
     }
 }
 
 /// Returns the result, and the write batch that releases this node's partial and records the result.
-fn combine(start: &Start, voted: Voted, reply: Reply, now: UnixMillis) -> Result<(SignResult, Step), SessionError> {
-    let (permit, boot) = (start.claimed.permit(), &start.boot);
+fn combine(start: &SignInputs, voted: DirectVote, reply: Reply, now: UnixMillis) -> Result<(SignResult, WriteBatch), SessionError> {
+    let (permit, boot) = (start.reserved.permit(), &start.boot);
     let (party, _) = start.members.others().next().ok_or(SessionError::Crashed { stage: STAGE })?;
     let unreleased = voted.partial(start, reply.offer, now)?;
-    let release = unreleased.step(boot, now);
+    let release = unreleased.batch(boot, now);
     let (signatures, certificate) = unreleased.combine(party, &reply.partial).map_err(SessionError::Fault)?;
     let subject = permit.subject();
-    let result = result::of_combined(subject, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
-    let step = together(release, result::complete_step(subject, &result, boot, now));
-    Ok((result, unless_frozen(step, &subject.intent().key)))
+    let result = result::from_combined(subject, permit.rule(), &signatures, certificate).map_err(SessionError::Own)?;
+    let batch = concat_batches(release, result::complete_batch(subject, &result, boot, now));
+    Ok((result, unless_frozen(batch, &subject.intent().key)))
 }
 
 /// Abandons the attempt after the peer's refusal. If any other node would refuse too, the call ends.
-async fn refused(host: &impl LeaderHost, start: &Start, refusal: Refusal) -> AttemptError {
+async fn on_refusal(host: &impl LeaderHost, start: &SignInputs, refusal: Refusal) -> AttemptError {
     let reason = refusal.reason;
-    let may_pass = reason.is_of_the_node()
+    let is_retryable = reason.is_of_the_node()
         || matches!(reason, Reason::InDoubt | Reason::SessionAborted | Reason::ProtocolViolation);
-    match give_up(host, start, &SessionError::Own(refusal)).await {
-        AttemptError::Failed(failed) if !may_pass => AttemptError::Refused(failed.refusal),
+    match abandon(host, start, &SessionError::Own(refusal)).await {
+        AttemptError::Failed(failed) if !is_retryable => AttemptError::Refused(failed.refusal),
         // The storage failure is the peer's, so exclude the peer from the next attempt.
         AttemptError::Failed(mut failed) if reason == Reason::Storage => {
-            failed.left_out.append(&mut failed.suspects);
+            failed.excluded.append(&mut failed.suspects);
             AttemptError::Failed(failed)
         }
         error => error,
@@ -118,13 +118,13 @@ async fn refused(host: &impl LeaderHost, start: &Start, refusal: Refusal) -> Att
 }
 
 /// Promises never to release a partial in this attempt, and bans a peer whose partial is invalid.
-async fn give_up(host: &impl LeaderHost, start: &Start, trouble: &SessionError) -> AttemptError {
-    let failure = failure(start, trouble, true, host.now());
-    let left_out = failure.left_out();
+async fn abandon(host: &impl LeaderHost, start: &SignInputs, error: &SessionError) -> AttemptError {
+    let failure = failure(start, error, true, host.now());
+    let excluded = failure.excluded();
     let refusal = match record_failure(host, failure).await {
         Ok(refusal) => refusal,
-        Err(unwritten) => return unwritten.into(),
+        Err(write_error) => return write_error.into(),
     };
     let suspects = start.members.others().map(|(_, peer)| peer.clone()).collect();
-    AttemptError::Failed(Box::new(Failed { refusal, left_out, suspects, in_the_way: Vec::new() }))
+    AttemptError::Failed(Box::new(FailedSession { refusal, excluded, suspects, conflicts: Vec::new() }))
 }

@@ -1,17 +1,17 @@
 //! Ensures that a request ID has only one signature, even when the key's shares change.
 
 use super::LeaderHost;
-use crate::admit::Subject;
+use crate::admit::SignRequest;
 use crate::member::Reports;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::listed;
+use tally_domain::key::change::join_names;
 use tally_domain::{NodeName, Reason, Refusal};
 
 /// Reads a result or partial signatures under the active record, or else under the earlier one that they were made with.
 pub(super) fn in_any_epoch<T>(
     host: &impl LeaderHost,
-    subject: &Subject,
-    read: impl Fn(&Subject) -> Result<T, Refusal>,
+    subject: &SignRequest,
+    read: impl Fn(&SignRequest) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
     read(subject).or_else(|refusal| {
         let former = host.former_records(&subject.intent().key)?;
@@ -21,24 +21,24 @@ pub(super) fn in_any_epoch<T>(
 
 /// Checks that a node of each former signer set has reported, or else every former holder that is still in the roster.
 /// A machine that has replaced a holder answers from its state sync data. No node answers for a holder that has left.
-pub(super) fn check_heard(
+pub(super) fn check_former_holders(
     host: &impl LeaderHost,
     former: &[KeyRecord],
-    asked: &[NodeName],
-    answers: &[Result<Reports, Refusal>],
+    peers: &[NodeName],
+    responses: &[Result<Reports, Refusal>],
 ) -> Result<(), Refusal> {
     for record in former {
-        let holders = asked.iter().zip(answers).filter(|(peer, _)| record.party(peer).is_some());
-        let silent: Vec<_> =
-            holders.clone().filter_map(|(peer, answer)| Some((peer, answer.as_ref().err()?))).collect();
-        let heard = holders.count() - silent.len() + usize::from(record.party(host.name()).is_some());
-        if silent.is_empty() || heard >= record.blocking_set() {
+        let holders = peers.iter().zip(responses).filter(|(peer, _)| record.party(peer).is_some());
+        let failed: Vec<_> =
+            holders.clone().filter_map(|(peer, response)| Some((peer, response.as_ref().err()?))).collect();
+        let reported = holders.count() - failed.len() + usize::from(record.party(host.name()).is_some());
+        if failed.is_empty() || reported >= record.blocking_set() {
             continue;
         }
-        if silent.iter().any(|(_, why)| why.reason == Reason::RequestIdConflict) {
+        if failed.iter().any(|(_, why)| why.reason == Reason::RequestIdConflict) {
             return Err(Reason::RequestIdConflict.into());
         }
-        return Err(Refusal::new(Reason::InDoubt).with("node", listed(silent.iter().map(|(peer, _)| *peer))));
+        return Err(Refusal::new(Reason::InDoubt).with("node", join_names(failed.iter().map(|(peer, _)| *peer))));
     }
     Ok(())
 }

@@ -1,12 +1,12 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
-use crate::admit::{Opened, Permit, Subject};
-use crate::claims::RoomSearch;
+use crate::admit::{VerifiedIntent, Permit, SignRequest};
+use crate::claims::BudgetSearch;
 use crate::host::{Host, SessionKey};
-use crate::member::{Proposal, ProposalAnswer, Reports};
+use crate::member::{Proposal, ProposalResponse, Reports};
 use crate::result::SignResult;
-use crate::session::Failed;
-use crate::sign_session::Start;
+use crate::session::FailedSession;
+use crate::sign_session::SignInputs;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::key::KeyRecord;
@@ -30,7 +30,7 @@ pub trait LeaderHost: Host {
     type Stage;
 
     /// Locks a request, waiting for any task that holds the lock.
-    async fn take(&self, intent: &Intent) -> Self::Guard;
+    async fn lock(&self, intent: &Intent) -> Self::Guard;
     /// Waits.
     async fn pause(&self, time: Duration);
 
@@ -38,16 +38,16 @@ pub trait LeaderHost: Host {
     /// lacks approvals is then pending approval.
     async fn decide_with_approvals(
         &self,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         origin: &Origin,
-        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+        admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal>;
     /// Registers the request ID and logs the intent, without a decision.
-    async fn log_received(&self, opened: &Opened, origin: &Origin) -> Result<(), Refusal>;
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal>;
     /// As [`Host::log_refusal`], with the usage of the limits.
-    async fn log_no_room(&self, permit: &Permit, origin: &Origin, search: &RoomSearch, refusal: Refusal) -> Refusal;
+    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, search: &BudgetSearch, refusal: Refusal) -> Refusal;
     /// Logs the permit again, if the last entry about the request says that a limit was exhausted.
-    async fn log_room_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
+    async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal>;
 
     /// The key's earlier records whose holders may have signed this request without any node of the current signer set.
     fn former_holders(&self, _intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
@@ -63,36 +63,36 @@ pub trait LeaderHost: Host {
     /// Whether the last call to a peer reached it.
     fn is_reachable(&self, peer: &NodeName) -> bool;
     /// Whether a peer last reported that it is in state sync and does not vote yet.
-    fn is_learning(&self, peer: &NodeName) -> bool;
+    fn is_syncing(&self, peer: &NodeName) -> bool;
     /// Finds out anew whether these peers are reachable.
     async fn probe(&self, peers: &[NodeName]);
     /// Asks peers for their attempts at a request.
-    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>>;
+    async fn request_reports(&self, peers: &[NodeName], verified: &VerifiedIntent) -> Vec<Result<Reports, Refusal>>;
     /// Sends peers a proposal, with the permit's intent, approvals and bundle.
     async fn propose(
         &self,
         peers: &[NodeName],
         permit: &Permit,
         proposal: &Proposal,
-    ) -> Vec<Result<ProposalAnswer, Refusal>>;
+    ) -> Vec<Result<ProposalResponse, Refusal>>;
     /// Sends a message of a session in the background, unless the peer is banned for the key.
     fn send(&self, to: &NodeName, key: &KeyName, session: SessionKey, from: PartyIndex, bytes: Vec<u8>);
     /// Runs a [`SignSession`](crate::sign_session::SignSession) to its end.
     async fn run_session(
         &self,
-        seat: Self::Seat,
-        start: Start,
+        inbox: Self::Inbox,
+        start: SignInputs,
         presigned: Option<Presigned>,
-    ) -> Result<SignResult, Failed>;
+    ) -> Result<SignResult, FailedSession>;
     /// Like [`LeaderHost::announce`] to the signers, but waits until `member` has the message or is unreachable.
-    async fn hand_result(&self, member: &NodeName, subject: &Subject, result: &[u8]);
+    async fn deliver_result(&self, member: &NodeName, subject: &SignRequest, result: &[u8]);
     /// Announces a durable result in the background.
-    fn announce(&self, to: Audience, subject: &Subject, result: &[u8]);
+    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]);
 
     /// Starts timing a stage, for operators.
     fn begin_stage(&self, stage: &'static str) -> Self::Stage;
     /// Reports to operators that a peer's result has been stored.
     fn note_adopted(&self, key: &KeyName);
     /// Reports to operators that an attempt's stored partials do not combine into a valid signature.
-    fn note_hopeless(&self, attempt: Attempt, why: &Refusal);
+    fn note_uncombinable(&self, attempt: Attempt, why: &Refusal);
 }

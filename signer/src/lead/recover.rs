@@ -1,12 +1,12 @@
 //! Finds out what earlier attempts at a request left behind, and stores the result if they left one.
 
-use super::epochs::{check_heard, in_any_epoch};
+use super::epochs::{check_former_holders, in_any_epoch};
 use super::{Audience, LeaderHost};
-use crate::admit::{self, Opened, Subject};
+use crate::admit::{self, VerifiedIntent, SignRequest};
 use crate::freeze::unless_frozen;
 use crate::member::own_reports;
-use crate::recovery::{AttemptEnd, AttemptReport, Next, next};
-use crate::result::{SignResult, check, complete_step};
+use crate::recovery::{AttemptOutcome, AttemptReport, RecoveryAction, next_action};
+use crate::result::{SignResult, check, complete_batch};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use tally_domain::ports::store::AttemptState;
@@ -15,22 +15,22 @@ use tally_domain::vote::Abandonment;
 use tally_domain::{Attempt, NodeName, Reason, Refusal};
 
 /// The state of a request after the peers have been asked.
-pub(super) enum Recovered {
+pub(super) enum RecoveryState {
     /// It is completed; these are the result's bytes.
     Completed(Vec<u8>),
     /// It is not completed, and this is the next step.
-    Next(Next),
+    Next(RecoveryAction),
 }
 
-/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step. `hopeless`
+/// Abandons this node's unreleased votes, asks every share-holder of the key, and decides on the next step. `uncombinable`
 /// attempts, whose stored partials make no signature, are left out.
 pub(super) async fn choose_next_step(
     host: &impl LeaderHost,
-    subject: &Subject,
-    hopeless: &BTreeSet<Attempt>,
-) -> Result<Recovered, Refusal> {
+    subject: &SignRequest,
+    uncombinable: &BTreeSet<Attempt>,
+) -> Result<RecoveryState, Refusal> {
     let mut reports = own_reports(host, subject.intent()).await?;
-    if reports.is_empty() && host.bound(subject.intent())?.is_some_and(|b| b.intent != Some(subject.opened().digest()))
+    if reports.is_empty() && host.inherited(subject.intent())?.is_some_and(|b| b.intent != Some(subject.verified().digest()))
     {
         return Err(Reason::RequestIdConflict.into());
     }
@@ -39,36 +39,36 @@ pub(super) async fn choose_next_step(
         former.iter().chain([subject.record()]).flat_map(|record| &record.participants).collect();
     let others = holders.into_iter().filter(|p| *p != host.name() && bundle.roster().node(p).is_some());
     let others: Vec<_> = others.cloned().collect();
-    let answers = host.ask_for_reports(&others, subject.opened()).await;
-    let heard = check_heard(host, &former, &others, &answers);
-    let mut full_disks = Vec::new();
-    for (peer, answer) in others.iter().zip(answers) {
-        let answer = match answer {
-            Ok(answer) => answer,
+    let responses = host.request_reports(&others, subject.verified()).await;
+    let holders_check = check_former_holders(host, &former, &others, &responses);
+    let mut storage_errors = Vec::new();
+    for (peer, response) in others.iter().zip(responses) {
+        let response = match response {
+            Ok(response) => response,
             Err(refusal) => {
-                full_disks.extend((refusal.reason == Reason::Storage).then_some((peer, refusal)));
+                storage_errors.extend((refusal.reason == Reason::Storage).then_some((peer, refusal)));
                 continue;
             }
         };
-        if let Some(result) = answer.result.filter(|result| checked(host, subject, result).is_ok()) {
-            return Ok(Recovered::Completed(result));
+        if let Some(result) = response.result.filter(|result| verify_result(host, subject, result).is_ok()) {
+            return Ok(RecoveryState::Completed(result));
         }
-        reports.extend(answer.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
+        reports.extend(response.attempts.into_iter().filter(|report| is_proved(report, peer, subject, bundle.roster())));
     }
-    heard?;
-    let known = reports.iter().map(|r| r.vote.attempt).max();
-    reports.retain(|r| !hopeless.contains(&r.vote.attempt));
-    Ok(Recovered::Next(match (next(&reports), known) {
+    holders_check?;
+    let last_attempt = reports.iter().map(|r| r.vote.attempt).max();
+    reports.retain(|r| !uncombinable.contains(&r.vote.attempt));
+    Ok(RecoveryState::Next(match (next_action(&reports), last_attempt) {
         // Hopeless attempts have used up their numbers all the same.
-        (Next::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
-            Next::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
+        (RecoveryAction::Start { attempt, abandonments }, Some(last)) if attempt <= last => {
+            RecoveryAction::Start { attempt: Attempt(last.0.saturating_add(1)), abandonments }
         }
         // The attempt is in doubt because a member cannot store its promise. `IN_DOUBT` would suggest that it is
         // unreachable.
-        (Next::InDoubt { attempt, missing }, _) => {
-            match full_disks.into_iter().find(|(peer, _)| missing.contains(peer)) {
+        (RecoveryAction::InDoubt { attempt, missing }, _) => {
+            match storage_errors.into_iter().find(|(peer, _)| missing.contains(peer)) {
                 Some((_, refusal)) => return Err(refusal),
-                None => Next::InDoubt { attempt, missing },
+                None => RecoveryAction::InDoubt { attempt, missing },
             }
         }
         (decided, _) => decided,
@@ -78,56 +78,56 @@ pub(super) async fn choose_next_step(
 /// Fetches the peers' result when this node has bound the request ID to another intent, but has abandoned all attempts
 /// at it. A leader that [votes before it asks](crate::direct) finds out too late that the ID is taken, and can no
 /// longer release it.
-pub(super) async fn result_despite_conflict(host: &impl LeaderHost, opened: &Opened) -> Option<Vec<u8>> {
-    let rows = host.attempts(opened.intent()).ok()?;
+pub(super) async fn result_despite_conflict(host: &impl LeaderHost, verified: &VerifiedIntent) -> Option<Vec<u8>> {
+    let rows = host.attempts(verified.intent()).ok()?;
     if rows.is_empty() || !rows.iter().all(|row| matches!(row.state, AttemptState::Abandoned(_))) {
         return None;
     }
-    let (record, state) = host.key(&opened.intent().key)?;
-    let subject = admit::subject(opened.clone(), Some((&*record, state))).ok()?;
+    let (record, state) = host.key(&verified.intent().key)?;
+    let subject = admit::subject(verified.clone(), Some((&*record, state))).ok()?;
     let others: Vec<_> = record.participants.iter().filter(|holder| *holder != host.name()).cloned().collect();
-    let answers = host.ask_for_reports(&others, opened).await;
-    answers.into_iter().filter_map(|answer| answer.ok()?.result).find(|result| checked(host, &subject, result).is_ok())
+    let responses = host.request_reports(&others, verified).await;
+    responses.into_iter().filter_map(|response| response.ok()?.result).find(|result| verify_result(host, &subject, result).is_ok())
 }
 
 /// Whether a peer's report is about its own part in this request, and its signed promise or certificate proves it.
-fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &Subject, roster: &Roster) -> bool {
+fn is_proved(report: &AttemptReport, peer: &NodeName, subject: &SignRequest, roster: &Roster) -> bool {
     let (vote, intent) = (&report.vote, subject.intent());
-    let about_this = report.node == *peer
+    let matches_request = report.node == *peer
         && vote.tenant == intent.tenant
         && vote.request_id == intent.request_id
-        && vote.intent_digest == subject.opened().digest()
+        && vote.intent_digest == subject.verified().digest()
         && vote.attempt.is_possible()
         && vote.signers.contains(peer);
-    about_this
-        && match &report.end {
-            AttemptEnd::Abandoned(statement) => Abandonment::open(statement, roster).is_ok_and(|(who, promise)| {
-                who == *peer
-                    && promise.attempt == vote.attempt
-                    && promise.request_id == vote.request_id
-                    && promise.tenant == vote.tenant
+    matches_request
+        && match &report.outcome {
+            AttemptOutcome::Abandoned(message) => Abandonment::verify(message, roster).is_ok_and(|(signer, abandonment)| {
+                signer == *peer
+                    && abandonment.attempt == vote.attempt
+                    && abandonment.request_id == vote.request_id
+                    && abandonment.tenant == vote.tenant
             }),
-            AttemptEnd::Released { certificate, .. } => {
-                roster.open_past(|then| certificate.open(then)).as_ref() == Ok(vote)
+            AttemptOutcome::Released { certificate, .. } => {
+                roster.verify_with_history(|past_roster| certificate.open(past_roster)).as_ref() == Ok(vote)
             }
         }
 }
 
-fn checked(host: &impl LeaderHost, subject: &Subject, result: &[u8]) -> Result<SignResult, Refusal> {
+fn verify_result(host: &impl LeaderHost, subject: &SignRequest, result: &[u8]) -> Result<SignResult, Refusal> {
     in_any_epoch(host, subject, |subject| check(result, subject, host.bundle().roster()))
 }
 
 /// Checks a result that a peer has sent, and stores it.
-pub(super) async fn adopt(host: &impl LeaderHost, subject: &Subject, bytes: Vec<u8>) -> Result<Vec<u8>, Refusal> {
-    let result = checked(host, subject, &bytes)?;
-    host.commit(complete_step(subject, &result, host.boot(), host.now())).await?;
+pub(super) async fn adopt(host: &impl LeaderHost, subject: &SignRequest, bytes: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+    let result = verify_result(host, subject, &bytes)?;
+    host.commit(complete_batch(subject, &result, host.boot(), host.now())).await?;
     host.note_adopted(&subject.intent().key);
     Ok(bytes)
 }
 
 /// Stores a result that was combined from stored partials, unless the key has been frozen meanwhile, and announces it.
-pub(super) async fn finish(host: &impl LeaderHost, subject: &Subject, result: &SignResult) -> Result<Vec<u8>, Refusal> {
-    host.commit(unless_frozen(complete_step(subject, result, host.boot(), host.now()), &subject.intent().key)).await?;
+pub(super) async fn finish(host: &impl LeaderHost, subject: &SignRequest, result: &SignResult) -> Result<Vec<u8>, Refusal> {
+    host.commit(unless_frozen(complete_batch(subject, result, host.boot(), host.now()), &subject.intent().key)).await?;
     let bytes = result.encode_to_vec();
     host.announce(Audience::All, subject, &bytes);
     Ok(bytes)

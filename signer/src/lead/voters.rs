@@ -3,10 +3,10 @@
 
 use super::LeaderHost;
 use crate::admit::Permit;
-use crate::claims::ClaimConflict;
-use crate::member::VoteAnswer;
+use crate::claims::BucketConflict;
+use crate::member::VoteOutcome;
 use std::collections::BTreeSet;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 
@@ -18,27 +18,27 @@ pub(super) async fn check_quorum_reachable(host: &impl LeaderHost, permit: &Perm
     }
     let bundle = host.bundle();
     let quorum = Quorum::of(bundle.roster());
-    let here = present(host, &quorum);
-    if quorum.reached(&here) {
+    let reachable = reachable_voters(host, &quorum);
+    if quorum.reached(&reachable) {
         return Ok(());
     }
     let voters = quorum.voters();
-    let away: Vec<_> = voters.difference(&here).cloned().collect();
-    host.probe(&away).await;
-    let here = present(host, &quorum);
-    if quorum.reached(&here) {
+    let unreachable: Vec<_> = voters.difference(&reachable).cloned().collect();
+    host.probe(&unreachable).await;
+    let reachable = reachable_voters(host, &quorum);
+    if quorum.reached(&reachable) {
         return Ok(());
     }
-    let names: Vec<_> = voters.difference(&here).map(NodeName::as_str).collect();
+    let names: Vec<_> = voters.difference(&reachable).map(NodeName::as_str).collect();
     Err(Refusal::new(Reason::Voters)
         .with("node", names.join(","))
         .with("needed", quorum.votes().to_string())
-        .with("available", here.len().to_string()))
+        .with("available", reachable.len().to_string()))
 }
 
-fn present(host: &impl LeaderHost, quorum: &Quorum) -> BTreeSet<NodeName> {
+fn reachable_voters(host: &impl LeaderHost, quorum: &Quorum) -> BTreeSet<NodeName> {
     let mut voters = quorum.voters().clone();
-    let can_vote = |peer: &NodeName| host.is_reachable(peer) && !host.is_fenced(peer) && !host.is_learning(peer);
+    let can_vote = |peer: &NodeName| host.is_reachable(peer) && !host.is_fenced(peer) && !host.is_syncing(peer);
     voters.retain(|voter| voter == host.name() || can_vote(voter));
     voters
 }
@@ -49,29 +49,29 @@ pub struct NoVote {
     /// The refusal for the client, if no quorum is left without this voter.
     pub why: Refusal,
     /// The conflicting reservations at the voter.
-    pub in_the_way: Vec<ClaimConflict>,
+    pub conflicts: Vec<BucketConflict>,
 }
 
 /// Reads a voter's answer; the ballot checks the vote.
 ///
 /// # Errors
 /// [`NoVote`]. A refusal that is about the voter, and not about the request, becomes `VOTERS`.
-pub fn read_vote(voter: &NodeName, answer: Result<VoteAnswer, Refusal>) -> Result<Statement, NoVote> {
-    let why = match answer {
-        Ok(VoteAnswer::Vote(vote)) => return Ok(vote),
-        Ok(VoteAnswer::InTheWay(in_the_way)) => return Err(NoVote { why: Reason::Contention.into(), in_the_way }),
+pub fn read_vote(voter: &NodeName, response: Result<VoteOutcome, Refusal>) -> Result<SignedMessage, NoVote> {
+    let why = match response {
+        Ok(VoteOutcome::Vote(vote)) => return Ok(vote),
+        Ok(VoteOutcome::Conflict(conflicts)) => return Err(NoVote { why: Reason::Contention.into(), conflicts }),
         Err(refusal) if refusal.reason.is_of_the_node() => {
-            Refusal::new(Reason::Voters).with("node", voter.as_str()).because(Cause::Voter(refusal.reason))
+            Refusal::new(Reason::Voters).with("node", voter.as_str()).with_cause(Cause::Voter(refusal.reason))
         }
         Err(refusal) => refusal,
     };
-    Err(NoVote { why, in_the_way: Vec::new() })
+    Err(NoVote { why, conflicts: Vec::new() })
 }
 
 /// Whether the votes for a limit failed because voters do not answer: another attempt would wait for the same voters,
 /// so the call ends, and the client can ask again with the same request id. A voter that answers but cannot vote yet
 /// (`unready`) does not count: it may be able to a moment later.
-pub(super) fn are_away(refusal: &Refusal) -> bool {
+pub(super) fn are_unreachable(refusal: &Refusal) -> bool {
     let unready = [Reason::KeyNotFound, Reason::KeyNotActive, Reason::BundleMismatch, Reason::Overloaded];
     refusal.reason == Reason::Voters && !refusal.voter_reason().is_some_and(|reason| unready.contains(&reason))
 }

@@ -1,10 +1,10 @@
 //! The member's side of a [signature in one call](crate::direct).
 
 use super::check_still_active;
-use crate::direct::{Offer, Reply, Voted, fits, record_failure, together};
+use crate::direct::{Offer, Reply, DirectVote, is_eligible, record_failure, concat_batches};
 use crate::host::Host;
 use crate::session::SessionError;
-use crate::sign_session::{Start, failure};
+use crate::sign_session::{SignInputs, failure};
 use tally_audit::event::Origin;
 use tally_domain::{Reason, Refusal};
 use tally_mpc::Presigned;
@@ -14,26 +14,26 @@ use tally_mpc::Presigned;
 pub(super) async fn reply(
     host: &impl Host,
     origin: &Origin,
-    start: Start,
+    start: SignInputs,
     presigned: Presigned,
     offer: Offer,
 ) -> Result<Reply, Refusal> {
-    if !fits(start.claimed.permit()) {
+    if !is_eligible(start.reserved.permit()) {
         return Err(Refusal::new(Reason::ProtocolViolation).with("detail", "this request needs a signing session and cannot be signed in one call"));
     }
     let now = host.now();
     let computed = host.compute(|| {
-        let (voted, vote) = Voted::new(&start, presigned, now);
+        let (voted, vote) = DirectVote::new(&start, presigned, now);
         let own = voted.offer();
         let unreleased = voted.partial(&start, offer, now)?;
-        Ok::<_, SessionError>((own, together(vote, unreleased.step(&start.boot, now)), unreleased))
+        Ok::<_, SessionError>((own, concat_batches(vote, unreleased.batch(&start.boot, now)), unreleased))
     });
-    let (offer, step, unreleased) = match computed.await? {
+    let (offer, batch, unreleased) = match computed.await? {
         Ok(computed) => computed,
-        Err(trouble) => return Err(record_failure(host, failure(&start, &trouble, false, now)).await?),
+        Err(error) => return Err(record_failure(host, failure(&start, &error, false, now)).await?),
     };
-    let permit = start.claimed.permit();
-    host.commit_permit(permit, origin, together(host.permit_step(permit, origin, Vec::new()), step)).await?;
+    let permit = start.reserved.permit();
+    host.commit_permit(permit, origin, concat_batches(host.permit_batch(permit, origin, Vec::new()), batch)).await?;
     // A leader that is refused here promises never to release, so the partial on this disk completes nothing.
     check_still_active(host, permit)?;
     if host.is_banned(&permit.subject().intent().key, &start.leader) {

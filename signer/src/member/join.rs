@@ -1,23 +1,23 @@
 //! Answers a proposal to sign: joins, returns the result if there is one already, or refuses.
 
-use super::{admit_here, check_still_active, check_told_attempts, direct};
-use crate::admit::{Opened, Subject};
+use super::{admit_locally, check_still_active, check_inherited_attempts, direct};
+use crate::admit::{VerifiedIntent, SignRequest};
 use crate::checks;
 use crate::claims::holds::Hold;
-use crate::claims::{ClaimConflict, claim, lines};
+use crate::claims::{BucketConflict, attach_reservations, lines};
 use crate::direct::{Offer, Reply};
 use crate::host::{Host, SessionKey};
-use crate::presign::Shelf;
-use crate::recovery::proves_dead;
+use crate::presign::PoolScope;
+use crate::recovery::proves_abandoned;
 use crate::session::Members;
-use crate::sign_session::Start;
+use crate::sign_session::SignInputs;
 use std::collections::BTreeMap;
 use tally_audit::event::Origin;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::store::AttemptState;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Attempt, Claims, Digest, NodeName, PartyIndex, Reason, Refusal, SignerSet};
+use tally_domain::{Attempt, Reservations, Digest, NodeName, PartyIndex, Reason, Refusal, SignerSet};
 use tally_mpc::Presigned;
 
 /// A leader's proposal for a request, unchecked.
@@ -29,17 +29,17 @@ pub struct Proposal {
     pub attempt: Attempt,
     /// [`SignerSet::to_bytes`].
     pub signers: Vec<u8>,
-    /// [`Claims::to_bytes`]; empty if no limit applies.
-    pub claims: Vec<u8>,
+    /// [`Reservations::to_bytes`]; empty if no limit applies.
+    pub reservations: Vec<u8>,
     /// The signed promises that end the attempts before this one.
-    pub abandonments: Vec<Statement>,
+    pub abandonments: Vec<SignedMessage>,
     /// The presignature to use; without one the session makes its own.
-    pub ahead: Option<Ahead>,
+    pub pooled: Option<ProposedPresignature>,
 }
 
 /// A presignature that was made ahead of time, as a leader proposes it.
 #[derive(Debug, Clone)]
-pub struct Ahead {
+pub struct ProposedPresignature {
     /// Its binding.
     pub presignature: Digest,
     /// The leader's vote, if it asks for a [signature in one call](crate::direct).
@@ -48,113 +48,113 @@ pub struct Ahead {
 
 /// A member's answer to a proposal. At the member itself, `S` is the session that it must now run.
 #[derive(Debug, Clone)]
-pub enum ProposalAnswer<S = ()> {
+pub enum ProposalResponse<S = ()> {
     /// It takes part.
-    Joins(S),
+    Joined(S),
     /// It has accepted the leader's offer and signed directly.
-    Signs(Box<Reply>),
+    Signed(Box<Reply>),
     /// It does not have the proposed presignature.
-    OutOfStock,
+    PresignatureMissing,
     /// It has the request's result.
     Completed(Vec<u8>),
     /// It has voted for reservations of other requests that conflict with the proposed ones.
-    InTheWay(Vec<ClaimConflict>),
+    Conflict(Vec<BucketConflict>),
 }
 
 /// A session that this node has agreed to.
-pub struct Joined<H: Host> {
+pub struct JoinedSession<H: Host> {
     /// The request lock and the hold on its limit budget. Keep both until the session ends.
-    pub held: (H::Guard, Hold),
+    pub guards: (H::Guard, Hold),
     /// The session's inbox.
-    pub seat: H::Seat,
+    pub inbox: H::Inbox,
     /// The session's inputs.
-    pub start: Start,
+    pub start: SignInputs,
     /// Its presignature, if that was made ahead of time.
     pub presigned: Option<Presigned>,
 }
 
 /// Answers a proposal. Before verifying the intent, the caller must run [`check_signer`](super::check_signer),
-/// [`check_same_bundle`](super::check_same_bundle) and [`check_possible`](super::check_possible).
+/// [`check_same_bundle`](super::check_same_bundle) and [`check_attempt_number`](super::check_possible).
 ///
 /// # Errors
 /// A [`Refusal`].
 pub async fn join<H: Host>(
     host: &H,
     leader: NodeName,
-    opened: &Opened,
+    verified: &VerifiedIntent,
     proposal: &Proposal,
-) -> Result<ProposalAnswer<Joined<H>>, Refusal> {
-    if let Some(result) = host.stored_result(opened)? {
-        return Ok(ProposalAnswer::Completed(result));
+) -> Result<ProposalResponse<JoinedSession<H>>, Refusal> {
+    if let Some(result) = host.stored_result(verified)? {
+        return Ok(ProposalResponse::Completed(result));
     }
-    let (intent, origin) = (opened.intent(), Origin::Peer(leader.clone()));
-    let guard = host.try_take(intent).ok_or(Reason::Contention)?;
+    let (intent, origin) = (verified.intent(), Origin::Peer(leader.clone()));
+    let guard = host.try_lock(intent).ok_or(Reason::Contention)?;
     // The request may have completed between the first check and taking the lock.
-    if let Some(result) = host.stored_result(opened)? {
-        return Ok(ProposalAnswer::Completed(result));
+    if let Some(result) = host.stored_result(verified)? {
+        return Ok(ProposalResponse::Completed(result));
     }
     host.check_not_cancelled(intent)?;
     let admitted =
-        admit_here(host, opened.clone(), host.key(&intent.key).as_ref(), &host.bundle()).and_then(|permit| {
+        admit_locally(host, verified.clone(), host.key(&intent.key).as_ref(), &host.bundle()).and_then(|permit| {
             let (members, signers) = read_signer_set(host, &leader, permit.subject().record(), &proposal.signers)?;
-            Ok((claim(permit, read_claims(&proposal.claims)?, host.now())?, members, signers))
+            Ok((attach_reservations(permit, read_reservations(&proposal.reservations)?, host.now())?, members, signers))
         });
-    let (claimed, members, signers) = match admitted {
+    let (reserved, members, signers) = match admitted {
         Ok(admitted) => admitted,
-        Err(refusal) => return Err(host.log_refusal(opened, &origin, refusal).await),
+        Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
-    let permit = claimed.permit();
+    let permit = reserved.permit();
     check_attempt(host, permit.subject(), proposal)?;
-    let found = lines::in_the_way(host.lines(), &permit.claimant(), claimed.claims())?;
+    let found = lines::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
     if !found.is_empty() {
-        return Ok(ProposalAnswer::InTheWay(found));
+        return Ok(ProposalResponse::Conflict(found));
     }
-    let hold = host.holds().take(&permit.claimant(), claimed.claims()).ok_or(Reason::Contention)?;
+    let hold = host.holds().try_hold(&permit.claimant(), reserved.reservations()).ok_or(Reason::Contention)?;
     let record = permit.subject().record();
     let share = host.share(record).await?;
     // A leader that has given up meanwhile would not answer in the session.
     host.check_deadline()?;
     let presigned = proposal
-        .ahead
+        .pooled
         .as_ref()
         .filter(|_| permit.subject().jobs().count() == 1)
-        .and_then(|ahead| host.pool().take(&Shelf::of(record, &leader, &members), ahead.presignature, host.now()));
+        .and_then(|pooled| host.pool().take(&PoolScope::of(record, &leader, &members), pooled.presignature, host.now()));
     let (boot, bundle) = (host.boot().clone(), host.bundle());
-    let start = Start { claimed, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
-    match (proposal.ahead.clone(), presigned) {
-        (Some(_), None) => Ok(ProposalAnswer::OutOfStock),
-        (Some(Ahead { offer: Some(offer), .. }), Some(presigned)) => {
-            Ok(ProposalAnswer::Signs(Box::new(direct::reply(host, &origin, start, presigned, offer).await?)))
+    let start = SignInputs { reserved, share, boot, bundle, members, signers, attempt: proposal.attempt, leader };
+    match (proposal.pooled.clone(), presigned) {
+        (Some(_), None) => Ok(ProposalResponse::PresignatureMissing),
+        (Some(ProposedPresignature { offer: Some(offer), .. }), Some(presigned)) => {
+            Ok(ProposalResponse::Signed(Box::new(direct::reply(host, &origin, start, presigned, offer).await?)))
         }
         (_, presigned) => {
-            let seat = take_seat(host, &origin, proposal.session, &start, presigned.is_none()).await?;
-            Ok(ProposalAnswer::Joins(Joined { held: (guard, hold), seat, start, presigned }))
+            let inbox = open_session(host, &origin, proposal.session, &start, presigned.is_none()).await?;
+            Ok(ProposalResponse::Joined(JoinedSession { guards: (guard, hold), inbox, start, presigned }))
         }
     }
 }
 
 /// Opens the session's inbox and commits the permit. A session that `presigns` checks peer messages, so its
 /// pending-check marker is written too.
-async fn take_seat<H: Host>(
+async fn open_session<H: Host>(
     host: &H,
     origin: &Origin,
     session: SessionKey,
-    start: &Start,
+    start: &SignInputs,
     presigns: bool,
-) -> Result<H::Seat, Refusal> {
-    let permit = start.claimed.permit();
-    let mut seat = host.open_seat(session, &start.members)?;
-    let mark = if presigns { checks::mark(host, &mut seat, permit.subject().record(), &start.members)? } else { None };
-    host.commit_permit(permit, origin, host.permit_step(permit, origin, Vec::from_iter(mark))).await?;
+) -> Result<H::Inbox, Refusal> {
+    let permit = start.reserved.permit();
+    let mut inbox = host.open_inbox(session, &start.members)?;
+    let mark = if presigns { checks::mark_check_pending(host, &mut inbox, permit.subject().record(), &start.members)? } else { None };
+    host.commit_permit(permit, origin, host.permit_batch(permit, origin, Vec::from_iter(mark))).await?;
     host.store_approvals(permit).await?;
-    check_still_active(host, permit).map(|()| seat)
+    check_still_active(host, permit).map(|()| inbox)
 }
 
-fn read_claims(bytes: &[u8]) -> Result<Option<Claims>, Refusal> {
+fn read_reservations(bytes: &[u8]) -> Result<Option<Reservations>, Refusal> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    Claims::from_bytes(bytes).map(Some).map_err(|_| Refusal::malformed("claims"))
+    Reservations::from_bytes(bytes).map(Some).map_err(|_| Refusal::malformed("claims"))
 }
 
 /// Reads the signer set S. This node and the leader must belong to it, and nobody in it may be fenced or banned here.
@@ -182,8 +182,8 @@ pub(crate) fn read_signer_set(
 
 /// Checks that the proposed attempt may start. This node must not have voted in it or in a later one. Every earlier
 /// attempt that it voted in must have been proved abandoned.
-fn check_attempt(host: &impl Host, subject: &Subject, proposal: &Proposal) -> Result<(), Refusal> {
-    check_told_attempts(host, subject, proposal.attempt, &proposal.abandonments)?;
+fn check_attempt(host: &impl Host, subject: &SignRequest, proposal: &Proposal) -> Result<(), Refusal> {
+    check_inherited_attempts(host, subject, proposal.attempt, &proposal.abandonments)?;
     let rows = host.attempts(subject.intent())?;
     if !proposal.attempt.is_possible() || rows.iter().any(|r| r.attempt >= proposal.attempt) {
         return Err(Reason::InDoubt.into());
@@ -193,7 +193,7 @@ fn check_attempt(host: &impl Host, subject: &Subject, proposal: &Proposal) -> Re
         let body = row.vote_body.as_deref().ok_or(Reason::Tampered)?;
         voted.push((row.attempt, VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?.signers));
     }
-    if proves_dead(&voted, proposal.attempt, subject, &proposal.abandonments, host.bundle().roster()) {
+    if proves_abandoned(&voted, proposal.attempt, subject, &proposal.abandonments, host.bundle().roster()) {
         Ok(())
     } else {
         Err(Reason::InDoubt.into())

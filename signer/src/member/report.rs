@@ -1,13 +1,13 @@
 //! Reports this node's attempts at a request to a leader that recovers.
 
-use crate::admit::Opened;
+use crate::admit::VerifiedIntent;
 use crate::host::Host;
-use crate::recovery::{AttemptEnd, AttemptReport};
-use crate::sign_session::abandon_step;
+use crate::recovery::{AttemptOutcome, AttemptReport};
+use crate::sign_session::abandon_batch;
 use prost::Message as _;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{AttemptRow, AttemptState};
-use tally_domain::vote::{Abandonment, Certificate, VoteBody};
+use tally_domain::vote::{Abandonment, QuorumCertificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal};
 
 /// A node's state for a request. The leader verifies all of it.
@@ -24,11 +24,11 @@ pub struct Reports {
 /// # Errors
 /// `CONTENTION`, `FROZEN`, `REQUEST_ID_CONFLICT`, `STORAGE`, `TAMPERED`. `IN_DOUBT` if this machine knows only from
 /// state sync that a signature may exist.
-pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusal> {
-    let intent = opened.intent();
+pub async fn report(host: &impl Host, verified: &VerifiedIntent) -> Result<Reports, Refusal> {
+    let intent = verified.intent();
     // Take the lock, so as not to abandon a running session that may still complete.
-    let _guard = host.try_take(intent).ok_or(Reason::Contention)?;
-    if let Some(result) = host.stored_result(opened)? {
+    let _guard = host.try_lock(intent).ok_or(Reason::Contention)?;
+    if let Some(result) = host.stored_result(verified)? {
         return Ok(Reports { result: Some(result), attempts: Vec::new() });
     }
     // A partial that was released before the freeze may never have arrived; it must not leave the node now.
@@ -36,11 +36,11 @@ pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusa
     let attempts = own_reports(host, intent).await?;
     // An empty report asserts that neither this machine nor its predecessors signed. If it has voted, it has already
     // seen proof that the attempts from state sync ended.
-    if let Some(bound) = host.bound(intent)?.filter(|_| attempts.is_empty()) {
-        if bound.intent != Some(opened.digest()) {
+    if let Some(inherited) = host.inherited(intent)?.filter(|_| attempts.is_empty()) {
+        if inherited.intent != Some(verified.digest()) {
             return Err(Reason::RequestIdConflict.into());
         }
-        if bound.may_be_signed() {
+        if inherited.may_be_signed() {
             return Err(Reason::InDoubt.into());
         }
     }
@@ -51,9 +51,9 @@ pub async fn report(host: &impl Host, opened: &Opened) -> Result<Reports, Refusa
 pub(crate) async fn own_reports(host: &impl Host, intent: &Intent) -> Result<Vec<AttemptReport>, Refusal> {
     for row in host.attempts(intent)? {
         if let AttemptState::Voted(_) = row.state {
-            let promise =
+            let abandonment =
                 Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: row.attempt };
-            host.commit(abandon_step(&promise, host.boot(), host.now())).await?;
+            host.commit(abandon_batch(&abandonment, host.boot(), host.now())).await?;
         }
     }
     host.attempts(intent)?.iter().filter_map(|row| own_report(host.name(), row).transpose()).collect()
@@ -64,13 +64,13 @@ fn own_report(me: &NodeName, row: &AttemptRow) -> Result<Option<AttemptReport>, 
     let vote = VoteBody::from_bytes(body).map_err(|_| Reason::Tampered)?;
     let end = match &row.state {
         AttemptState::Voted(_) => return Ok(None),
-        AttemptState::Released { partial, certificate } => AttemptEnd::Released {
+        AttemptState::Released { partial, certificate } => AttemptOutcome::Released {
             partial: partial.clone(),
-            certificate: Certificate::decode(certificate.as_slice()).map_err(|_| Reason::Tampered)?,
+            certificate: QuorumCertificate::decode(certificate.as_slice()).map_err(|_| Reason::Tampered)?,
         },
         AttemptState::Abandoned(bytes) => {
-            AttemptEnd::Abandoned(Statement::decode(bytes.as_slice()).map_err(|_| Reason::Tampered)?)
+            AttemptOutcome::Abandoned(SignedMessage::decode(bytes.as_slice()).map_err(|_| Reason::Tampered)?)
         }
     };
-    Ok(Some(AttemptReport { node: me.clone(), vote, end }))
+    Ok(Some(AttemptReport { node: me.clone(), vote, outcome: end }))
 }

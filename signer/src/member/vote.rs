@@ -1,27 +1,27 @@
 //! Answers a leader that asks this node to vote on a limit without taking part in the signature.
 
-use super::{admit_here, check_possible};
-use crate::admit::Opened;
+use super::{admit_locally, check_attempt_number};
+use crate::admit::VerifiedIntent;
 use crate::approval::unless_rejected;
-use crate::claims::{ClaimConflict, concur, lines};
+use crate::claims::{BucketConflict, check_vote_request, lines};
 use crate::freeze::unless_frozen;
-use crate::host::{Host, KnownKey};
+use crate::host::{Host, KeyWithState};
 use tally_audit::event::Origin;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::vote::VoteBody;
 use tally_domain::{NodeName, Reason, Refusal};
 
 /// A voter's answer.
 #[derive(Debug, Clone)]
-pub enum VoteAnswer {
+pub enum VoteOutcome {
     /// Its vote, which is on its disk.
-    Vote(Statement),
+    Vote(SignedMessage),
     /// It has voted for reservations of other requests that conflict with these.
-    InTheWay(Vec<ClaimConflict>),
+    Conflict(Vec<BucketConflict>),
 }
 
 /// A vote that a peer asks for, on a request that has no result here. No other task works on the request meanwhile.
-pub struct VoteAsked<H: Host> {
+pub struct PendingVote<H: Host> {
     /// The vote's content, unchecked.
     pub body: VoteBody,
     _guard: H::Guard,
@@ -31,14 +31,14 @@ pub struct VoteAsked<H: Host> {
 ///
 /// # Errors
 /// `MALFORMED`, `PARAMETER_RANGE`; `CONTENTION` if the request is being worked on or completed here.
-pub fn begin_vote<H: Host>(host: &H, opened: &Opened, body: &[u8]) -> Result<VoteAsked<H>, Refusal> {
+pub fn begin_vote<H: Host>(host: &H, verified: &VerifiedIntent, body: &[u8]) -> Result<PendingVote<H>, Refusal> {
     let body = VoteBody::from_bytes(body).map_err(|_| Refusal::malformed("vote"))?;
-    check_possible(body.attempt)?;
-    let guard = host.try_take(opened.intent()).ok_or(Reason::Contention)?;
-    if host.stored_result(opened)?.is_some() {
+    check_attempt_number(body.attempt)?;
+    let guard = host.try_lock(verified.intent()).ok_or(Reason::Contention)?;
+    if host.stored_result(verified)?.is_some() {
         return Err(Reason::Contention.into());
     }
-    Ok(VoteAsked { body, _guard: guard })
+    Ok(PendingVote { body, _guard: guard })
 }
 
 /// Votes for a signature with a threshold key. The caller brings the key, because a witness must fetch its record.
@@ -48,32 +48,32 @@ pub fn begin_vote<H: Host>(host: &H, opened: &Opened, body: &[u8]) -> Result<Vot
 pub async fn vote<H: Host>(
     host: &H,
     leader: NodeName,
-    opened: &Opened,
-    key: Option<KnownKey>,
-    asked: VoteAsked<H>,
-) -> Result<VoteAnswer, Refusal> {
-    let VoteAsked { body, _guard } = asked;
-    let (intent, origin) = (opened.intent(), Origin::Peer(leader));
-    let admitted = admit_here(host, opened.clone(), key.as_ref(), &host.bundle());
-    let concurring = match admitted.and_then(|permit| concur(permit, body, host.name(), host.now())) {
-        Ok(concurring) => concurring,
-        Err(refusal) => return Err(host.log_refusal(opened, &origin, refusal).await),
+    verified: &VerifiedIntent,
+    key: Option<KeyWithState>,
+    pending: PendingVote<H>,
+) -> Result<VoteOutcome, Refusal> {
+    let PendingVote { body, _guard } = pending;
+    let (intent, origin) = (verified.intent(), Origin::Peer(leader));
+    let admitted = admit_locally(host, verified.clone(), key.as_ref(), &host.bundle());
+    let checked = match admitted.and_then(|permit| check_vote_request(permit, body, host.name(), host.now())) {
+        Ok(checked) => checked,
+        Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
-    let permit = concurring.permit();
-    let found = lines::in_the_way(host.lines(), &permit.claimant(), concurring.body().claims.as_ref())?;
+    let permit = checked.permit();
+    let found = lines::find_conflicts(host.buckets(), &permit.claimant(), checked.body().reservations.as_ref())?;
     if !found.is_empty() {
-        return Ok(VoteAnswer::InTheWay(found));
+        return Ok(VoteOutcome::Conflict(found));
     }
     if !permit.approvals().is_empty() {
         // The store accepts approvals only for a known request, and this one may be new to this node.
-        host.commit_permit(permit, &origin, host.permit_step(permit, &origin, Vec::new())).await?;
+        host.commit_permit(permit, &origin, host.permit_batch(permit, &origin, Vec::new())).await?;
         host.store_approvals(permit).await?;
     }
     // Otherwise the decision and the vote share one write batch, so that a voter waits for the disk only once.
-    let (vote, voted) = concurring.vote(host.boot(), host.now());
-    let mut step = host.permit_step(permit, &origin, Vec::new());
-    step.writes.extend(voted.writes);
-    step.leaves.extend(voted.leaves);
-    host.commit_permit(permit, &origin, unless_rejected(unless_frozen(step, &intent.key), intent)).await?;
-    Ok(VoteAnswer::Vote(vote))
+    let (vote, voted) = checked.vote(host.boot(), host.now());
+    let mut batch = host.permit_batch(permit, &origin, Vec::new());
+    batch.writes.extend(voted.writes);
+    batch.log_entries.extend(voted.log_entries);
+    host.commit_permit(permit, &origin, unless_rejected(unless_frozen(batch, &intent.key), intent)).await?;
+    Ok(VoteOutcome::Vote(vote))
 }

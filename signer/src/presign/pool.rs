@@ -13,7 +13,7 @@ const OWN_MAX: usize = 2_048;
 
 /// Maximum number kept for one leader, with a margin for some that the leader has dropped. Beyond this, the oldest are
 /// evicted.
-const OF_A_LEADER_MAX: usize = OWN_MAX + OWN_MAX / 2;
+const PER_LEADER_MAX: usize = OWN_MAX + OWN_MAX / 2;
 
 /// Largest signer set: a presignature of FROST takes 330 bytes for each signer, and must stay within 4 KiB.
 const SIGNERS_MAX: usize = 8;
@@ -28,7 +28,7 @@ const BURST_MS: u64 = 1_000;
 
 /// During a burst, an ECDSA pool is refilled only once it has fallen to its target divided by this. Even at low
 /// priority, a refill takes processor time from the burst that the pool is meant to serve.
-const LOW_WATER_PART: usize = 4;
+const LOW_WATER_DIVISOR: usize = 4;
 
 /// How long a leader may use a presignature, and how far back it counts demand. Restoring a memory snapshot would reuse
 /// one-time material, so the lifetime is as short as the cost of regeneration allows (S-3.2).
@@ -46,7 +46,7 @@ fn is_within(then: UnixMillis, now: UnixMillis, span_ms: u64) -> bool {
 
 /// The scope of a presignature: its key, epoch, leader and signer set.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shelf {
+pub struct PoolScope {
     /// The key.
     pub key: KeyName,
     /// The epoch of its shares.
@@ -57,7 +57,7 @@ pub struct Shelf {
     pub signers: Vec<NodeName>,
 }
 
-impl Shelf {
+impl PoolScope {
     /// The scope for a leader and its signer set.
     pub fn of(record: &KeyRecord, leader: &NodeName, members: &Members) -> Self {
         Self { key: record.name.clone(), epoch: record.epoch, leader: leader.clone(), signers: members.names() }
@@ -66,11 +66,11 @@ impl Shelf {
 
 /// The presignatures of one key at one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Stock {
+pub struct PoolLevel {
     /// Ready for requests that this node leads.
     pub ready: usize,
     /// The target for `ready`.
-    pub wanted: usize,
+    pub target: usize,
     /// Kept for other leaders.
     pub for_peers: usize,
 }
@@ -78,36 +78,36 @@ pub struct Stock {
 /// All presignatures of a node.
 pub struct Pool {
     me: NodeName,
-    of_a_key_max: usize,
+    per_key_max: usize,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    racks: BTreeMap<KeyName, Vec<Rack>>,
+    queues: BTreeMap<KeyName, Vec<ScopeQueue>>,
     demand: BTreeMap<KeyName, Demand>,
     /// The leaders that have a refill in progress.
-    filling: BTreeSet<NodeName>,
+    refilling: BTreeSet<NodeName>,
 }
 
-struct Rack {
-    shelf: Shelf,
-    keep_ms: u64,
+struct ScopeQueue {
+    scope: PoolScope,
+    ttl_ms: u64,
     /// Each with the time when it was made, the oldest first.
     items: VecDeque<(UnixMillis, Presigned)>,
 }
 
-impl Rack {
+impl ScopeQueue {
     fn expire(&mut self, now: UnixMillis) {
         // If the clock was set back, the newest entries show it first.
-        if self.items.back().is_some_and(|(made, _)| *made > now) {
+        if self.items.back().is_some_and(|(created, _)| *created > now) {
             self.items.clear();
         }
-        while self.items.pop_front_if(|(made, _)| !is_within(*made, now, self.keep_ms)).is_some() {}
+        while self.items.pop_front_if(|(created, _)| !is_within(*created, now, self.ttl_ms)).is_some() {}
     }
 
     fn oldest(&self) -> Option<UnixMillis> {
-        self.items.front().map(|(made, _)| *made)
+        self.items.front().map(|(created, _)| *created)
     }
 }
 
@@ -119,31 +119,31 @@ struct Demand {
 
 impl Demand {
     /// Whether a burst should defer the refill of a pool that has `ready` presignatures.
-    fn holds_refill_back(&self, ready: usize, now: UnixMillis) -> bool {
+    fn defers_refill(&self, ready: usize, now: UnixMillis) -> bool {
         let is_burst = self.times.iter().nth_back(BURST_REQUESTS - 1).is_some_and(|at| is_within(*at, now, BURST_MS));
-        is_burst && self.scheme == Scheme::EcdsaSecp256k1 && ready > self.times.len() / LOW_WATER_PART
+        is_burst && self.scheme == Scheme::EcdsaSecp256k1 && ready > self.times.len() / LOW_WATER_DIVISOR
     }
 }
 
 impl State {
-    fn racks_of(&mut self, leader: &NodeName) -> impl Iterator<Item = &mut Rack> {
-        self.racks.values_mut().flatten().filter(move |rack| rack.shelf.leader == *leader)
+    fn queues_of(&mut self, leader: &NodeName) -> impl Iterator<Item = &mut ScopeQueue> {
+        self.queues.values_mut().flatten().filter(move |queue| queue.scope.leader == *leader)
     }
 
     fn count_of(&mut self, leader: &NodeName) -> usize {
-        self.racks_of(leader).map(|rack| rack.items.len()).sum()
+        self.queues_of(leader).map(|queue| queue.items.len()).sum()
     }
 
-    fn rack(&mut self, shelf: &Shelf) -> Option<&mut Rack> {
-        self.racks.get_mut(&shelf.key)?.iter_mut().find(|rack| rack.shelf == *shelf)
+    fn queue(&mut self, scope: &PoolScope) -> Option<&mut ScopeQueue> {
+        self.queues.get_mut(&scope.key)?.iter_mut().find(|queue| queue.scope == *scope)
     }
 }
 
 impl Pool {
-    /// Creates an empty pool for node `me`, with a target of at most `of_a_key_max` per key. With 0, the node generates
+    /// Creates an empty pool for node `me`, with a target of at most `per_key_max` per key. With 0, the node generates
     /// no presignatures, for itself or for peers.
-    pub fn new(me: NodeName, of_a_key_max: usize) -> Self {
-        Self { me, of_a_key_max, state: Mutex::default() }
+    pub fn new(me: NodeName, per_key_max: usize) -> Self {
+        Self { me, per_key_max, state: Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -152,44 +152,44 @@ impl Pool {
 
     /// Records that this node leads a signature. This raises the target by one for the lifetime of a presignature.
     pub fn note_demand(&self, record: &KeyRecord, now: UnixMillis) {
-        if self.of_a_key_max == 0 || usize::from(record.threshold.t()) > SIGNERS_MAX {
+        if self.per_key_max == 0 || usize::from(record.threshold.t()) > SIGNERS_MAX {
             return;
         }
         let (mut state, scheme) = (self.state(), record.scheme);
         let demand = state.demand.entry(record.name.clone()).or_insert(Demand { scheme, times: VecDeque::new() });
-        if demand.times.len() >= self.of_a_key_max {
+        if demand.times.len() >= self.per_key_max {
             demand.times.pop_front();
         }
         demand.times.push_back(now);
     }
 
     /// Returns the keys to refill now, each with its shortfall, capped by the pool's free capacity.
-    pub fn lacking(&self, now: UnixMillis) -> Vec<(KeyName, usize)> {
-        let mut stocks = self.stocks();
-        let mut room = OWN_MAX.saturating_sub(stocks.values().map(|stock| stock.ready).sum());
+    pub fn shortfalls(&self, now: UnixMillis) -> Vec<(KeyName, usize)> {
+        let mut levels = self.levels();
+        let mut capacity = OWN_MAX.saturating_sub(levels.values().map(|level| level.ready).sum());
         let state = self.state();
-        stocks.retain(|key, stock| {
-            state.demand.get(key).is_some_and(|demand| !demand.holds_refill_back(stock.ready, now))
+        levels.retain(|key, level| {
+            state.demand.get(key).is_some_and(|demand| !demand.defers_refill(level.ready, now))
         });
-        let lack = |(key, stock): (KeyName, Stock)| {
-            let count = stock.wanted.saturating_sub(stock.ready).min(room);
-            room -= count;
+        let shortfall = |(key, level): (KeyName, PoolLevel)| {
+            let count = level.target.saturating_sub(level.ready).min(capacity);
+            capacity -= count;
             (count > 0).then_some((key, count))
         };
-        stocks.into_iter().filter_map(lack).collect()
+        levels.into_iter().filter_map(shortfall).collect()
     }
 
     /// Returns the presignature counts of each key.
-    pub fn stocks(&self) -> BTreeMap<KeyName, Stock> {
-        let (state, mut stocks) = (self.state(), BTreeMap::<KeyName, Stock>::new());
+    pub fn levels(&self) -> BTreeMap<KeyName, PoolLevel> {
+        let (state, mut levels) = (self.state(), BTreeMap::<KeyName, PoolLevel>::new());
         for (key, demand) in &state.demand {
-            stocks.entry(key.clone()).or_default().wanted = demand.times.len();
+            levels.entry(key.clone()).or_default().target = demand.times.len();
         }
-        for Rack { shelf, items, .. } in state.racks.values().flatten() {
-            let stock = stocks.entry(shelf.key.clone()).or_default();
-            *(if shelf.leader == self.me { &mut stock.ready } else { &mut stock.for_peers }) += items.len();
+        for ScopeQueue { scope, items, .. } in state.queues.values().flatten() {
+            let level = levels.entry(scope.key.clone()).or_default();
+            *(if scope.leader == self.me { &mut level.ready } else { &mut level.for_peers }) += items.len();
         }
-        stocks
+        levels
     }
 
     /// Takes the oldest presignature that this node may propose and whose peers are all `usable`. Also returns those
@@ -200,40 +200,40 @@ impl Pool {
         now: UnixMillis,
         usable: impl Fn(&NodeName) -> bool,
     ) -> Option<(Presigned, Vec<NodeName>)> {
-        let peers = |shelf: &Shelf| Vec::from_iter(shelf.signers.iter().filter(|name| **name != self.me).cloned());
-        let fits =
-            |shelf: &Shelf| shelf.leader == self.me && shelf.epoch == record.epoch && peers(shelf).iter().all(&usable);
+        let peers = |scope: &PoolScope| Vec::from_iter(scope.signers.iter().filter(|name| **name != self.me).cloned());
+        let is_usable =
+            |scope: &PoolScope| scope.leader == self.me && scope.epoch == record.epoch && peers(scope).iter().all(&usable);
         let mut state = self.state();
-        let racks = state.racks.get_mut(&record.name)?;
-        racks.iter_mut().for_each(|rack| rack.expire(now));
-        let stocked = racks.iter_mut().filter(|rack| !rack.items.is_empty() && fits(&rack.shelf));
-        let rack = stocked.min_by_key(|rack| rack.oldest())?;
-        rack.items.pop_front().map(|(_, presigned)| (presigned, peers(&rack.shelf)))
+        let queues = state.queues.get_mut(&record.name)?;
+        queues.iter_mut().for_each(|queue| queue.expire(now));
+        let non_empty = queues.iter_mut().filter(|queue| !queue.items.is_empty() && is_usable(&queue.scope));
+        let queue = non_empty.min_by_key(|queue| queue.oldest())?;
+        queue.items.pop_front().map(|(_, presigned)| (presigned, peers(&queue.scope)))
     }
 
     /// Takes the presignature that a leader proposes.
-    pub fn take(&self, shelf: &Shelf, binding: Digest, now: UnixMillis) -> Option<Presigned> {
+    pub fn take(&self, scope: &PoolScope, binding: Digest, now: UnixMillis) -> Option<Presigned> {
         let mut state = self.state();
-        let rack = state.rack(shelf)?;
-        rack.expire(now);
-        let at = rack.items.iter().position(|(_, presigned)| presigned.binding() == binding)?;
-        rack.items.remove(at).map(|(_, presigned)| presigned)
+        let queue = state.queue(scope)?;
+        queue.expire(now);
+        let at = queue.items.iter().position(|(_, presigned)| presigned.binding() == binding)?;
+        queue.items.remove(at).map(|(_, presigned)| presigned)
     }
 
     /// Drops all presignatures of a scope after a member has lost its parts, for example in a restart.
-    pub fn clear(&self, shelf: &Shelf) {
-        if let Some(rack) = self.state().rack(shelf) {
-            rack.items.clear();
+    pub fn clear(&self, scope: &PoolScope) {
+        if let Some(queue) = self.state().queue(scope) {
+            queue.items.clear();
         }
     }
 
     /// Drops expired entries, and every scope for which `keep` returns false.
-    pub fn retain(&self, now: UnixMillis, keep: impl Fn(&Shelf) -> bool) {
+    pub fn retain(&self, now: UnixMillis, keep: impl Fn(&PoolScope) -> bool) {
         let mut state = self.state();
-        state.racks.retain(|_, racks| {
-            racks.iter_mut().for_each(|rack| rack.expire(now));
-            racks.retain(|rack| !rack.items.is_empty() && keep(&rack.shelf));
-            !racks.is_empty()
+        state.queues.retain(|_, queues| {
+            queues.iter_mut().for_each(|queue| queue.expire(now));
+            queues.retain(|queue| !queue.items.is_empty() && keep(&queue.scope));
+            !queues.is_empty()
         });
         state.demand.retain(|_, Demand { scheme, times }| {
             times.retain(|at| is_within(*at, now, lifetime_ms(*scheme)));
@@ -247,47 +247,47 @@ impl Pool {
     /// # Errors
     /// `CONTENTION` while the leader's previous refill is running. `PARAMETER_RANGE` if the pool is disabled or the
     /// signer set is too large.
-    pub fn begin(self: Arc<Self>, shelf: Shelf, scheme: Scheme) -> Result<Filling, Refusal> {
-        if self.of_a_key_max == 0 || shelf.signers.len() > SIGNERS_MAX {
+    pub fn begin_refill(self: Arc<Self>, scope: PoolScope, scheme: Scheme) -> Result<RefillSlot, Refusal> {
+        if self.per_key_max == 0 || scope.signers.len() > SIGNERS_MAX {
             return Err(Refusal::new(Reason::ParameterRange).with("detail", "presignatures are disabled on this node, or the signer set is too large"));
         }
-        if !self.state().filling.insert(shelf.leader.clone()) {
+        if !self.state().refilling.insert(scope.leader.clone()) {
             return Err(Reason::Contention.into());
         }
-        let keep_ms = lifetime_ms(scheme) + if shelf.leader == self.me { 0 } else { GRACE_MS };
-        Ok(Filling { pool: self, shelf, keep_ms })
+        let ttl_ms = lifetime_ms(scheme) + if scope.leader == self.me { 0 } else { GRACE_MS };
+        Ok(RefillSlot { pool: self, scope, ttl_ms })
     }
 }
 
 /// A leader's refill slot, released on drop.
-pub struct Filling {
+pub struct RefillSlot {
     pool: Arc<Pool>,
-    shelf: Shelf,
-    keep_ms: u64,
+    scope: PoolScope,
+    ttl_ms: u64,
 }
 
-impl Filling {
+impl RefillSlot {
     /// Adds the presignatures to the pool.
-    pub(super) fn finish(self, made: Vec<Presigned>, now: UnixMillis) {
-        let (shelf, mut state) = (&self.shelf, self.pool.state());
-        for _ in OF_A_LEADER_MAX..state.count_of(&shelf.leader) + made.len() {
-            let stocked = state.racks_of(&shelf.leader).filter(|rack| !rack.items.is_empty());
-            stocked.min_by_key(|rack| rack.oldest()).and_then(|rack| rack.items.pop_front());
+    pub(super) fn finish(self, created: Vec<Presigned>, now: UnixMillis) {
+        let (scope, mut state) = (&self.scope, self.pool.state());
+        for _ in PER_LEADER_MAX..state.count_of(&scope.leader) + created.len() {
+            let non_empty = state.queues_of(&scope.leader).filter(|queue| !queue.items.is_empty());
+            non_empty.min_by_key(|queue| queue.oldest()).and_then(|queue| queue.items.pop_front());
         }
-        let items = made.into_iter().map(|presigned| (now, presigned));
-        match state.rack(shelf) {
-            Some(rack) => rack.items.extend(items),
+        let items = created.into_iter().map(|presigned| (now, presigned));
+        match state.queue(scope) {
+            Some(queue) => queue.items.extend(items),
             None => {
-                let rack = Rack { shelf: shelf.clone(), keep_ms: self.keep_ms, items: items.collect() };
-                state.racks.entry(shelf.key.clone()).or_default().push(rack);
+                let queue = ScopeQueue { scope: scope.clone(), ttl_ms: self.ttl_ms, items: items.collect() };
+                state.queues.entry(scope.key.clone()).or_default().push(queue);
             }
         }
     }
 }
 
-impl Drop for Filling {
+impl Drop for RefillSlot {
     fn drop(&mut self) {
-        self.pool.state().filling.remove(&self.shelf.leader);
+        self.pool.state().refilling.remove(&self.scope.leader);
     }
 }
 
@@ -297,15 +297,15 @@ mod tests {
 
     #[test]
     fn ecdsa_refill_yields_to_a_burst_while_the_pool_has_enough_presignatures() {
-        let holds = |scheme, every_ms: u64, ready, pause_ms| {
+        let defers = |scheme, every_ms: u64, ready, pause_ms| {
             let demand = Demand { scheme, times: (1..=400).map(|nth| UnixMillis(nth * every_ms)).collect() };
-            demand.holds_refill_back(ready, UnixMillis(400 * every_ms + pause_ms))
+            demand.defers_refill(ready, UnixMillis(400 * every_ms + pause_ms))
         };
-        assert!(holds(Scheme::EcdsaSecp256k1, 5, 101, 0));
-        assert!(holds(Scheme::EcdsaSecp256k1, 5, 101, 300), "between two waves of callers");
-        assert!(!holds(Scheme::EcdsaSecp256k1, 5, 101, BURST_MS), "the burst is over");
-        assert!(!holds(Scheme::EcdsaSecp256k1, 5, 100, 0), "the pool runs low");
-        assert!(!holds(Scheme::EcdsaSecp256k1, 200, 399, 0), "a steady trickle");
-        assert!(!holds(Scheme::Ed25519, 5, 399, 0));
+        assert!(defers(Scheme::EcdsaSecp256k1, 5, 101, 0));
+        assert!(defers(Scheme::EcdsaSecp256k1, 5, 101, 300), "between two waves of callers");
+        assert!(!defers(Scheme::EcdsaSecp256k1, 5, 101, BURST_MS), "the burst is over");
+        assert!(!defers(Scheme::EcdsaSecp256k1, 5, 100, 0), "the pool runs low");
+        assert!(!defers(Scheme::EcdsaSecp256k1, 200, 399, 0), "a steady trickle");
+        assert!(!defers(Scheme::Ed25519, 5, 399, 0));
     }
 }

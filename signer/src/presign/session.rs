@@ -5,9 +5,9 @@
 //!                       -> the leader adds its own last, so it never proposes one that a member does not have yet
 //! ```
 
-use super::Filling;
+use super::RefillSlot;
 use crate::boot::BootIdentity;
-use crate::session::{Action, Failure, Members, SessionError, after_check};
+use crate::session::{Action, Failure, Members, SessionError, failed_check_batch};
 use crate::sign_session::Event;
 use crate::wire::{self, Message};
 use rand_core::CryptoRng;
@@ -19,7 +19,7 @@ use tally_domain::{Attempt, DerivationPath, Digest, NodeName, PartyIndex, Reques
 use tally_mpc::{BatchOffline, KeyShare, Presigned, Progress, Protocol, Seed, SessionContext, SessionId};
 
 /// The inputs of a session.
-pub struct Start {
+pub struct PresignInputs {
     /// The key.
     pub record: Arc<KeyRecord>,
     /// This node's share.
@@ -35,7 +35,7 @@ pub struct Start {
     /// The number of presignatures.
     pub count: usize,
     /// The refill slot that receives them.
-    pub filling: Filling,
+    pub refill: RefillSlot,
 }
 
 /// One member's state in a presigning session.
@@ -47,11 +47,11 @@ pub struct PresignSession {
     signers: SignerSet,
     leader: NodeName,
     count: usize,
-    filling: Option<Filling>,
+    refill: Option<RefillSlot>,
     seeds: Vec<Seed>,
     commitments: BTreeMap<PartyIndex, Vec<Digest>>,
     /// The members that have added their parts to their pools.
-    stocked: BTreeSet<PartyIndex>,
+    pooled: BTreeSet<PartyIndex>,
     stage: Stage,
 }
 
@@ -64,8 +64,8 @@ enum Stage {
         echo: Digest,
         machine: BatchOffline,
     },
-    Stocking {
-        made: Vec<Presigned>,
+    Pooling {
+        generated: Vec<Presigned>,
     },
 }
 
@@ -73,14 +73,14 @@ type Actions = Vec<Action<()>>;
 
 impl PresignSession {
     /// Begins, and draws the seeds. The leader commits first, which tells the others that all have their inbox open.
-    pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Actions) {
-        let Start { record, share, boot, members, signers, leader, count, filling } = start;
-        let seeds: Vec<_> = (0..count).map(|_| Seed::draw(rng)).collect();
+    pub fn start<R: CryptoRng>(start: PresignInputs, rng: &mut R) -> (Self, Actions) {
+        let PresignInputs { record, share, boot, members, signers, leader, count, refill } = start;
+        let seeds: Vec<_> = (0..count).map(|_| Seed::random(rng)).collect();
         let own = seeds.iter().map(|seed| seed.commitment(members.me())).collect();
-        let (commitments, stocked) = (BTreeMap::from([(members.me(), own)]), BTreeSet::new());
-        let (filling, stage) = (Some(filling), Stage::Committing { early: BTreeMap::new() });
+        let (commitments, pooled) = (BTreeMap::from([(members.me(), own)]), BTreeSet::new());
+        let (refill, stage) = (Some(refill), Stage::Committing { early: BTreeMap::new() });
         let this =
-            Self { record, share, boot, members, signers, leader, count, filling, seeds, commitments, stocked, stage };
+            Self { record, share, boot, members, signers, leader, count, refill, seeds, commitments, pooled, stage };
         let actions = if this.leads() { this.commit() } else { Vec::new() };
         (this, actions)
     }
@@ -98,8 +98,8 @@ impl PresignSession {
         let Event::Message { from, bytes } = event else { return Ok(Vec::new()) };
         let party = self.members.party(from).ok_or_else(|| self.violation(from, "not a member of this session"))?;
         let message = Message::decode(bytes).ok_or_else(|| self.violation(from, "malformed message"))?;
-        let mut actions = self.take(party, from, message, rng)?;
-        actions.extend(self.stock(now));
+        let mut actions = self.on_message(party, from, message, rng)?;
+        actions.extend(self.add_to_pool(now));
         Ok(actions)
     }
 
@@ -114,18 +114,18 @@ impl PresignSession {
         let (stage, missing) = match &self.stage {
             Stage::Committing { .. } => ("hello", others.filter(|p| !self.commitments.contains_key(p)).collect()),
             Stage::Offline { machine, .. } => ("offline", machine.missing()),
-            Stage::Stocking { .. } => ("stock", others.filter(|p| !self.stocked.contains(p)).collect()),
+            Stage::Pooling { .. } => ("stock", others.filter(|p| !self.pooled.contains(p)).collect()),
         };
         (stage, missing.into_iter().filter_map(|party| self.members.name(party)).collect())
     }
 
     /// Ends the session. A failed check causes a ban, as in a signing session.
-    pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        let step = after_check(trouble, &self.record.name, self.record.epoch, &self.members, &self.boot, now);
-        Failure::after(step, trouble, &self.members, None, &self.boot, now)
+    pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        let batch = failed_check_batch(error, &self.record.name, self.record.epoch, &self.members, &self.boot, now);
+        Failure::with_batch(batch, error, &self.members, None, &self.boot, now)
     }
 
-    fn take<R: CryptoRng>(
+    fn on_message<R: CryptoRng>(
         &mut self,
         party: PartyIndex,
         from: &NodeName,
@@ -150,21 +150,21 @@ impl PresignSession {
             (message @ Message::Protocol { .. }, Stage::Committing { early }) => {
                 early.insert(party, message).map_or(Ok(Vec::new()), |_| Err(out_of_turn))
             }
-            (Message::Protocol { echo: theirs, bytes }, Stage::Offline { echo, machine }) => {
-                if theirs != echo.0 {
+            (Message::Protocol { echo: peer_echo, bytes }, Stage::Offline { echo, machine }) => {
+                if peer_echo != echo.0 {
                     return Err(SessionError::Mismatch { stage: "offline" });
                 }
                 match machine.message(&self.share, party, &bytes, rng).map_err(SessionError::Fault)? {
                     Progress::Wait(out) => Ok(self.members.protocol(echo, out)),
                     Progress::Done(out, presignatures) => {
                         let (actions, seeds) = (self.members.protocol(echo, out), std::mem::take(&mut self.seeds));
-                        let made = Presigned::all(presignatures, self.record.scheme, seeds, &self.commitments);
-                        self.stage = Stage::Stocking { made: made.map_err(SessionError::Fault)? };
+                        let generated = Presigned::from_batch(presignatures, self.record.scheme, seeds, &self.commitments);
+                        self.stage = Stage::Pooling { generated: generated.map_err(SessionError::Fault)? };
                         Ok(actions)
                     }
                 }
             }
-            (Message::Stocked, _) if leads => self.stocked.insert(party).then(Vec::new).ok_or(out_of_turn),
+            (Message::Stocked, _) if leads => self.pooled.insert(party).then(Vec::new).ok_or(out_of_turn),
             _ => Err(out_of_turn),
         }
     }
@@ -172,7 +172,7 @@ impl PresignSession {
     fn commit(&self) -> Actions {
         let own = self.commitments.get(&self.members.me()).into_iter().flatten();
         let (about, list) = (self.id(BTreeMap::new()).digest().0, own.map(|commitment| commitment.0).collect());
-        self.members.to_all(&Message::Commitments { about, list }.encode())
+        self.members.broadcast(&Message::Commitments { about, list }.encode())
     }
 
     /// Begins the protocol once all have committed. The commitments are the session's fresh randomness.
@@ -189,20 +189,20 @@ impl PresignSession {
         if let Stage::Committing { early } = std::mem::replace(&mut self.stage, Stage::Offline { echo, machine }) {
             for (party, message) in early {
                 let Some(from) = self.members.name(party) else { continue };
-                actions.extend(self.take(party, &from, message, rng)?);
+                actions.extend(self.on_message(party, &from, message, rng)?);
             }
         }
         Ok(actions)
     }
 
-    fn stock(&mut self, now: UnixMillis) -> Actions {
+    fn add_to_pool(&mut self, now: UnixMillis) -> Actions {
         let leads = self.leads();
-        let is_due = !leads || self.stocked.len() + 1 == self.signers.len();
-        let Stage::Stocking { made } = &mut self.stage else { return Vec::new() };
-        let Some(filling) = self.filling.take_if(|_| is_due) else { return Vec::new() };
-        filling.finish(std::mem::take(made), now);
-        let said = (!leads).then(|| Action::Send { to: self.leader.clone(), bytes: Message::Stocked.encode() });
-        said.into_iter().chain([Action::Done(())]).collect()
+        let is_due = !leads || self.pooled.len() + 1 == self.signers.len();
+        let Stage::Pooling { generated } = &mut self.stage else { return Vec::new() };
+        let Some(refill) = self.refill.take_if(|_| is_due) else { return Vec::new() };
+        refill.finish(std::mem::take(generated), now);
+        let notification = (!leads).then(|| Action::Send { to: self.leader.clone(), bytes: Message::Stocked.encode() });
+        notification.into_iter().chain([Action::Done(())]).collect()
     }
 
     fn leads(&self) -> bool {
@@ -215,7 +215,7 @@ impl PresignSession {
 
     /// No request is known yet: leader and count take the place of its digest.
     fn id(&self, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionId {
-        let order = TaggedHash::new("tally/v1/presign").field(self.leader.as_str().as_bytes());
+        let hash = TaggedHash::new("tally/v1/presign").field(self.leader.as_str().as_bytes());
         let context = SessionContext {
             protocol: Protocol::Presign,
             scheme: self.record.scheme,
@@ -227,7 +227,7 @@ impl PresignSession {
             tenant: self.record.tenant.clone(),
             request: RequestId([0; 16]),
             attempt: Attempt(0),
-            digest: order.number(self.count as u64).finish(),
+            digest: hash.number(self.count as u64).finish(),
             path: DerivationPath::default(),
             bundle: Digest([0; 32]),
             nonces,

@@ -4,7 +4,7 @@ use super::ChangeShares;
 use crate::session::Members;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::key::change::listed;
+use tally_domain::key::change::join_names;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_domain::ports::store::{EpochState, Store};
@@ -70,7 +70,7 @@ pub struct Proposal {
 
 /// The leader's next step.
 #[derive(Debug)]
-pub enum Next {
+pub enum NextAction {
     /// Make new shares.
     Deal(Proposal),
     /// All holders have prepared these: ask for votes.
@@ -83,7 +83,7 @@ fn epoch_max(now: UnixMillis) -> u32 {
 }
 
 impl ChangeShares {
-    /// Chooses the next step. Nodes that leave the key deal only if too few stay, and never those in `shunned`.
+    /// Chooses the next step. Nodes that leave the key deal only if too few stay, and never those in `excluded`.
     ///
     /// # Errors
     /// `PARTICIPANTS` with the nodes that are waited for; `REPAIR_NEEDED` with the holders that need a repair.
@@ -91,34 +91,34 @@ impl ChangeShares {
         &self,
         leader: &NodeName,
         reports: &Reports,
-        shunned: &BTreeSet<NodeName>,
+        excluded: &BTreeSet<NodeName>,
         roster: &Roster,
         now: UnixMillis,
-    ) -> Result<Next, Refusal> {
-        let answers = |node: &NodeName| reports.contains_key(node);
-        need(self.holders().len(), self.holders(), answers)?;
-        need(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), answers)?;
+    ) -> Result<NextAction, Refusal> {
+        let has_reported = |node: &NodeName| reports.contains_key(node);
+        require_nodes(self.holders().len(), self.holders(), has_reported)?;
+        require_nodes(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_reported)?;
         let last = reports.values().map(|report| report.last).filter(|last| *last < epoch_max(now));
         let epoch = Epoch(last.fold(self.from.epoch.0, u32::max).saturating_add(1));
         let mut prepared = self.holders().iter().map(|holder| reports.get(holder)?.prepared.as_ref());
         if let Some(first) = prepared.next().flatten().filter(|first| first.epoch >= epoch)
             && prepared.all(|other| other == Some(first))
         {
-            return Ok(Next::Vote(Box::new(first.clone())));
+            return Ok(NextAction::Vote(Box::new(first.clone())));
         }
         let has_share = |node: &NodeName| reports.get(node).is_some_and(|report| report.has_share);
         let mut dealers = self.staying_dealers();
         if !dealers.iter().all(has_share) {
             return Err(
-                Refusal::new(Reason::RepairNeeded).with("node", listed(dealers.iter().filter(|d| !has_share(d))))
+                Refusal::new(Reason::RepairNeeded).with("node", join_names(dealers.iter().filter(|d| !has_share(d))))
             );
         }
         let t = usize::from(self.from.threshold.t());
         let leaving = self.from.participants.iter().filter(|node| !self.holders().contains(node));
         let more = t.saturating_sub(dealers.len());
-        dealers.extend(leaving.filter(|node| has_share(node) && !shunned.contains(node)).take(more).cloned());
-        need(t, &self.from.participants, |node| dealers.contains(node))?;
-        Ok(Next::Deal(Proposal { epoch, dealers, leader: leader.clone() }))
+        dealers.extend(leaving.filter(|node| has_share(node) && !excluded.contains(node)).take(more).cloned());
+        require_nodes(t, &self.from.participants, |node| dealers.contains(node))?;
+        Ok(NextAction::Deal(Proposal { epoch, dealers, leader: leader.clone() }))
     }
 
     /// Every holder that stays must deal, unless it is repaired: otherwise a refresh would hand a share to a machine that
@@ -134,22 +134,22 @@ impl ChangeShares {
     /// # Errors
     /// `PARAMETER_RANGE`.
     pub fn members(&self, proposal: &Proposal, me: &NodeName, now: UnixMillis) -> Result<Members, Refusal> {
-        self.check_number(proposal.epoch, now)?;
+        self.check_epoch_number(proposal.epoch, now)?;
         let (Proposal { dealers, leader, .. }, mut names) = (proposal, self.holders().to_vec());
         names.extend(dealers.iter().filter(|dealer| !self.holders().contains(dealer)).cloned());
         names.extend((!names.contains(leader)).then(|| leader.clone()));
-        let fits = dealers.is_superset(&self.staying_dealers())
+        let is_valid = dealers.is_superset(&self.staying_dealers())
             && dealers.len() >= usize::from(self.from.threshold.t())
             && dealers.iter().all(|dealer| self.from.party(dealer).is_some());
         let numbered = (1..).zip(names).map(|(index, name)| Some((PartyIndex::new(index).ok()?, name)));
-        let members = numbered.collect::<Option<BTreeMap<_, _>>>().filter(|_| fits).and_then(|names| {
+        let members = numbered.collect::<Option<BTreeMap<_, _>>>().filter(|_| is_valid).and_then(|names| {
             let own = *names.iter().find(|(_, name)| *name == me)?.0;
             Some(Members::new(own, names))
         });
         members.ok_or_else(|| Refusal::new(Reason::ParameterRange).with("field", "dealers"))
     }
 
-    pub(super) fn check_number(&self, epoch: Epoch, now: UnixMillis) -> Result<(), Refusal> {
+    pub(super) fn check_epoch_number(&self, epoch: Epoch, now: UnixMillis) -> Result<(), Refusal> {
         let is_possible = self.from.epoch < epoch && epoch.0 <= epoch_max(now);
         if is_possible { Ok(()) } else { Err(Refusal::new(Reason::ParameterRange).with("field", "epoch")) }
     }
@@ -161,15 +161,15 @@ impl ChangeShares {
 }
 
 /// Requires that `needed` of these nodes are available. The error names the missing ones.
-pub(super) fn need<'a>(
+pub(super) fn require_nodes<'a>(
     needed: usize,
     nodes: impl IntoIterator<Item = &'a NodeName>,
-    is_there: impl Fn(&NodeName) -> bool,
+    is_available: impl Fn(&NodeName) -> bool,
 ) -> Result<(), Refusal> {
-    let (there, away): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| is_there(node));
-    if there.len() >= needed {
+    let (present, unreachable): (Vec<_>, Vec<_>) = nodes.into_iter().partition(|node| is_available(node));
+    if present.len() >= needed {
         return Ok(());
     }
-    let too_few = Cause::TooFew { needed, available: there.len() };
-    Err(Refusal::new(Reason::Participants).because(too_few).with("waits_for", listed(away)))
+    let too_few = Cause::TooFew { needed, available: present.len() };
+    Err(Refusal::new(Reason::Participants).with_cause(too_few).with("waits_for", join_names(unreachable)))
 }

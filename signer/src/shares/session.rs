@@ -8,26 +8,26 @@ use super::ChangeShares;
 use super::plan::Proposal;
 use crate::boot::BootIdentity;
 use crate::keygen_session::SealRequest;
-use crate::request::Started;
+use crate::request::ClearedPermit;
 use crate::session::{Action, Failure, Members, PersistId, SessionError};
 use crate::sign_session::Event;
 use crate::wire::{self, Message};
 use rand_core::CryptoRng;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::listed;
+use tally_domain::key::change::join_names;
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, Step, Write};
+use tally_domain::ports::store::{EpochWrite, WriteBatch, Write};
 use tally_domain::{Attempt, DerivationPath, Digest, NodeName, PartyIndex, UnixMillis};
 use tally_mpc::{BareShare, Fault, KeygenOutput, Progress, Protocol, Reshare, SessionContext, SessionId};
 
 /// The inputs of a session.
-pub struct Start {
+pub struct SharesInputs {
     /// This node's own permit.
-    pub permit: Arc<Started<ChangeShares>>,
+    pub permit: Arc<ClearedPermit<ChangeShares>>,
     /// This node's identity for the current start.
     pub boot: Arc<BootIdentity>,
     /// The leader's proposal.
@@ -39,9 +39,9 @@ pub struct Start {
 }
 
 /// At the leader: the record that all holders have prepared.
-pub type Prepared = Option<KeyRecord>;
+pub type PreparedRecord = Option<KeyRecord>;
 
-type Actions = Result<Vec<Action<Prepared>>, SessionError>;
+type Actions = Result<Vec<Action<PreparedRecord>>, SessionError>;
 
 enum Stage {
     /// A member that has all hellos may send its first message before the last hello arrives here.
@@ -56,7 +56,7 @@ enum Stage {
 
 /// One node's view of the making of new shares.
 pub struct SharesSession {
-    start: Start,
+    start: SharesInputs,
     stage: Stage,
     hellos: BTreeMap<PartyIndex, [u8; 32]>,
     /// At the leader: the record that each holder has prepared.
@@ -65,10 +65,10 @@ pub struct SharesSession {
 
 impl SharesSession {
     /// Starts the session by sending a hello with a fresh nonce to the other members.
-    pub fn start<R: CryptoRng>(start: Start, rng: &mut R) -> (Self, Vec<Action<Prepared>>) {
+    pub fn start<R: CryptoRng>(start: SharesInputs, rng: &mut R) -> (Self, Vec<Action<PreparedRecord>>) {
         let mut nonce = [0; 32];
         rng.fill_bytes(&mut nonce);
-        let actions = start.members.to_all(&Message::Hello { nonce, about: start.about().0 }.encode());
+        let actions = start.members.broadcast(&Message::Hello { nonce, about: start.context_digest().0 }.encode());
         let hellos = BTreeMap::from([(start.members.me(), nonce)]);
         (Self { start, stage: Stage::Hello { early: BTreeMap::new() }, hellos, ready: BTreeMap::new() }, actions)
     }
@@ -82,9 +82,9 @@ impl SharesSession {
             Event::Message { from, bytes } => {
                 let read = self.start.members.party(from).zip(Message::decode(bytes));
                 let (party, message) = read.ok_or_else(|| self.violation(from, "malformed message"))?;
-                self.take(party, message, rng)?
+                self.on_message(party, message, rng)?
             }
-            Event::Persisted(_) => self.persisted(),
+            Event::Persisted(_) => self.on_persisted(),
             Event::Vote(_) | Event::NoVote { .. } => Vec::new(),
         };
         if matches!(self.stage, Stage::Ready) && self.waiting_for().1.is_empty() {
@@ -98,15 +98,15 @@ impl SharesSession {
     }
 
     /// Accepts the encrypted share, and returns the action that stores it.
-    pub fn sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<Prepared>> {
+    pub fn on_sealed(&mut self, sealed_share: Vec<u8>, now: UnixMillis) -> Vec<Action<PreparedRecord>> {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
-        let (intent, from) = (self.start.permit.intent(), self.start.permit.ask().from.epoch);
+        let (intent, from) = (self.start.permit.intent(), self.start.permit.operation().from.epoch);
         let write =
             EpochWrite::Prepare { from, request: intent.request_id, expires_at: intent.expires_at, sealed_share };
-        let leaves = vec![self.start.boot.leaf(now, What::KeyPending { record: record.to_bytes() })];
+        let entries = vec![self.start.boot.log_entry(now, EventBody::KeyPending { record: record.to_bytes() })];
         vec![Action::Persist {
             id: PersistId(1),
-            step: Step { writes: vec![Write::Epoch(record.clone(), write)], leaves },
+            batch: WriteBatch { writes: vec![Write::Epoch(record.clone(), write)], log_entries: entries },
         }]
     }
 
@@ -123,16 +123,16 @@ impl SharesSession {
     }
 
     /// Ends the session. The old shares go on signing.
-    pub fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        Failure::without_ban(trouble, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
+    pub fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        Failure::without_ban(error, &self.start.members, self.start.permit.intent().request_id, &self.start.boot, now)
     }
 
     fn awaits_record_of(&self, party: PartyIndex) -> bool {
-        let is_holder = usize::from(party.get()) <= self.start.permit.ask().holders().len();
+        let is_holder = usize::from(party.get()) <= self.start.permit.operation().holders().len();
         self.start.leads() && is_holder && !self.ready.contains_key(&party)
     }
 
-    fn take<R: CryptoRng>(&mut self, party: PartyIndex, message: Message, rng: &mut R) -> Actions {
+    fn on_message<R: CryptoRng>(&mut self, party: PartyIndex, message: Message, rng: &mut R) -> Actions {
         let Some(from) = self.start.members.name(party) else { return Ok(Vec::new()) };
         let (awaits_record, own_echo) = (self.awaits_record_of(party), wire::echo(&self.hellos));
         match (&mut self.stage, message) {
@@ -140,7 +140,7 @@ impl SharesSession {
                 Err(SessionError::PeerAborted { from, reason: reason.chars().take(32).collect() })
             }
             (Stage::Hello { .. }, Message::Hello { nonce, about }) if !self.hellos.contains_key(&party) => {
-                if Digest(about) != self.start.about() {
+                if Digest(about) != self.start.context_digest() {
                     return Err(SessionError::Mismatch { stage: "hello" });
                 }
                 self.hellos.insert(party, nonce);
@@ -172,29 +172,29 @@ impl SharesSession {
 
     fn deal<R: CryptoRng>(&mut self, rng: &mut R) -> Actions {
         let (share, session) = (self.start.share.take(), self.start.session(self.hellos.clone()));
-        let Start { permit, proposal, members, .. } = &self.start;
-        let plan = permit.ask().plan(proposal, members);
+        let SharesInputs { permit, proposal, members, .. } = &self.start;
+        let plan = permit.operation().plan(proposal, members);
         let (machine, out) =
             Reshare::start(plan, members.me(), share.as_ref(), session, rng).map_err(SessionError::Fault)?;
         let mut actions = members.protocol(&wire::echo(&self.hellos), out);
         let next = machine.map_or(Stage::Ready, |machine| Stage::Rounds(Box::new(machine)));
         if let Stage::Hello { early } = std::mem::replace(&mut self.stage, next) {
             for (party, message) in early {
-                actions.extend(self.take(party, message, rng)?);
+                actions.extend(self.on_message(party, message, rng)?);
             }
         }
         Ok(actions)
     }
 
-    fn seal(&mut self, output: KeygenOutput) -> Result<Action<Prepared>, Fault> {
-        let ask = self.start.permit.ask();
+    fn seal(&mut self, output: KeygenOutput) -> Result<Action<PreparedRecord>, Fault> {
+        let operation = self.start.permit.operation();
         let record = KeyRecord {
-            threshold: ask.facts.after.threshold,
+            threshold: operation.facts.after.threshold,
             epoch: self.start.proposal.epoch,
-            participants: ask.holders().to_vec(),
+            participants: operation.holders().to_vec(),
             public_shares: output.public_shares,
             transcript: output.transcript,
-            ..ask.from.clone()
+            ..operation.from.clone()
         };
         let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
         let (aad, share) = (record.share_aad(&self.start.boot.node), output.share.to_bytes()?);
@@ -202,7 +202,7 @@ impl SharesSession {
         Ok(Action::Seal(Box::new(SealRequest { id, aad, record, share })))
     }
 
-    fn persisted(&mut self) -> Vec<Action<Prepared>> {
+    fn on_persisted(&mut self) -> Vec<Action<PreparedRecord>> {
         let Stage::Storing(record) = &self.stage else { return Vec::new() };
         let record = KeyRecord::clone(record);
         self.stage = Stage::Ready;
@@ -227,22 +227,22 @@ impl SharesSession {
     }
 }
 
-impl Start {
+impl SharesInputs {
     fn leads(&self) -> bool {
         self.proposal.leader == self.boot.node
     }
 
     /// A digest of the parameters that the members must agree on before any of them deals.
-    fn about(&self) -> Digest {
+    fn context_digest(&self) -> Digest {
         self.session(BTreeMap::new()).digest()
     }
 
     fn session(&self, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionId {
-        let ChangeShares { from, facts } = self.permit.ask();
+        let ChangeShares { from, facts } = self.permit.operation();
         let digest = TaggedHash::new("tally/v1/reshare")
-            .field(self.permit.opened().digest().as_bytes())
+            .field(self.permit.verified().digest().as_bytes())
             .field(&from.to_bytes())
-            .field(listed(&self.proposal.dealers).as_bytes())
+            .field(join_names(&self.proposal.dealers).as_bytes())
             .finish();
         let context = SessionContext {
             protocol: Protocol::Reshare,

@@ -1,33 +1,33 @@
 //! The last step of a change of shares: the votes, their certificate, and each node's switch to the new epoch.
 
 use super::ChangeShares;
-use super::plan::{Reports, need};
+use super::plan::{Reports, require_nodes};
 use crate::boot::BootIdentity;
 use crate::freeze::unless_frozen;
-use crate::request::Started;
-use crate::veto::while_active;
+use crate::request::ClearedPermit;
+use crate::veto::while_bundle_active;
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 use tally_domain::key::{KEY_TYPE, KeyCertificate, KeyRecord};
-use tally_domain::ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, Step, Store, Write};
+use tally_domain::ports::store::{AttemptId, EpochRow, EpochState, EpochWrite, RequestState, WriteBatch, Store, Write};
 use tally_domain::roster::Roster;
 use tally_domain::{Attempt, KeyName, NodeName, Quorum, Reason, Refusal, UnixMillis};
 
 /// One node's part of an [`EpochCertificate`].
 #[derive(Debug, Clone)]
-pub struct Assent {
+pub struct SignedEpochVote {
     /// Its vote.
-    pub vote: Statement,
+    pub vote: SignedMessage,
     /// Its signature on the record, if it is a holder.
-    pub holder: Option<Statement>,
+    pub holder: Option<SignedMessage>,
 }
 
-impl Started<ChangeShares> {
+impl ClearedPermit<ChangeShares> {
     fn epoch_vote(&self, record: &KeyRecord) -> EpochVote {
-        EpochVote { record: record.clone(), request_id: self.intent().request_id, intent: self.opened().digest() }
+        EpochVote { record: record.clone(), request_id: self.intent().request_id, intent: self.verified().digest() }
     }
 
     /// Signs this node's assent to prepared shares. Also returns the write batch that must be durable before it is
@@ -35,10 +35,10 @@ impl Started<ChangeShares> {
     ///
     /// # Errors
     /// `PARAMETER_RANGE` if the record does not match the client's request.
-    pub fn assent(&self, record: &KeyRecord, boot: &BootIdentity, now: UnixMillis) -> Result<(Assent, Step), Refusal> {
-        let ask = self.ask();
-        ask.check_number(record.epoch, now)?;
-        if !ask.is_met_by(record) {
+    pub fn sign_vote(&self, record: &KeyRecord, boot: &BootIdentity, now: UnixMillis) -> Result<(SignedEpochVote, WriteBatch), Refusal> {
+        let operation = self.operation();
+        operation.check_epoch_number(record.epoch, now)?;
+        if !operation.matches(record) {
             return Err(Refusal::new(Reason::ParameterRange).with("field", "record"));
         }
         let vote = self.epoch_vote(record).sign(boot.key(), boot.cert());
@@ -47,15 +47,15 @@ impl Started<ChangeShares> {
         // a later cancellation sees that it was released. The bytes are the same for every retry of the request.
         let attempt =
             AttemptId { tenant: record.tenant.clone(), request: self.intent().request_id, attempt: Attempt(1) };
-        let body = self.opened().digest().0.to_vec();
+        let body = self.verified().digest().0.to_vec();
         let writes = vec![
-            Write::Epoch(Box::new(record.clone()), EpochWrite::Vote { from: ask.from.epoch, holds: holder.is_some() }),
-            Write::Vote { attempt: attempt.clone(), statement: body.clone(), body: body.clone() },
+            Write::Epoch(Box::new(record.clone()), EpochWrite::Vote { from: operation.from.epoch, is_holder: holder.is_some() }),
+            Write::Vote { attempt: attempt.clone(), message: body.clone(), body: body.clone() },
             Write::Release { attempt, partial: body, certificate: Vec::new() },
         ];
-        let step = Step { writes, leaves: vec![boot.leaf(now, What::EpochVoted { vote: vote.clone() })] };
-        let step = if ask.moves_the_key() { unless_frozen(step, &record.name) } else { step };
-        Ok((Assent { vote, holder }, while_active(step, self.bundle())))
+        let batch = WriteBatch { writes, log_entries: vec![boot.log_entry(now, EventBody::EpochVoted { vote: vote.clone() })] };
+        let batch = if operation.is_reshare() { unless_frozen(batch, &record.name) } else { batch };
+        Ok((SignedEpochVote { vote, holder }, while_bundle_active(batch, self.bundle())))
     }
 
     /// Builds the quorum certificate from the nodes' valid answers.
@@ -65,23 +65,23 @@ impl Started<ChangeShares> {
     pub fn certify(
         &self,
         record: &KeyRecord,
-        mut answers: BTreeMap<NodeName, Assent>,
+        mut responses: BTreeMap<NodeName, SignedEpochVote>,
         roster: &Roster,
-    ) -> Result<Certified, Refusal> {
-        let (wanted, bytes) = (self.epoch_vote(record), record.to_bytes());
-        answers.retain(|node, Assent { vote, holder }| {
-            let holds = |said: &Statement| {
-                said.open(KEY_TYPE, roster).is_ok_and(|(by, body)| by.node == *node && body == bytes)
+    ) -> Result<CertifiedEpoch, Refusal> {
+        let (expected, bytes) = (self.epoch_vote(record), record.to_bytes());
+        responses.retain(|node, SignedEpochVote { vote, holder }| {
+            let holds = |signed: &SignedMessage| {
+                signed.open(KEY_TYPE, roster).is_ok_and(|(by, body)| by.node == *node && body == bytes)
             };
-            EpochVote::open(vote, roster).is_ok_and(|(by, vote)| by == *node && vote == wanted)
+            EpochVote::verify(vote, roster).is_ok_and(|(by, vote)| by == *node && vote == expected)
                 && holder.as_ref().map(holds) == record.party(node).map(|_| true)
         });
-        let has_voted = |node: &NodeName| answers.contains_key(node);
-        need(record.participants.len(), &record.participants, has_voted)?;
-        need(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
-        let holders = KeyCertificate { statements: answers.values().filter_map(|said| said.holder.clone()).collect() };
-        Certified::open(
-            EpochCertificate { holders, votes: answers.into_values().map(|said| said.vote).collect() },
+        let has_voted = |node: &NodeName| responses.contains_key(node);
+        require_nodes(record.participants.len(), &record.participants, has_voted)?;
+        require_nodes(Quorum::of(roster).votes(), roster.nodes.iter().map(|node| &node.name), has_voted)?;
+        let holders = KeyCertificate { signed_records: responses.values().filter_map(|signed| signed.holder.clone()).collect() };
+        CertifiedEpoch::verify(
+            EpochCertificate { holders, votes: responses.into_values().map(|signed| signed.vote).collect() },
             roster,
         )
     }
@@ -89,19 +89,19 @@ impl Started<ChangeShares> {
 
 /// An epoch that this node may switch to, and so give up its old share for.
 #[derive(Debug, Clone)]
-pub struct Certified {
+pub struct CertifiedEpoch {
     record: KeyRecord,
     certificate: EpochCertificate,
 }
 
-impl Certified {
+impl CertifiedEpoch {
     /// Verifies a certificate against the current roster.
     ///
     /// # Errors
     /// `PROTOCOL_VIOLATION`.
-    pub fn open(certificate: EpochCertificate, roster: &Roster) -> Result<Self, Refusal> {
+    pub fn verify(certificate: EpochCertificate, roster: &Roster) -> Result<Self, Refusal> {
         let vote =
-            certificate.open(roster).map_err(|_| Refusal::new(Reason::ProtocolViolation).with("round", "epoch"))?;
+            certificate.verify(roster).map_err(|_| Refusal::new(Reason::ProtocolViolation).with("round", "epoch"))?;
         Ok(Self { record: vote.record, certificate })
     }
 
@@ -112,22 +112,22 @@ impl Certified {
     pub fn newest(key: &KeyName, reports: &Reports, own: &[EpochRow], roster: &Roster) -> Option<Self> {
         let read = |certificate: &EpochCertificate| {
             let record = if certificate.votes.is_empty() {
-                roster.open_past(|then| certificate.holders.open(then)).ok()?
+                roster.verify_with_history(|past_roster| certificate.holders.verify(past_roster)).ok()?
             } else {
-                roster.open_past(|then| certificate.open(then)).ok()?.record
+                roster.verify_with_history(|past_roster| certificate.verify(past_roster)).ok()?.record
             };
             (record.name == *key).then(|| Self { record, certificate: certificate.clone() })
         };
-        let shown: Vec<_> = reports.values().filter_map(|report| read(report.certificate.as_ref()?)).collect();
+        let reported: Vec<_> = reports.values().filter_map(|report| read(report.certificate.as_ref()?)).collect();
         let has_voted = |record: &KeyRecord| {
             own.iter().any(|row| row.record == *record && matches!(row.state, EpochState::Voted { .. }))
         };
-        let is_proved = |one: &&Self| {
-            shown.iter().filter(|other| other.record == one.record).count() > usize::from(roster.tolerance.faulty)
-                || (has_voted(&one.record) && !one.certificate.votes.is_empty())
-                || one.certificate.open(roster).is_ok()
+        let is_proved = |candidate: &&Self| {
+            reported.iter().filter(|other| other.record == candidate.record).count() > usize::from(roster.tolerance.faulty)
+                || (has_voted(&candidate.record) && !candidate.certificate.votes.is_empty())
+                || candidate.certificate.verify(roster).is_ok()
         };
-        shown.iter().filter(is_proved).max_by_key(|one| (one.record.epoch, one.certificate.votes.len())).cloned()
+        reported.iter().filter(is_proved).max_by_key(|candidate| (candidate.record.epoch, candidate.certificate.votes.len())).cloned()
     }
 
     /// The epoch's record.
@@ -145,7 +145,7 @@ impl Certified {
     ///
     /// # Errors
     /// `STORAGE`, `TAMPERED`.
-    pub fn step(&self, store: &dyn Store, boot: &BootIdentity, at: UnixMillis) -> Result<Option<Step>, Refusal> {
+    pub fn batch(&self, store: &dyn Store, boot: &BootIdentity, at: UnixMillis) -> Result<Option<WriteBatch>, Refusal> {
         let Self { record, certificate } = self.clone();
         let active = store.key(&record.name)?.map(|row| KeyRecord::from_bytes(&row.record));
         if active.transpose().map_err(|_| Reason::Tampered)?.is_some_and(|active| active.epoch >= record.epoch) {
@@ -155,15 +155,15 @@ impl Certified {
         let switch = EpochWrite::Switch { holders, certificate: certificate.encode_to_vec(), at };
         let mut writes = vec![Write::Epoch(Box::new(record), switch)];
         let Some(vote) = certificate.claimed() else {
-            return Ok(Some(Step {
+            return Ok(Some(WriteBatch {
                 writes,
-                leaves: vec![boot.leaf(at, What::KeyActive { certificate: certificate.holders })],
+                log_entries: vec![boot.log_entry(at, EventBody::KeyActive { certificate: certificate.holders })],
             }));
         };
-        let asked = store.request(&tenant, &vote.request_id)?.filter(|row| row.claim.intent_digest == vote.intent);
-        if asked.is_some_and(|row| !matches!(row.state, RequestState::Completed(_))) {
+        let stored = store.request(&tenant, &vote.request_id)?.filter(|row| row.reserved_id.intent_digest == vote.intent);
+        if stored.is_some_and(|row| !matches!(row.state, RequestState::Completed(_))) {
             writes.push(Write::Complete { tenant, request: vote.request_id, result: vote.to_bytes(), at });
         }
-        Ok(Some(Step { writes, leaves: vec![boot.leaf(at, What::EpochActive { certificate })] }))
+        Ok(Some(WriteBatch { writes, log_entries: vec![boot.log_entry(at, EventBody::EpochActive { certificate })] }))
     }
 }

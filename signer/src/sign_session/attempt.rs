@@ -2,27 +2,27 @@
 //! one call](crate::direct) share these.
 
 use crate::boot::BootIdentity;
-use crate::claims::{self, Binding, Claimed};
-use crate::direct::together;
+use crate::claims::{self, SessionBinding, ReservedPermit};
+use crate::direct::concat_batches;
 use crate::freeze::unless_frozen;
-use crate::session::{Failure, Members, SessionError, after_check};
-use crate::veto::while_active;
+use crate::session::{Failure, Members, SessionError, failed_check_batch};
+use crate::veto::while_bundle_active;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
 use tally_domain::digest::TaggedHash;
-use tally_domain::ports::store::{AttemptId, Step, Write};
+use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::{Attempt, Digest, NodeName, PartyIndex, SignerSet, UnixMillis};
 use tally_mpc::{KeyShare, Protocol, SessionContext};
 use tally_policy::Bundle;
 
 /// The inputs of a session.
-pub struct Start {
+pub struct SignInputs {
     /// This node's own permit, with its limit reservations.
-    pub claimed: Claimed,
+    pub reserved: ReservedPermit,
     /// This node's share.
     pub share: Arc<KeyShare>,
     /// This node's identity for the current start.
@@ -42,59 +42,59 @@ pub struct Start {
 /// This node's vote, and the write batch that must be durable before it is sent.
 pub(crate) struct OwnVote {
     pub(crate) body: VoteBody,
-    pub(crate) statement: Statement,
-    pub(crate) step: Step,
+    pub(crate) signed_vote: SignedMessage,
+    pub(crate) batch: WriteBatch,
 }
 
 impl OwnVote {
-    /// Binds the one-time material `nonce` to the request. If it was generated `ahead` of time, the write batch marks
+    /// Binds the one-time material `nonce` to the request. If it was generated `from_pool` of time, the write batch marks
     /// it as spent.
-    pub(crate) fn new(start: &Start, nonce: Digest, session: Digest, ahead: bool, now: UnixMillis) -> Self {
-        let binding = Binding { attempt: start.attempt, signers: start.members.names(), nonce, session };
-        let body = claims::vote_body(&start.claimed, &binding);
-        let (statement, mut step) = claims::vote(&body, &start.boot, now);
-        step.writes.extend(ahead.then_some(Write::Spend(nonce)));
-        let step = while_active(unless_frozen(step, &start.claimed.permit().subject().intent().key), body.bundle);
-        Self { body, statement, step }
+    pub(crate) fn new(start: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
+        let binding = SessionBinding { attempt: start.attempt, signers: start.members.names(), nonce, session };
+        let body = claims::vote_body(&start.reserved, &binding);
+        let (signed_vote, mut batch) = claims::vote(&body, &start.boot, now);
+        batch.writes.extend(from_pool.then_some(Write::SpendPresignature(nonce)));
+        let batch = while_bundle_active(unless_frozen(batch, &start.reserved.permit().subject().intent().key), body.bundle);
+        Self { body, signed_vote, batch }
     }
 }
 
-/// Builds an attempt's failure. Set `owes_promise` if this member has voted but not released, so that it promises never
+/// Builds an attempt's failure. Set `must_abandon` if this member has voted but not released, so that it promises never
 /// to release.
-pub(crate) fn failure(start: &Start, trouble: &SessionError, owes_promise: bool, now: UnixMillis) -> Failure {
-    let Start { claimed, boot, members, attempt, .. } = start;
-    let (record, intent) = (claimed.permit().subject().record(), claimed.permit().subject().intent());
-    let mut step = after_check(trouble, &record.name, record.epoch, members, boot, now);
-    if owes_promise {
-        let promise = Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: *attempt };
-        step = together(step, abandon_step(&promise, boot, now));
+pub(crate) fn failure(start: &SignInputs, error: &SessionError, must_abandon: bool, now: UnixMillis) -> Failure {
+    let SignInputs { reserved, boot, members, attempt, .. } = start;
+    let (record, intent) = (reserved.permit().subject().record(), reserved.permit().subject().intent());
+    let mut batch = failed_check_batch(error, &record.name, record.epoch, members, boot, now);
+    if must_abandon {
+        let abandonment = Abandonment { tenant: intent.tenant.clone(), request_id: intent.request_id, attempt: *attempt };
+        batch = concat_batches(batch, abandon_batch(&abandonment, boot, now));
     }
-    Failure::after(step, trouble, members, Some(intent.request_id), boot, now)
+    Failure::with_batch(batch, error, members, Some(intent.request_id), boot, now)
 }
 
 /// Returns the write batch that stores and logs a promise never to release.
-pub fn abandon_step(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMillis) -> Step {
-    let statement = abandonment.sign(boot.key(), boot.cert());
+pub fn abandon_batch(abandonment: &Abandonment, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+    let message = abandonment.sign(boot.key(), boot.cert());
     let write = Write::Abandon {
         attempt: AttemptId {
             tenant: abandonment.tenant.clone(),
             request: abandonment.request_id,
             attempt: abandonment.attempt,
         },
-        statement: statement.encode_to_vec(),
+        message: message.encode_to_vec(),
     };
-    Step { writes: vec![write], leaves: vec![boot.leaf(now, What::Abandoned { statement })] }
+    WriteBatch { writes: vec![write], log_entries: vec![boot.log_entry(now, EventBody::Abandoned { message })] }
 }
 
 /// Digest of what this member believes the session is for: the session's context before anyone's randomness, and the
 /// presignature if it was made ahead of time.
-pub(crate) fn about(start: &Start, presignature: Option<Digest>) -> Digest {
+pub(crate) fn context_digest(start: &SignInputs, presignature: Option<Digest>) -> Digest {
     let context = context(start, BTreeMap::new()).id().digest();
-    presignature.map_or(context, |with| TaggedHash::new("tally/v1/about").field(&context.0).field(&with.0).finish())
+    presignature.map_or(context, |binding| TaggedHash::new("tally/v1/about").field(&context.0).field(&binding.0).finish())
 }
 
-pub(super) fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
-    let subject = start.claimed.permit().subject();
+pub(super) fn context(start: &SignInputs, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> SessionContext {
+    let subject = start.reserved.permit().subject();
     let (intent, record) = (subject.intent(), subject.record());
     SessionContext {
         protocol: Protocol::Sign,
@@ -109,18 +109,18 @@ pub(super) fn context(start: &Start, nonces: BTreeMap<PartyIndex, [u8; 32]>) -> 
         attempt: start.attempt,
         digest: subject.digest_to_sign(),
         path: intent.path.clone(),
-        bundle: decision(&start.claimed),
+        bundle: decision_digest(&start.reserved),
         nonces,
     }
 }
 
 /// Digest of the deciding bundle and rule, and of the limit reservations. Near a full hour, two honest clocks may
 /// select different rules. This digest lets members detect that before they vote.
-fn decision(claimed: &Claimed) -> Digest {
-    let permit = claimed.permit();
+fn decision_digest(reserved: &ReservedPermit) -> Digest {
+    let permit = reserved.permit();
     let hash = TaggedHash::new("tally/v1/decision").field(&permit.bundle().0).field(permit.rule().as_bytes());
-    match claimed.claims() {
-        Some(claims) => hash.field(&claims.to_bytes()).finish(),
+    match reserved.reservations() {
+        Some(reservations) => hash.field(&reservations.to_bytes()).finish(),
         None => hash.finish(),
     }
 }

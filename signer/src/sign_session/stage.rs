@@ -1,14 +1,14 @@
 //! The stages of a signing session, and the messages that it keeps for later ones.
 
 use crate::claims::Ballot;
-use crate::release::Unreleased;
+use crate::release::UnreleasedPartial;
 use crate::result::SignResult;
 use crate::session::PersistId;
 use crate::wire::Message;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use tally_domain::boot::Statement;
-use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::boot::SignedMessage;
+use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{Digest, PartyIndex};
 use tally_mpc::{BatchCombiner, BatchOffline, Presignatures, Presigned, SessionId};
 
@@ -21,10 +21,10 @@ const EARLY_MAX: usize = 4;
 pub(super) enum Stage {
     Hello { about: Digest, hellos: BTreeMap<PartyIndex, [u8; 32]>, presigned: Option<Presigned> },
     Offline { session: SessionId, echo: Digest, machine: BatchOffline },
-    PersistingVote { id: PersistId, body: VoteBody, statement: Statement, presignatures: Presignatures },
+    PersistingVote { id: PersistId, body: VoteBody, signed_vote: SignedMessage, presignatures: Presignatures },
     Voting { ballot: Ballot, presignatures: Presignatures },
-    PersistingRelease { id: PersistId, unreleased: Unreleased },
-    Combining { combiner: BatchCombiner, received: BTreeSet<PartyIndex>, certificate: Certificate },
+    PersistingRelease { id: PersistId, unreleased: UnreleasedPartial },
+    Combining { combiner: BatchCombiner, received: BTreeSet<PartyIndex>, certificate: QuorumCertificate },
     PersistingResult { id: PersistId, result: SignResult },
     Ended,
 }
@@ -85,24 +85,24 @@ fn kind(message: &Message) -> u8 {
 
 /// Messages that came before their stage, bounded for each member.
 #[derive(Default)]
-pub(super) struct Early(BTreeMap<PartyIndex, VecDeque<Message>>);
+pub(super) struct EarlyMessages(BTreeMap<PartyIndex, VecDeque<Message>>);
 
-impl Early {
-    pub(super) fn keep(&mut self, from: PartyIndex, message: Message) -> Result<(), String> {
-        let kept = self.0.entry(from).or_default();
-        if kept.len() >= EARLY_MAX {
+impl EarlyMessages {
+    pub(super) fn push(&mut self, from: PartyIndex, message: Message) -> Result<(), String> {
+        let queue = self.0.entry(from).or_default();
+        if queue.len() >= EARLY_MAX {
             return Err("too many messages for later stages".into());
         }
-        kept.push_back(message);
+        queue.push_back(message);
         Ok(())
     }
 
     /// The next kept message of the kind that the stage takes.
     pub(super) fn next_for(&mut self, expected: Option<u8>) -> Option<(PartyIndex, Message)> {
         let expected = expected?;
-        self.0.iter_mut().find_map(|(party, kept)| {
-            let at = kept.iter().position(|m| kind(m) == expected)?;
-            kept.remove(at).map(|m| (*party, m))
+        self.0.iter_mut().find_map(|(party, queue)| {
+            let at = queue.iter().position(|m| kind(m) == expected)?;
+            queue.remove(at).map(|m| (*party, m))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The voting stage. If a limit applies, the leader also asks voters outside the signer set S.
 
 use super::{SignSession, Stage};
-use crate::claims::{self, BadVote, Ballot, Unclosed};
+use crate::claims::{self, BadVote, Ballot, BallotError};
 use crate::freeze::unless_frozen;
 use crate::release;
 use crate::result::SignResult;
@@ -9,34 +9,34 @@ use crate::session::{Action, QUORUM, SessionError};
 use crate::wire::Message;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::vote::VoteBody;
 use tally_domain::{NodeName, Reason, Refusal, UnixMillis};
 
 /// The answer of a voter outside S.
-pub(super) enum Answer {
-    Vote(Statement),
+pub(super) enum VoterResponse {
+    Vote(SignedMessage),
     NoVote { voter: NodeName, why: Refusal },
 }
 
 /// The nodes that a session waits for when all of S have voted but a limit needs more votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Quorum {
+pub enum QuorumWait {
     /// The voters, which this node has asked.
-    OfVoters,
+    ForVoters,
     /// The leader, which has asked the voters.
-    FromLeader,
+    ForLeader,
 }
 
 impl SignSession {
     /// Whether the session waits for a quorum now, and for whom.
-    pub fn awaits_quorum(&self) -> Option<Quorum> {
+    pub fn awaits_quorum(&self) -> Option<QuorumWait> {
         let Stage::Voting { ballot, .. } = &self.stage else { return None };
         let waits = ballot.missing().is_empty() && !ballot.missing_voters().is_empty();
-        waits.then_some(if self.leads() { Quorum::OfVoters } else { Quorum::FromLeader })
+        waits.then_some(if self.leads() { QuorumWait::ForVoters } else { QuorumWait::ForLeader })
     }
 
-    pub(super) fn vote(
+    pub(super) fn on_vote(
         &mut self,
         from: &NodeName,
         bytes: &[u8],
@@ -44,66 +44,66 @@ impl SignSession {
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         let violation = |what: String| SessionError::Violation { from: from.clone(), stage: "vote", what };
-        let statement = Statement::decode(bytes).map_err(|_| violation("malformed vote".into()))?;
-        match ballot.add(from, statement, self.start.bundle.roster()) {
+        let message = SignedMessage::decode(bytes).map_err(|_| violation("malformed vote".into()))?;
+        match ballot.add(from, message, self.start.bundle.roster()) {
             Ok(()) => {}
-            Err(BadVote::Differs { own_words: false }) => return Err(SessionError::Mismatch { stage: "vote" }),
+            Err(BadVote::Differs { self_contradictory: false }) => return Err(SessionError::Mismatch { stage: "vote" }),
             Err(bad) => return Err(violation(bad.to_string())),
         }
         self.close_ballot(now)
     }
 
     /// Asks voters outside S, if this node leads and a limit applies.
-    pub(super) fn canvass(&self, body: &VoteBody) -> Option<Action<SignResult>> {
-        let voters = claims::missing_voters(body, &self.electorate(), &BTreeSet::new());
+    pub(super) fn request_votes(&self, body: &VoteBody) -> Option<Action<SignResult>> {
+        let voters = claims::missing_voters(body, &self.quorum(), &BTreeSet::new());
         if !self.leads() || voters.is_empty() {
             return None;
         }
-        let permit = self.start.claimed.permit();
-        let envelope = Box::new(permit.subject().opened().envelope().clone());
-        Some(Action::Canvass { voters, envelope, approvals: permit.approvals().to_vec(), body: body.to_bytes() })
+        let permit = self.start.reserved.permit();
+        let envelope = Box::new(permit.subject().verified().envelope().clone());
+        Some(Action::RequestVotes { voters, envelope, approvals: permit.approvals().to_vec(), body: body.to_bytes() })
     }
 
-    pub(super) fn electorate(&self) -> tally_domain::Quorum {
+    pub(super) fn quorum(&self) -> tally_domain::Quorum {
         tally_domain::Quorum::of(self.start.bundle.roster())
     }
 
     /// Handles the answer of a voter outside S, on the leader. The answer is buffered while the leader's own vote is
     /// being written, because each voter answers only once.
-    pub(super) fn answered(
+    pub(super) fn on_voter_response(
         &mut self,
-        answer: Answer,
+        response: VoterResponse,
         now: UnixMillis,
     ) -> Result<Vec<Action<SignResult>>, SessionError> {
         if matches!(self.stage, Stage::PersistingVote { .. }) {
-            self.answers.push(answer);
+            self.responses.push(response);
             return Ok(Vec::new());
         }
-        match answer {
-            Answer::Vote(vote) => self.canvassed(vote, now),
-            Answer::NoVote { voter, why } => self.refused(voter, why),
+        match response {
+            VoterResponse::Vote(vote) => self.on_outside_vote(vote, now),
+            VoterResponse::NoVote { voter, why } => self.on_voter_refusal(voter, why),
         }
     }
 
     /// Counts the vote of a voter outside S. Once there are enough, the members get them; later ones are dropped.
-    fn canvassed(&mut self, vote: Statement, now: UnixMillis) -> Result<Vec<Action<SignResult>>, SessionError> {
+    fn on_outside_vote(&mut self, vote: SignedMessage, now: UnixMillis) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         // A vote that does not count is treated as missing, and one beyond the quorum is not needed.
-        if ballot.missing_voters().is_empty() || ballot.add_passed_on(vote, self.start.bundle.roster()).is_err() {
+        if ballot.missing_voters().is_empty() || ballot.add_forwarded(vote, self.start.bundle.roster()).is_err() {
             return Ok(Vec::new());
         }
         if !ballot.missing_voters().is_empty() {
             return Ok(Vec::new());
         }
         let votes = ballot.outside_votes().iter().map(prost::Message::encode_to_vec).collect();
-        let mut actions = self.start.members.to_all(&Message::Votes(votes).encode());
+        let mut actions = self.start.members.broadcast(&Message::Votes(votes).encode());
         actions.extend(self.close_ballot(now)?);
         Ok(actions)
     }
 
     /// Records that a voter outside S refuses. If too few others remain, the session fails, and the leader must try
     /// another range of the limit bucket.
-    fn refused(&mut self, voter: NodeName, why: Refusal) -> Result<Vec<Action<SignResult>>, SessionError> {
+    fn on_voter_refusal(&mut self, voter: NodeName, why: Refusal) -> Result<Vec<Action<SignResult>>, SessionError> {
         let Stage::Voting { ballot, .. } = &mut self.stage else { return Ok(Vec::new()) };
         if ballot.missing_voters().is_empty() || ballot.refuse(voter) {
             return Ok(Vec::new());
@@ -114,7 +114,7 @@ impl SignSession {
     }
 
     /// Handles the votes from outside S that the leader forwards.
-    pub(super) fn passed_on(
+    pub(super) fn on_forwarded_votes(
         &mut self,
         from: &NodeName,
         votes: &[Vec<u8>],
@@ -126,8 +126,8 @@ impl SignSession {
             return Err(violation("unexpected forwarded votes"));
         }
         for vote in votes {
-            let vote = Statement::decode(vote.as_slice()).map_err(|_| violation("malformed vote"))?;
-            let added = ballot.add_passed_on(vote, self.start.bundle.roster());
+            let vote = SignedMessage::decode(vote.as_slice()).map_err(|_| violation("malformed vote"))?;
+            let added = ballot.add_forwarded(vote, self.start.bundle.roster());
             added.map_err(|bad| violation(&bad.to_string()))?;
         }
         if !ballot.missing_voters().is_empty() {
@@ -144,16 +144,16 @@ impl SignSession {
         let Stage::Voting { ballot, presignatures } = std::mem::replace(&mut self.stage, Stage::Ended) else {
             return Ok(Vec::new());
         };
-        let certified = ballot.close(now).map_err(too_late)?;
+        let certified = ballot.close(now).map_err(ballot_error)?;
         let unreleased =
-            release::compute(certified, presignatures, &self.start.share, self.start.claimed.permit().subject())
+            release::compute(certified, presignatures, &self.start.share, self.start.reserved.permit().subject())
                 .map_err(SessionError::Fault)?;
-        let step = unless_frozen(unreleased.step(&self.start.boot, now), self.key());
+        let batch = unless_frozen(unreleased.batch(&self.start.boot, now), self.key());
         // A commit that reports an error may still be on disk, so the attempt must not be abandoned from here on.
         self.released = true;
         let id = self.persist_id();
         self.stage = Stage::PersistingRelease { id, unreleased };
-        Ok(vec![Action::Persist { id, step }])
+        Ok(vec![Action::Persist { id, batch }])
     }
 
     pub(super) fn waiting_for_votes(&self, ballot: &Ballot) -> (&'static str, Vec<NodeName>) {
@@ -166,6 +166,6 @@ impl SignSession {
     }
 }
 
-pub(crate) fn too_late(why: Unclosed) -> SessionError {
+pub(crate) fn ballot_error(why: BallotError) -> SessionError {
     SessionError::Own(Refusal::new(Reason::SessionAborted).with("round", "vote").with("detail", why.to_string()))
 }

@@ -2,7 +2,7 @@
 //! intent and the KEK's record. It has neither the versions nor the attached data, which may be secret.
 
 use super::{facts, spec_of};
-use crate::admit::Opened;
+use crate::admit::VerifiedIntent;
 use crate::claims::{HomeWork, decide_home};
 use crate::freeze::Freezes;
 use crate::kek::KekView;
@@ -32,14 +32,14 @@ impl From<&WrapLabel> for FactsFromHome {
 /// # Errors
 /// A [`Refusal`]. `PROTOCOL_VIOLATION` if the home node's facts contradict the intent.
 pub fn admit_wrap_as_voter(
-    opened: &Opened,
+    verified: &VerifiedIntent,
     (record, state): (&HsmKeyRecord, KeyState),
     freezes: &Freezes,
     home_facts: FactsFromHome,
     bundle: &Bundle,
     now: UnixMillis,
 ) -> Result<HomeWork, Refusal> {
-    let intent = opened.intent();
+    let intent = verified.intent();
     WrapKind::of(intent.action).ok_or_else(|| Refusal::malformed("action"))?;
     KekView { record, state, versions: &[], freezes }.check(intent, &record.home, bundle, now)?;
     let spec = spec_of(intent)?;
@@ -48,11 +48,11 @@ pub fn admit_wrap_as_voter(
         WrapCall::Wrap { version, .. } | WrapCall::Rewrap { version, .. } => (None, version),
         WrapCall::Unwrap { .. } => (None, None),
     };
-    let fits = bytes.is_none_or(|bytes| bytes == home_facts.bytes)
+    let is_consistent = bytes.is_none_or(|bytes| bytes == home_facts.bytes)
         && version.is_none_or(|version| version == home_facts.version);
-    if !fits || !(1..=PLAINTEXT_MAX_BYTES).contains(&home_facts.bytes) {
+    if !is_consistent || !(1..=PLAINTEXT_MAX_BYTES).contains(&home_facts.bytes) {
         let detail = "the length or KEK version that the home node reported is invalid for this intent";
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail));
     }
-    decide_home(opened, &record.home, opened.digest(), PolicyAction::Wrap(facts(&spec, home_facts)), bundle, now)
+    decide_home(verified, &record.home, verified.digest(), PolicyAction::Wrap(facts(&spec, home_facts)), bundle, now)
 }

@@ -1,14 +1,14 @@
 //! Turns the HSM's output into one durable write batch, and only then into a response to the client.
 
-use crate::admit::Opened;
+use crate::admit::VerifiedIntent;
 use crate::boot::BootIdentity;
 use crate::claims::HomeWork;
 use crate::freeze::unless_frozen;
-use crate::kek::asked;
+use crate::kek::request_ref;
 use crate::request::complete;
 use prost::Message as _;
-use tally_audit::event::{What, Wrapped};
-use tally_domain::ports::store::{KekWrite, Step, Write};
+use tally_audit::event::{EventBody, Wrapped};
+use tally_domain::ports::store::{KekWrite, WriteBatch, Write};
 use tally_domain::{
     Digest, KekNumber, Reason, Refusal, SecretBytes, UnixMillis, WrapCall, WrapKind, WrapLabel, WrappedKey,
 };
@@ -31,7 +31,7 @@ struct WrapResult {
 #[derive(Debug)]
 #[must_use]
 pub struct WrapInProgress {
-    pub(super) opened: Opened,
+    pub(super) verified: VerifiedIntent,
     pub(super) work: HomeWork,
     pub(super) call: WrapCall,
     pub(super) label: WrapLabel,
@@ -40,10 +40,10 @@ pub struct WrapInProgress {
 
 impl WrapInProgress {
     /// Accepts the ciphertext from the HSM.
-    pub fn sealed(self, sealed: Vec<u8>) -> WrapDone {
+    pub fn with_ciphertext(self, sealed: Vec<u8>) -> WrapOutcome {
         let wrapped = WrappedKey { label: self.label.clone(), sealed }.to_bytes();
         let blob = Digest::of(&wrapped);
-        self.done(wrapped, blob)
+        self.finish(wrapped, blob)
     }
 
     /// Checks the plaintext that the HSM has decrypted. A repeated call needs only this check, because its outcome is
@@ -60,46 +60,46 @@ impl WrapInProgress {
     ///
     /// # Errors
     /// As [`WrapInProgress::check`].
-    pub fn opened(self, plaintext: &SecretBytes) -> Result<WrapDone, Refusal> {
+    pub fn verified(self, plaintext: &SecretBytes) -> Result<WrapOutcome, Refusal> {
         self.check(plaintext)?;
         let WrapCall::Unwrap { blob } = self.call else { return Err(Reason::Bug.into()) };
-        Ok(self.done(Vec::new(), blob))
+        Ok(self.finish(Vec::new(), blob))
     }
 
-    fn done(self, wrapped: Vec<u8>, blob: Digest) -> WrapDone {
+    fn finish(self, wrapped: Vec<u8>, blob: Digest) -> WrapOutcome {
         let (task, version) = (self.work.task(), self.label.number.0);
         let result = WrapResult { wrapped, version, rule: task.rule.clone(), home: task.home.to_string() };
-        WrapDone { result: result.encode_to_vec(), blob, in_progress: self }
+        WrapOutcome { result: result.encode_to_vec(), blob, in_progress: self }
     }
 }
 
-/// A call that the HSM has completed. Its output may be sent only after [`WrapDone::step`] is durable.
+/// A call that the HSM has completed. Its output may be sent only after [`WrapOutcome::batch`] is durable.
 #[derive(Debug)]
 #[must_use]
-pub struct WrapDone {
+pub struct WrapOutcome {
     in_progress: WrapInProgress,
     result: Vec<u8>,
     blob: Digest,
 }
 
-impl WrapDone {
+impl WrapOutcome {
     /// Returns the write batch that stores and logs the outcome. The batch fails if, at commit time, the KEK is frozen
     /// or a version is no longer enabled.
-    pub fn step(&self, boot: &BootIdentity, now: UnixMillis) -> Step {
-        let WrapInProgress { opened, call, label, from, .. } = &self.in_progress;
+    pub fn batch(&self, boot: &BootIdentity, now: UnixMillis) -> WriteBatch {
+        let WrapInProgress { verified, call, label, from, .. } = &self.in_progress;
         let used = |number, wrapped| Write::Kek(KekWrite::Use { kek: label.kek.clone(), number, wrapped });
         let mut writes = vec![used(label.number, call.kind() != WrapKind::Unwrap)];
         writes.extend(from.filter(|from| *from != label.number).map(|from| used(from, false)));
-        writes.push(complete(opened.intent(), self.to_bytes(), now));
-        let leaf = What::Wrapped(Wrapped {
-            by: asked(opened),
+        writes.push(complete(verified.intent(), self.to_bytes(), now));
+        let event = EventBody::Wrapped(Wrapped {
+            cause: request_ref(verified),
             kind: call.kind(),
             kek: label.kek.clone(),
             number: label.number,
             from: *from,
             blob: self.blob,
         });
-        unless_frozen(Step { writes, leaves: vec![boot.leaf(now, leaf)] }, &label.kek)
+        unless_frozen(WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] }, &label.kek)
     }
 
     /// The answer without its plaintext, byte for byte as it is stored.

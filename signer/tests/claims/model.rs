@@ -14,26 +14,26 @@
 
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::claim::{CERTIFICATE_LIFE_MS, ISSUED_AT_TOLERANCE_MS, LineMemory, horizon_ms};
+use tally_domain::claim::{CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS, BucketLedger, horizon_ms};
 use tally_domain::quorum::Tolerance;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 
 /// A scenario: a limit bucket and its requests, each with an amount and an issue time.
-struct Question {
+struct Scenario {
     name: &'static str,
     max: u128,
     requests: Vec<(u128, u64)>,
-    pieces: usize,
+    ranges: usize,
     /// The requests that repeat the first request's operation, which can happen only once.
     resent: &'static [usize],
 }
 
 /// One reservation that a leader may send to a voter.
-struct Asked {
+struct Candidate {
     request: usize,
     by: Claimant,
     issued_at: UnixMillis,
-    claim: LineClaim,
+    reservation: BucketReservation,
 }
 
 /// The reservations that a voter has voted for, one bit each.
@@ -43,46 +43,46 @@ const WINDOW: u64 = HOUR;
 
 const VOTERS_MAX: usize = 7;
 
-fn questions() -> Vec<Question> {
-    let at_once = |amounts: &[u128]| amounts.iter().map(|a| (*a, 0)).collect();
+fn scenarios() -> Vec<Scenario> {
+    let concurrent = |amounts: &[u128]| amounts.iter().map(|a| (*a, 0)).collect();
     let horizon = horizon_ms(WINDOW);
     vec![
-        Question { name: "two for one unit", max: 1, requests: at_once(&[1, 1]), pieces: 1, resent: &[] },
-        Question { name: "three for two units", max: 2, requests: at_once(&[1, 1, 1]), pieces: 1, resent: &[] },
-        Question { name: "two that overlap by halves", max: 3, requests: at_once(&[2, 2]), pieces: 1, resent: &[] },
-        Question { name: "two in several ranges", max: 3, requests: at_once(&[2, 2]), pieces: 2, resent: &[] },
-        Question { name: "unlike amounts", max: 3, requests: at_once(&[1, 1, 2]), pieces: 1, resent: &[] },
-        Question {
+        Scenario { name: "two for one unit", max: 1, requests: concurrent(&[1, 1]), ranges: 1, resent: &[] },
+        Scenario { name: "three for two units", max: 2, requests: concurrent(&[1, 1, 1]), ranges: 1, resent: &[] },
+        Scenario { name: "two that overlap by halves", max: 3, requests: concurrent(&[2, 2]), ranges: 1, resent: &[] },
+        Scenario { name: "two in several ranges", max: 3, requests: concurrent(&[2, 2]), ranges: 2, resent: &[] },
+        Scenario { name: "unlike amounts", max: 3, requests: concurrent(&[1, 1, 2]), ranges: 1, resent: &[] },
+        Scenario {
             name: "one unit over time",
             max: 1,
             requests: vec![(1, 0), (1, horizon - 1), (1, horizon), (1, 2 * horizon - 1)],
-            pieces: 1,
+            ranges: 1,
             resent: &[],
         },
-        Question { name: "four for two units", max: 2, requests: at_once(&[1, 1, 1, 1]), pieces: 1, resent: &[] },
-        Question {
+        Scenario { name: "four for two units", max: 2, requests: concurrent(&[1, 1, 1, 1]), ranges: 1, resent: &[] },
+        Scenario {
             name: "three pairs in a bucket of four",
             max: 4,
-            requests: at_once(&[2, 2, 2]),
-            pieces: 1,
+            requests: concurrent(&[2, 2, 2]),
+            ranges: 1,
             resent: &[],
         },
-        Question { name: "one sent again with more", max: 3, requests: at_once(&[1, 2, 2]), pieces: 1, resent: &[1] },
-        Question {
+        Scenario { name: "one sent again with more", max: 3, requests: concurrent(&[1, 2, 2]), ranges: 1, resent: &[1] },
+        Scenario {
             name: "one sent again later",
             max: 1,
             requests: vec![(1, 0), (1, horizon - 1), (1, horizon), (1, 2 * horizon - 1)],
-            pieces: 1,
+            ranges: 1,
             resent: &[1],
         },
-        Question { name: "three in several ranges", max: 3, requests: at_once(&[2, 2, 1]), pieces: 2, resent: &[] },
+        Scenario { name: "three in several ranges", max: 3, requests: concurrent(&[2, 2, 1]), ranges: 2, resent: &[] },
     ]
 }
 
-fn long_questions() -> Vec<Question> {
+fn long_scenarios() -> Vec<Scenario> {
     vec![
-        Question { name: "five for two units", max: 2, requests: vec![(1, 0); 5], pieces: 1, resent: &[] },
-        Question { name: "three pairs in a bucket of five", max: 5, requests: vec![(2, 0); 3], pieces: 1, resent: &[] },
+        Scenario { name: "five for two units", max: 2, requests: vec![(1, 0); 5], ranges: 1, resent: &[] },
+        Scenario { name: "three pairs in a bucket of five", max: 5, requests: vec![(2, 0); 3], ranges: 1, resent: &[] },
     ]
 }
 
@@ -111,16 +111,16 @@ fn clusters() -> Vec<Cluster> {
 
 #[test]
 fn i5_limits_hold_with_a_quorum_and_can_be_exceeded_with_one_vote_fewer() {
-    let mut all = questions();
+    let mut all = scenarios();
     if std::env::var_os("CLAIMS_LONG").is_some() {
-        all.extend(long_questions());
+        all.extend(long_scenarios());
     }
-    for question in all {
-        let search = Search::new(&question);
+    for scenario in all {
+        let search = Search::new(&scenario);
         for cluster in clusters() {
             let tolerance = Tolerance { faulty: cluster.faulty, restored: cluster.restored };
             let q = tolerance.votes_needed(cluster.voters);
-            let name = question.name;
+            let name = scenario.name;
             assert!(!search.exceeded(cluster, q), "{name}: exceeded by {cluster:?} with {q} votes");
             assert!(search.exceeded(cluster, q - 1), "{name}: holds in {cluster:?} with {} votes, so the search misses violations", q - 1);
         }
@@ -130,18 +130,18 @@ fn i5_limits_hold_with_a_quorum_and_can_be_exceeded_with_one_vote_fewer() {
 /// If voters do not check for conflicts, even a unanimous vote does not enforce a limit.
 #[test]
 fn voters_without_conflict_checks_enforce_no_limit() {
-    for question in questions() {
-        let mut search = Search::new(&question);
-        let everything = (1 << search.asked.len()) - 1;
-        search.tallies = tallies(&[everything], search.asked.len());
-        assert!(search.exceeded(Cluster { voters: 7, faulty: 0, restored: 0 }, 7), "{}", question.name);
+    for scenario in scenarios() {
+        let mut search = Search::new(&scenario);
+        let everything = (1 << search.candidates.len()) - 1;
+        search.tallies = tallies(&[everything], search.candidates.len());
+        assert!(search.exceeded(Cluster { voters: 7, faulty: 0, restored: 0 }, 7), "{}", scenario.name);
     }
 }
 
 /// The possible votes in one scenario.
 struct Search<'a> {
-    question: &'a Question,
-    asked: Vec<Asked>,
+    scenario: &'a Scenario,
+    candidates: Vec<Candidate>,
     /// All distributions of honest votes over the reservations, indexed by the number of honest voters.
     tallies: Vec<BTreeSet<Tally>>,
     /// The maximal sets of votes of one voter that is restored once.
@@ -152,11 +152,11 @@ struct Search<'a> {
 type Tally = Vec<usize>;
 
 impl<'a> Search<'a> {
-    fn new(question: &'a Question) -> Self {
-        let asked = question.asked();
-        let honest = largest(reachable(&asked, false));
-        let restored = largest(reachable(&asked, true));
-        Self { question, tallies: tallies(&honest, asked.len()), restored, asked }
+    fn new(scenario: &'a Scenario) -> Self {
+        let candidates = scenario.candidates();
+        let honest = maximal(reachable(&candidates, false));
+        let restored = maximal(reachable(&candidates, true));
+        Self { scenario, tallies: tallies(&honest, candidates.len()), restored, candidates }
     }
 
     /// Whether the adversary can exceed the limit in this cluster if a quorum is `votes` votes.
@@ -166,15 +166,15 @@ impl<'a> Search<'a> {
         let restored = if cluster.restored == 0 { &[0][..] } else { &self.restored };
         self.tallies[honest].iter().any(|tally| {
             restored.iter().any(|of_restored| {
-                let certified = |claim: usize| tally[claim] + faulty + bit(*of_restored, claim) >= votes;
-                self.question.over(&self.asked, certified)
+                let certified = |reservation: usize| tally[reservation] + faulty + bit(*of_restored, reservation) >= votes;
+                self.scenario.exceeds_limit(&self.candidates, certified)
             })
         })
     }
 }
 
-fn tallies(sets: &[Votes], claims: usize) -> Vec<BTreeSet<Tally>> {
-    let mut by_voters = vec![BTreeSet::from([vec![0; claims]])];
+fn tallies(sets: &[Votes], reservations: usize) -> Vec<BTreeSet<Tally>> {
+    let mut by_voters = vec![BTreeSet::from([vec![0; reservations]])];
     for _ in 0..VOTERS_MAX {
         let one_more = |tally: &Tally, set: Votes| tally.iter().enumerate().map(|(i, n)| n + bit(set, i)).collect();
         let before = by_voters.last().unwrap();
@@ -183,28 +183,28 @@ fn tallies(sets: &[Votes], claims: usize) -> Vec<BTreeSet<Tally>> {
     by_voters
 }
 
-fn bit(votes: Votes, claim: usize) -> usize {
-    usize::from(votes >> claim & 1 == 1)
+fn bit(votes: Votes, reservation: usize) -> usize {
+    usize::from(votes >> reservation & 1 == 1)
 }
 
-impl Question {
-    /// Returns all possible reservations of all requests: every set of units of the right amount in at most `pieces`
+impl Scenario {
+    /// Returns all possible reservations of all requests: every set of units of the right amount in at most `ranges`
     /// ranges.
-    fn asked(&self) -> Vec<Asked> {
-        let mut asked = Vec::new();
+    fn candidates(&self) -> Vec<Candidate> {
+        let mut candidates = Vec::new();
         for (request, (amount, after)) in self.requests.iter().enumerate() {
             for units in 0u32..1 << self.max {
-                let pieces = runs(units);
-                if u128::from(units.count_ones()) == *amount && pieces.len() <= self.pieces {
-                    let claim = claim(self.max, WINDOW, &pieces);
+                let ranges = runs(units);
+                if u128::from(units.count_ones()) == *amount && ranges.len() <= self.ranges {
+                    let reservation = reservation(self.max, WINDOW, &ranges);
                     let [first, own] = [self.claimant(request), request].map(|n| u8::try_from(n).unwrap());
-                    let by = again(first, own);
-                    asked.push(Asked { request, by, issued_at: NOW.plus(*after), claim });
+                    let by = resent(first, own);
+                    candidates.push(Candidate { request, by, issued_at: NOW.plus(*after), reservation });
                 }
             }
         }
-        assert!(asked.len() < 64, "each reservation needs one bit of a u64");
-        asked
+        assert!(candidates.len() < 64, "each reservation needs one bit of a u64");
+        candidates
     }
 
     /// Returns the first request for the same operation.
@@ -214,10 +214,10 @@ impl Question {
 
     /// Whether signatures under these quorum certificates can fall into one window and sum to more than the limit. All
     /// reservations of a request have the same issue time here, so it does not matter which one was certified.
-    fn over(&self, asked: &[Asked], certified: impl Fn(usize) -> bool) -> bool {
+    fn exceeds_limit(&self, candidates: &[Candidate], certified: impl Fn(usize) -> bool) -> bool {
         let mut signed = vec![false; self.requests.len()];
-        for (i, asked) in asked.iter().enumerate() {
-            signed[asked.request] |= certified(i);
+        for (i, candidates) in candidates.iter().enumerate() {
+            signed[candidates.request] |= certified(i);
         }
         let all = || self.requests.iter().enumerate().map(|(i, (amount, at))| (self.claimant(i), *amount, *at));
         let signed = || all().zip(&signed).filter(|(_, signed)| **signed).map(|(request, _)| request);
@@ -236,38 +236,38 @@ impl Question {
 /// Whether a request issued at `a` can be signed so late, and one issued at `b` so early, that they are less than a
 /// window apart. This restates `docs/adr/0009` literally, as a check on the horizon that voters use.
 fn share_a_window(a: u64, b: u64) -> bool {
-    let latest = i128::from(a) + i128::from(CERTIFICATE_LIFE_MS + CLOCK_TOLERANCE_MS);
+    let latest = i128::from(a) + i128::from(CERTIFICATE_TTL_MS + CLOCK_TOLERANCE_MS);
     let earliest = i128::from(b) - i128::from(ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS);
     earliest - latest < i128::from(WINDOW)
 }
 
 /// Returns every set of votes that one voter can cast, for any requests in any order. A restored voter rolls back once
 /// to an earlier state.
-fn reachable(asked: &[Asked], may_be_restored: bool) -> BTreeSet<Votes> {
+fn reachable(candidates: &[Candidate], may_be_restored: bool) -> BTreeSet<Votes> {
     #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
     struct Voter {
-        memory: LineMemory,
+        ledger: BucketLedger,
         voted: Votes,
-        copy: Option<LineMemory>,
+        copy: Option<BucketLedger>,
         restored: bool,
     }
-    let fresh = Voter { memory: LineMemory::default(), voted: 0, copy: None, restored: !may_be_restored };
+    let fresh = Voter { ledger: BucketLedger::default(), voted: 0, copy: None, restored: !may_be_restored };
     let mut seen = BTreeSet::from([fresh.clone()]);
     let mut open = vec![fresh];
     while let Some(voter) = open.pop() {
         let mut next = Vec::new();
-        for (bit, asked) in asked.iter().enumerate() {
+        for (bit, candidates) in candidates.iter().enumerate() {
             let mut voter = voter.clone();
-            if let Ok(voted) = voter.memory.consider(&asked.by, &asked.claim, asked.issued_at) {
-                voter.memory.keep(voted, WINDOW);
+            if let Ok(voted) = voter.ledger.evaluate(&candidates.by, &candidates.reservation, candidates.issued_at) {
+                voter.ledger.record(voted, WINDOW);
                 voter.voted |= 1 << bit;
                 next.push(voter);
             }
         }
         match &voter.copy {
-            None if !voter.restored => next.push(Voter { copy: Some(voter.memory.clone()), ..voter.clone() }),
+            None if !voter.restored => next.push(Voter { copy: Some(voter.ledger.clone()), ..voter.clone() }),
             Some(copy) => {
-                next.push(Voter { memory: copy.clone(), copy: None, restored: true, ..voter.clone() });
+                next.push(Voter { ledger: copy.clone(), copy: None, restored: true, ..voter.clone() });
             }
             None => {}
         }
@@ -277,7 +277,7 @@ fn reachable(asked: &[Asked], may_be_restored: bool) -> BTreeSet<Votes> {
 }
 
 /// Returns the maximal sets of votes.
-fn largest(sets: BTreeSet<Votes>) -> Vec<Votes> {
+fn maximal(sets: BTreeSet<Votes>) -> Vec<Votes> {
     let within_another = |set: &Votes| sets.iter().any(|other| other != set && other & set == *set);
     sets.iter().copied().filter(|set| !within_another(set)).collect()
 }

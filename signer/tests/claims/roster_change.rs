@@ -5,10 +5,10 @@
 
 mod model;
 
-use model::{Enough, Joiner, MACHINES, Model, Set, has, members};
+use model::{QuorumSet, Joiner, MACHINES, Model, Set, has, members};
 use std::collections::BTreeSet;
 use tally_domain::dsse::SigningKey;
-use tally_domain::quorum::{Change, Quorum, Tolerance, may_follow, staying, tellers};
+use tally_domain::quorum::{RosterChange, Quorum, Tolerance, check_successor, quorum_without, sync_sources};
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
 use tally_domain::{ClusterId, NodeName};
 
@@ -48,31 +48,31 @@ fn rosters(n: usize, (faulty, restored): (u8, u8), steps: &[(usize, usize)]) -> 
 }
 
 fn is_allowed(rosters: &[Roster]) -> bool {
-    rosters.windows(2).all(|pair| may_follow(&pair[0], &pair[1]).is_ok())
+    rosters.windows(2).all(|pair| check_successor(&pair[0], &pair[1]).is_ok())
 }
 
-fn enough(quorum: &Quorum) -> Enough {
+fn quorum_set(quorum: &Quorum) -> QuorumSet {
     let of = (0..MACHINES).filter(|m| quorum.voters().contains(&name(*m))).map(|m| 1 << m).sum();
-    Enough { of, needed: quorum.votes() as u32 }
+    QuorumSet { of, needed: quorum.votes() as u32 }
 }
 
 fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
     let mut joiners = Vec::new();
     for (bundle, pair) in (1..).zip(rosters.windows(2)) {
-        let Change { gone, come, .. } = Change::between(&pair[0], &pair[1]);
-        let stay = staying(&pair[0], &gone);
+        let RosterChange { removed: gone, added: come, .. } = RosterChange::between(&pair[0], &pair[1]);
+        let stay = quorum_without(&pair[0], &gone);
         for machine in (0..MACHINES).filter(|m| come.contains(&name(*m))) {
             if is_allowed(rosters) {
-                assert_eq!(tellers(&pair[1], &name(machine)).as_ref(), Some(&stay));
+                assert_eq!(sync_sources(&pair[1], &name(machine)).as_ref(), Some(&stay));
             }
             // A change that the rules refuse gets the best possible state sync.
-            let Enough { of, needed } = enough(&stay);
+            let QuorumSet { of, needed } = quorum_set(&stay);
             let needed = match fault {
                 Fault::VotesAtOnce => 0,
                 Fault::OneTellerTooFew => needed - 1,
                 Fault::None | Fault::ToldTooEarly => needed.min(of.count_ones()),
             };
-            joiners.push(Joiner { machine, bundle, tellers: Enough { of, needed } });
+            joiners.push(Joiner { machine, bundle, sync_sources: QuorumSet { of, needed } });
         }
     }
     joiners
@@ -82,24 +82,24 @@ fn joiners(rosters: &[Roster], fault: Fault) -> Vec<Joiner> {
 /// counterexample. Across two changes, the restored machine is modelled as another malicious one, which covers all its
 /// behaviours.
 fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<usize, String> {
-    let quorums: Vec<_> = rosters.iter().map(|roster| enough(&Quorum::of(roster))).collect();
-    let (joiners, tell_early) = (joiners(rosters, fault), fault == Fault::ToldTooEarly);
-    let model = Model { quorums: quorums.clone(), joiners, excludes, liars: 0, restored: None, tell_early };
+    let quorums: Vec<_> = rosters.iter().map(|roster| quorum_set(&Quorum::of(roster))).collect();
+    let (joiners, sync_early) = (joiners(rosters, fault), fault == Fault::ToldTooEarly);
+    let model = Model { quorums: quorums.clone(), joiners, excludes, malicious: 0, restored: None, sync_early };
     let Tolerance { faulty, restored } = rosters[0].tolerance;
-    let (lying, restores) = if rosters.len() > 2 { (faulty + restored, false) } else { (faulty, restored > 0) };
+    let (malicious_max, restores) = if rosters.len() > 2 { (faulty + restored, false) } else { (faulty, restored > 0) };
     let all = quorums.iter().fold(0, |all, quorum| all | quorum.of);
     // Use as many malicious machines as each roster tolerates. A replaced machine and its replacement may both be
     // malicious.
-    let fits = |liars: Set| quorums.iter().all(|quorum| (quorum.of & liars).count_ones() <= lying.into());
-    let is_most = |liars: &Set| fits(*liars) && members(all & !liars).all(|m| !fits(liars | 1 << m));
+    let fits = |malicious: Set| quorums.iter().all(|quorum| (quorum.of & malicious).count_ones() <= malicious_max.into());
+    let is_maximal = |malicious: &Set| fits(*malicious) && members(all & !malicious).all(|m| !fits(malicious | 1 << m));
     // Machines that the same bundles list are alike.
     let kind = |machine| quorums.iter().map(|quorum| has(quorum.of, machine)).collect::<Vec<_>>();
-    let (mut placings, mut states) = (BTreeSet::new(), 0);
-    for liars in (0..=all).filter(is_most) {
-        for restored in members(all & !liars).map(|machine| restores.then_some(machine)) {
-            if placings.insert((members(liars).map(kind).collect::<Vec<_>>(), restored.map(kind))) {
-                let found = Model { liars, restored, ..model.clone() }.search();
-                states += found.map_err(|way| format!("{:?} lie: {way:?}", Vec::from_iter(members(liars))))?;
+    let (mut placements, mut states) = (BTreeSet::new(), 0);
+    for malicious in (0..=all).filter(is_maximal) {
+        for restored in members(all & !malicious).map(|machine| restores.then_some(machine)) {
+            if placements.insert((members(malicious).map(kind).collect::<Vec<_>>(), restored.map(kind))) {
+                let found = Model { malicious, restored, ..model.clone() }.search();
+                states += found.map_err(|trace| format!("{:?} lie: {trace:?}", Vec::from_iter(members(malicious))))?;
             }
         }
     }
@@ -108,14 +108,14 @@ fn search(rosters: &[Roster], excludes: &'static [Set], fault: Fault) -> Result<
 
 /// Replaces `times` machines in turn, and checks that the rules hold and that each fault breaks them. Returns the
 /// number of states.
-fn replace(n: usize, tolerance: (u8, u8), times: usize, claims: &[&'static [Set]]) -> usize {
+fn replace(n: usize, tolerance: (u8, u8), times: usize, reservations: &[&'static [Set]]) -> usize {
     let rosters = rosters(n, tolerance, &vec![(1, 1); times]);
     assert!(is_allowed(&rosters));
     for fault in [Fault::VotesAtOnce, Fault::OneTellerTooFew, Fault::ToldTooEarly] {
         // With three nodes, a quorum certificate needs both other nodes, so one replacement breaks nothing.
         assert_eq!(search(&rosters, ONE_UNIT, fault).is_ok(), (n, times) == (3, 1), "{n}, {times} times, {fault:?}");
     }
-    claims.iter().map(|claims| search(&rosters, claims, Fault::None).unwrap()).sum()
+    reservations.iter().map(|reservations| search(&rosters, reservations, Fault::None).unwrap()).sum()
 }
 
 /// Searches every change in which up to `at_once` machines leave and join, followed by every change of one machine, for
@@ -149,8 +149,8 @@ fn s_2_5_node_replacement_is_safe_only_with_full_state_sync() {
     let small = [(3, (1, 0), 1), (3, (1, 0), 2), (4, (1, 0), 1), (4, (1, 0), 2), (5, (2, 0), 1)];
     let large = [(5, (2, 0), 2), (5, (1, 1), 1), (5, (1, 1), 2)];
     for (n, tolerance, times) in small.into_iter().chain(large.into_iter().filter(|_| searches_all())) {
-        let claims: &[_] = if times == 1 || searches_all() { &[ONE_UNIT, TWO_UNITS] } else { &[ONE_UNIT] };
-        let states = replace(n, tolerance, times, claims);
+        let reservations: &[_] = if times == 1 || searches_all() { &[ONE_UNIT, TWO_UNITS] } else { &[ONE_UNIT] };
+        let states = replace(n, tolerance, times, reservations);
         println!("{n} nodes, (f, r) = {tolerance:?}, {times} replaced: {states} states");
     }
 }
@@ -171,8 +171,8 @@ fn s_2_5_exactly_the_safe_roster_changes_are_allowed() {
 
 #[test]
 fn three_nodes_do_not_tolerate_a_rollback_plus_a_lost_and_a_malicious_node() {
-    let way = search(&rosters(3, (1, 1), &[(1, 1)]), ONE_UNIT, Fault::None).unwrap_err();
-    assert!(way.contains("IsRestored"), "{way}");
+    let trace = search(&rosters(3, (1, 1), &[(1, 1)]), ONE_UNIT, Fault::None).unwrap_err();
+    assert!(trace.contains("IsRestored"), "{trace}");
 }
 
 /// Whether two bundles that remove these machines can both reach a quorum, if malicious and restored nodes vote twice.
@@ -180,7 +180,7 @@ fn both_follow(n: usize, tolerance: (u8, u8), gone: [Set; 2]) -> bool {
     let roster = &rosters(n, tolerance, &[])[0];
     let names = |set| members(set).map(name).collect();
     let [one, other] = gone.map(|gone| {
-        (0..1 << n).filter(|voted| staying(roster, &names(gone)).reached(&names(*voted))).collect::<Vec<Set>>()
+        (0..1 << n).filter(|voted| quorum_without(roster, &names(gone)).reached(&names(*voted))).collect::<Vec<Set>>()
     });
     one.iter().any(|a| other.iter().any(|b| (a & b).count_ones() <= (tolerance.0 + tolerance.1).into()))
 }

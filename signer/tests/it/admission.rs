@@ -6,7 +6,7 @@ use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::{admit_create, check_sign_times, open, subject, verdict};
+use tally_signer::admit::{admit_create, check_sign_times, verify_intent, subject, verdict};
 use tally_signer::freeze::Freezes;
 
 fn reason(w: &World, change: impl FnOnce(&mut Intent)) -> Reason {
@@ -30,7 +30,7 @@ fn permitted_request_reports_the_matching_rule() {
             let permit = w.admit(&intent).unwrap();
             assert_eq!((permit.rule(), permit.bundle()), (rule, w.bundle.digest()));
             assert_eq!(*permit.subject().intent(), intent);
-            assert_eq!(permit.subject().opened().digest(), intent.digest());
+            assert_eq!(permit.subject().verified().digest(), intent.digest());
         }
     }
     let note = w.admit(&w.note()).unwrap();
@@ -43,41 +43,41 @@ fn permitted_request_reports_the_matching_rule() {
 #[test]
 fn s_2_0_intent_verifies_only_with_the_clients_own_signature() {
     let w = World::new();
-    let opened = |envelope| open(&w.bundle, envelope).map(drop).map_err(|r| r.reason);
+    let verified = |envelope| verify_intent(&w.bundle, envelope).map(drop).map_err(|r| r.reason);
     for client in ["edwards", "p256"] {
         let intent = Intent { client: ClientId::parse(client).unwrap(), ..w.note() };
-        let good = w.seal(&intent);
-        assert_eq!(opened(good.clone()), Ok(()));
+        let good = w.sign_intent(&intent);
+        assert_eq!(verified(good.clone()), Ok(()));
         for at in 0..good.signatures[0].signature.len() {
             let mut bad = good.clone();
             bad.signatures[0].signature[at] ^= 1;
-            assert_eq!(opened(bad), Err(Reason::IntentSignature));
+            assert_eq!(verified(bad), Err(Reason::IntentSignature));
         }
-        let mut of_another = w.seal(&Intent { client: ClientId::parse("stranger").unwrap(), ..intent.clone() });
+        let mut of_another = w.sign_intent(&Intent { client: ClientId::parse("stranger").unwrap(), ..intent.clone() });
         of_another.payload.clone_from(&good.payload);
-        assert_eq!(opened(of_another), Err(Reason::IntentSignature));
+        assert_eq!(verified(of_another), Err(Reason::IntentSignature));
         let mut twice = good.clone();
         twice.signatures.push(good.signatures[0].clone());
-        assert_eq!(opened(twice), Err(Reason::IntentSignature));
+        assert_eq!(verified(twice), Err(Reason::IntentSignature));
         let mut other_type = good.clone();
         other_type.payload_type.push('x');
-        assert_eq!(opened(other_type), Err(Reason::IntentSignature));
+        assert_eq!(verified(other_type), Err(Reason::IntentSignature));
         let mut unknown_field = good.clone();
         unknown_field.payload.extend([0x98, 0x06, 0x01]);
-        assert_eq!(opened(unknown_field), Err(Reason::Malformed));
+        assert_eq!(verified(unknown_field), Err(Reason::Malformed));
         let mut large = good;
         large.payload.resize(ENVELOPE_MAX_BYTES, 0);
-        assert_eq!(opened(large), Err(Reason::Oversized));
+        assert_eq!(verified(large), Err(Reason::Oversized));
     }
 }
 
 #[test]
 fn a_client_acts_only_as_itself_and_for_its_own_tenant() {
     let w = World::new();
-    let mut nobody = w.seal(&w.note());
+    let mut nobody = w.sign_intent(&w.note());
     let unknown = Intent { client: ClientId::parse("nobody").unwrap(), ..w.note() };
     nobody.payload = unknown.to_bytes();
-    assert_eq!(open(&w.bundle, nobody).unwrap_err().reason, Reason::UnknownClient);
+    assert_eq!(verify_intent(&w.bundle, nobody).unwrap_err().reason, Reason::UnknownClient);
     assert_eq!(reason(&w, |i| i.client = ClientId::parse("stranger").unwrap()), Reason::Acl);
     assert_eq!(reason(&w, |i| i.tenant = Tenant::parse("other").unwrap()), Reason::Acl);
 }
@@ -196,8 +196,8 @@ fn a_result_can_be_checked_after_the_intent_has_expired() {
     let w = World::new();
     let intent = w.note();
     let record = w.record(&intent.key);
-    let opened = open(&w.bundle, w.seal(&intent)).unwrap();
-    assert!(subject(opened, Some((&record, KeyState::Active))).is_ok());
+    let verified = verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
+    assert!(subject(verified, Some((&record, KeyState::Active))).is_ok());
 }
 
 #[test]
@@ -214,12 +214,12 @@ fn a_new_key_must_fit_the_roster_and_the_rules() {
             ..w.note()
         };
         change(&mut intent);
-        open(&w.bundle, w.seal(&intent))
+        verify_intent(&w.bundle, w.sign_intent(&intent))
             .and_then(|o| admit_create(o, None, &Freezes::default(), &w.boots[0].node, &w.bundle, NOW))
             .map_err(|r| r.reason)
     };
     let permit = create(good, |_| {}).unwrap();
-    assert_eq!((*permit.ask(), permit.rule()), (good, "make-keys"));
+    assert_eq!((*permit.operation(), permit.rule()), (good, "make-keys"));
     let refused = |spec, change| create(spec, change).map(drop).unwrap_err();
     assert_eq!(refused(good, |i| i.action = Action::Sign), Reason::Malformed);
     assert_eq!(refused(good, |i| i.kind = ContentKind::Message), Reason::Malformed);

@@ -7,11 +7,11 @@ use tally_domain::key::KeyState;
 use tally_domain::ports::store::{ApprovalRow, ApprovalWrite, Write};
 use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
 use tally_domain::*;
-use tally_signer::admit::{self, Opened, Permit, open};
-use tally_signer::approval::{ApprovalState, Question, statement_step};
-use tally_signer::claims::{Binding, claim, vote_body};
+use tally_signer::admit::{self, VerifiedIntent, Permit, verify_intent};
+use tally_signer::approval::{ApprovalState, ApprovalQuery, verdict_batch};
+use tally_signer::claims::{SessionBinding, attach_reservations, vote_body};
 use tally_signer::freeze::Freezes;
-use tally_signer::judge::{ApprovalInput, KeyView, judge};
+use tally_signer::judge::{ApprovalInput, KeyView, evaluate};
 
 const HOUR: u64 = 60 * MINUTE;
 
@@ -20,45 +20,45 @@ fn large(w: &World) -> Intent {
     Intent { key: KeyName::parse("treasury").unwrap(), expires_at, ..w.payout() }
 }
 
-fn opened(w: &World, intent: &Intent, said: &[Envelope]) -> Opened {
-    open(&w.bundle, w.seal(intent)).unwrap().with_approvals(said.to_vec())
+fn verified(w: &World, intent: &Intent, verdicts: &[Envelope]) -> VerifiedIntent {
+    verify_intent(&w.bundle, w.sign_intent(intent)).unwrap().with_approvals(verdicts.to_vec())
 }
 
-fn admit(w: &World, intent: &Intent, said: &[Envelope], now: UnixMillis) -> Result<Permit, Refusal> {
+fn admit(w: &World, intent: &Intent, verdicts: &[Envelope], now: UnixMillis) -> Result<Permit, Refusal> {
     let record = w.record(&intent.key);
     let key = Some((&record, KeyState::Active));
-    admit::admit_sign(opened(w, intent, said), key, &Freezes::default(), &w.bundle, now, |_| Ok(Vec::new()))
+    admit::admit_sign(verified(w, intent, verdicts), key, &Freezes::default(), &w.bundle, now, |_| Ok(Vec::new()))
 }
 
-/// Calls `about` with the policy question for an intent, without deciding it.
-fn asked<T>(w: &World, intent: &Intent, about: impl FnOnce(Question<'_>) -> T) -> T {
+/// Calls `inspect` with the policy question for an intent, without deciding it.
+fn with_query<T>(w: &World, intent: &Intent, inspect: impl FnOnce(ApprovalQuery<'_>) -> T) -> T {
     let record = w.record(&intent.key);
-    let subject = admit::subject(opened(w, intent, &[]), Some((&record, KeyState::Active))).unwrap();
-    about(Question::new(subject.opened(), subject.facts()))
+    let subject = admit::subject(verified(w, intent, &[]), Some((&record, KeyState::Active))).unwrap();
+    inspect(ApprovalQuery::new(subject.verified(), subject.facts()))
 }
 
-fn statement(w: &World, intent: &Intent, person: &str) -> Approval {
+fn approval_of(w: &World, intent: &Intent, approver: &str) -> Approval {
     Approval {
         cluster: intent.cluster.clone(),
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
-        intent_digest: opened(w, intent, &[]).digest(),
-        summary_digest: asked(w, intent, |q| q.summary(&w.bundle).digest),
+        intent_digest: verified(w, intent, &[]).digest(),
+        summary_digest: with_query(w, intent, |q| q.summary(&w.bundle).digest),
         bundle: w.bundle.digest(),
         verdict: Verdict::Approve,
-        person: PersonName::parse(person).unwrap(),
+        approver: ApproverName::parse(approver).unwrap(),
         expires_at: intent.expires_at,
     }
 }
 
-fn approves(w: &World, intent: &Intent, person: &str) -> Envelope {
-    statement(w, intent, person).sign(&person_key(person))
+fn signed_approval(w: &World, intent: &Intent, approver: &str) -> Envelope {
+    approval_of(w, intent, approver).sign(&approver_key(approver))
 }
 
 fn row(approval: &Approval, envelope: &Envelope, w: &World) -> ApprovalRow {
-    let step = statement_step(approval, envelope, &w.boots[0], NOW);
-    let [Write::Approval(ApprovalWrite::Put(row))] = &*step.writes else { panic!("{step:?}") };
-    assert_eq!(step.leaves.len(), 1, "an approver's verdict is logged");
+    let batch = verdict_batch(approval, envelope, &w.boots[0], NOW);
+    let [Write::Approval(ApprovalWrite::Put(row))] = &*batch.writes else { panic!("{batch:?}") };
+    assert_eq!(batch.log_entries.len(), 1, "an approver's verdict is logged");
     row.clone()
 }
 
@@ -66,9 +66,9 @@ fn row(approval: &Approval, envelope: &Envelope, w: &World) -> ApprovalRow {
 fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
     let w = World::new();
     let intent = large(&w);
-    let (alice, bob) = (approves(&w, &intent, "alice"), approves(&w, &intent, "bob"));
-    let missing = |said: &[Envelope]| {
-        let refusal = admit(&w, &intent, said, NOW).unwrap_err();
+    let (alice, bob) = (signed_approval(&w, &intent, "alice"), signed_approval(&w, &intent, "bob"));
+    let missing = |verdicts: &[Envelope]| {
+        let refusal = admit(&w, &intent, verdicts, NOW).unwrap_err();
         assert_eq!(refusal.reason, Reason::ApprovalsRequired);
         refusal.metadata["missing_1"].clone()
     };
@@ -76,18 +76,18 @@ fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
     assert_eq!(missing(std::slice::from_ref(&alice)), "payouts-large: 1 of treasury");
     let permit = admit(&w, &intent, &[alice.clone(), bob.clone()], NOW).unwrap();
     assert_eq!((permit.rule(), permit.approvals()), ("payouts-large", &[alice.clone(), bob.clone()][..]));
-    let binding = Binding {
+    let binding = SessionBinding {
         attempt: Attempt(1),
         signers: vec![name(0), name(1)],
         nonce: Digest([1; 32]),
         session: Digest([2; 32]),
     };
-    let body = vote_body(&claim(permit, None, NOW).unwrap(), &binding);
+    let body = vote_body(&attach_reservations(permit, None, NOW).unwrap(), &binding);
     assert_eq!(body.approvals, [content_digest(&alice), content_digest(&bob)]);
     assert_eq!(tally_domain::vote::VoteBody::from_bytes(&body.to_bytes()), Ok(body));
     // If no approval is required, the vote names none of the attached approvals.
     let small = w.payout();
-    let permit = admit(&w, &small, &[approves(&w, &large(&w), "alice")], NOW).unwrap();
+    let permit = admit(&w, &small, &[signed_approval(&w, &large(&w), "alice")], NOW).unwrap();
     assert_eq!(permit.approvals(), []);
 }
 
@@ -95,38 +95,38 @@ fn enough_approvals_permit_a_request_and_the_vote_names_the_approved_content() {
 fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
     let w = World::new();
     let intent = large(&w);
-    let good = |person: &str| statement(&w, &intent, person);
-    let (alice, bob) = (approves(&w, &intent, "alice"), approves(&w, &intent, "bob"));
+    let good = |approver: &str| approval_of(&w, &intent, approver);
+    let (alice, bob) = (signed_approval(&w, &intent, "alice"), signed_approval(&w, &intent, "bob"));
     let other = Digest([9; 32]);
     use Reason::*;
     for (what, second, reason) in [
-        ("the initiator's", approves(&w, &intent, "carol"), ApprovalInitiator),
-        ("with a second key", good("alice").sign(&person_key("alice-2")), AlreadyApproved),
-        ("forged", good("bob").sign(&person_key("dora")), ApprovalSignature),
+        ("the initiator's", signed_approval(&w, &intent, "carol"), ApprovalInitiator),
+        ("with a second key", good("alice").sign(&approver_key("alice-2")), AlreadyApproved),
+        ("forged", good("bob").sign(&approver_key("dora")), ApprovalSignature),
         (
             "of another intent",
-            Approval { intent_digest: other, ..good("bob") }.sign(&person_key("bob")),
+            Approval { intent_digest: other, ..good("bob") }.sign(&approver_key("bob")),
             ApprovalMismatch,
         ),
         (
             "of another text",
-            Approval { summary_digest: other, ..good("bob") }.sign(&person_key("bob")),
+            Approval { summary_digest: other, ..good("bob") }.sign(&approver_key("bob")),
             ApprovalMismatch,
         ),
-        ("under another bundle", Approval { bundle: other, ..good("bob") }.sign(&person_key("bob")), ApprovalMismatch),
+        ("under another bundle", Approval { bundle: other, ..good("bob") }.sign(&approver_key("bob")), ApprovalMismatch),
         (
             "of another request",
-            Approval { request_id: RequestId([7; 16]), ..good("bob") }.sign(&person_key("bob")),
+            Approval { request_id: RequestId([7; 16]), ..good("bob") }.sign(&approver_key("bob")),
             ApprovalMismatch,
         ),
-        ("expired", Approval { expires_at: NOW, ..good("bob") }.sign(&person_key("bob")), ApprovalExpired),
+        ("expired", Approval { expires_at: NOW, ..good("bob") }.sign(&approver_key("bob")), ApprovalExpired),
         (
             "for too long",
-            Approval { expires_at: NOW.plus(25 * HOUR), ..good("bob") }.sign(&person_key("bob")),
+            Approval { expires_at: NOW.plus(25 * HOUR), ..good("bob") }.sign(&approver_key("bob")),
             ApprovalExpired,
         ),
-        ("a rejection", Approval { verdict: Verdict::Reject, ..good("bob") }.sign(&person_key("bob")), Rejected),
-        ("from an ineligible approver", approves(&w, &intent, "dora"), ApprovalsRequired),
+        ("a rejection", Approval { verdict: Verdict::Reject, ..good("bob") }.sign(&approver_key("bob")), Rejected),
+        ("from an ineligible approver", signed_approval(&w, &intent, "dora"), ApprovalsRequired),
     ] {
         let refusal = admit(&w, &intent, &[alice.clone(), second], NOW).unwrap_err();
         assert_eq!(refusal.reason, reason, "{what}");
@@ -146,14 +146,14 @@ fn s_2_2_13_one_invalid_approval_rejects_the_whole_proposed_set() {
 #[test]
 fn only_intents_that_need_approval_may_be_valid_for_a_day() {
     let w = World::new();
-    let living = |intent: &Intent, ms| Intent { expires_at: intent.not_before.plus(ms), ..intent.clone() };
-    let day = living(&large(&w), APPROVED_INTENT_VALIDITY_MAX_MS);
+    let valid_for = |intent: &Intent, ms| Intent { expires_at: intent.not_before.plus(ms), ..intent.clone() };
+    let day = valid_for(&large(&w), APPROVED_INTENT_VALIDITY_MAX_MS);
     assert_eq!(admit(&w, &day, &[], NOW).unwrap_err().reason, Reason::ApprovalsRequired);
-    let longer = living(&large(&w), APPROVED_INTENT_VALIDITY_MAX_MS + 1);
+    let longer = valid_for(&large(&w), APPROVED_INTENT_VALIDITY_MAX_MS + 1);
     assert_eq!(admit(&w, &longer, &[], NOW).unwrap_err().reason, Reason::ValidityTooLong);
-    let small = living(&w.payout(), HOUR);
+    let small = valid_for(&w.payout(), HOUR);
     assert_eq!(admit(&w, &small, &[], NOW).unwrap_err().reason, Reason::ValidityTooLong);
-    let note = living(&w.note(), HOUR);
+    let note = valid_for(&w.note(), HOUR);
     assert_eq!(admit(&w, &note, &[], NOW).unwrap_err().reason, Reason::ValidityTooLong);
     let over = day.expires_at.plus(CLOCK_TOLERANCE_MS);
     assert_eq!(admit(&w, &day, &[], over).unwrap_err().reason, Reason::Expired);
@@ -163,31 +163,31 @@ fn only_intents_that_need_approval_may_be_valid_for_a_day() {
 fn each_approver_counts_once_and_a_rejection_is_final() {
     let w = World::new();
     let intent = large(&w);
-    let check = |envelope: &Envelope, known: &[ApprovalRow]| {
-        asked(&w, &intent, |q| q.check(&w.bundle, envelope, known, NOW).map_err(|refusal| refusal.reason))
+    let check = |envelope: &Envelope, stored: &[ApprovalRow]| {
+        with_query(&w, &intent, |q| q.check(&w.bundle, envelope, stored, NOW).map_err(|refusal| refusal.reason))
     };
-    let standing = |known: &[ApprovalRow]| asked(&w, &intent, |q| q.approval_state(&w.bundle, known, NOW));
-    let alice = approves(&w, &intent, "alice");
+    let state = |stored: &[ApprovalRow]| with_query(&w, &intent, |q| q.approval_state(&w.bundle, stored, NOW));
+    let alice = signed_approval(&w, &intent, "alice");
     let approval = check(&alice, &[]).unwrap();
-    assert_eq!(approval, statement(&w, &intent, "alice"));
+    assert_eq!(approval, approval_of(&w, &intent, "alice"));
     let one = row(&approval, &alice, &w);
-    let second_key = statement(&w, &intent, "alice").sign(&person_key("alice-2"));
+    let second_key = approval_of(&w, &intent, "alice").sign(&approver_key("alice-2"));
     assert_eq!(check(&second_key, std::slice::from_ref(&one)), Err(Reason::AlreadyApproved));
-    assert!(matches!(standing(std::slice::from_ref(&one)), ApprovalState::Waiting(needs) if needs.len() == 1));
-    let bob = approves(&w, &intent, "bob");
+    assert!(matches!(state(std::slice::from_ref(&one)), ApprovalState::Pending(needs) if needs.len() == 1));
+    let bob = signed_approval(&w, &intent, "bob");
     let two = row(&check(&bob, std::slice::from_ref(&one)).unwrap(), &bob, &w);
-    assert_eq!(standing(&[one.clone(), two.clone()]), ApprovalState::Approved);
+    assert_eq!(state(&[one.clone(), two.clone()]), ApprovalState::Approved);
     // An approver can still reject after approving, and no approval is accepted after that.
-    let no = Approval { verdict: Verdict::Reject, ..statement(&w, &intent, "alice") };
-    let rejection = no.sign(&person_key("alice"));
+    let no = Approval { verdict: Verdict::Reject, ..approval_of(&w, &intent, "alice") };
+    let rejection = no.sign(&approver_key("alice"));
     let rejected = row(&check(&rejection, &[one.clone(), two.clone()]).unwrap(), &rejection, &w);
     let all = [one, rejected, two];
-    assert_eq!(standing(&all), ApprovalState::Rejected(vec![PersonName::parse("alice").unwrap()]));
+    assert_eq!(state(&all), ApprovalState::Rejected(vec![ApproverName::parse("alice").unwrap()]));
     assert_eq!(check(&bob, &all), Err(Reason::Rejected));
-    assert_eq!(check(&approves(&w, &intent, "dora"), &[]), Err(Reason::NotAnApprover));
+    assert_eq!(check(&signed_approval(&w, &intent, "dora"), &[]), Err(Reason::NotAnApprover));
     // A request that needs no approval accepts none.
     let small = w.payout();
-    let refused = asked(&w, &small, |q| q.check(&w.bundle, &approves(&w, &small, "alice"), &[], NOW));
+    let refused = with_query(&w, &small, |q| q.check(&w.bundle, &signed_approval(&w, &small, "alice"), &[], NOW));
     assert_eq!(refused.unwrap_err().reason, Reason::NotWaiting);
 }
 
@@ -204,20 +204,20 @@ fn approval_text_includes_the_message_and_its_note() {
     let letter =
         |content: &[u8]| Intent { content: content.to_vec(), note: "for the harbour office".into(), ..w.note() };
     let text = b"The mooring goes to Ines from May on.";
-    let told = asked(&w, &letter(text), |q| q.summary(&w.bundle).text);
+    let summary = with_query(&w, &letter(text), |q| q.summary(&w.bundle).text);
     let expected = format!(
         "client edwards asks to sign with key notes\ntext message of 37 bytes\n  SHA-256 {}\n  > {}\n\
          note of the client: for the harbour office",
         Digest::of(text),
         std::str::from_utf8(text).unwrap()
     );
-    assert_eq!(told, expected);
+    assert_eq!(summary, expected);
     let key = w.record(&w.note().key);
-    let judged =
-        judge(&letter(text), KeyView::Threshold(&key), ApprovalInput::Silent, &w.bundle, NOW).unwrap().unwrap();
-    assert_eq!(judged.summary, expected, "a simulation shows the same text");
+    let evaluation =
+        evaluate(&letter(text), KeyView::Threshold(&key), ApprovalInput::None, &w.bundle, NOW).unwrap().unwrap();
+    assert_eq!(evaluation.summary, expected, "a simulation shows the same text");
     assert_eq!(admit(&w, &letter(text), &[], NOW).unwrap_err().reason, Reason::ApprovalsRequired);
-    assert!(admit(&w, &letter(text), &[approves(&w, &letter(text), "dora")], NOW).is_ok());
+    assert!(admit(&w, &letter(text), &[signed_approval(&w, &letter(text), "dora")], NOW).is_ok());
 }
 
 #[test]

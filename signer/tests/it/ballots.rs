@@ -1,17 +1,17 @@
 //! Votes that count and votes that do not.
 
 use crate::world::*;
-use tally_domain::boot::{BadStatement, Statement};
+use tally_domain::boot::{BadSignedMessage, SignedMessage};
 use tally_domain::dsse::SigningKey;
 use tally_domain::ports::store::Write;
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::*;
-use tally_signer::boot::{BootIdentity, Uncertified};
-use tally_signer::claims::{BadVote, Ballot, Binding, Unclosed, vote, vote_body};
+use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
+use tally_signer::claims::{BadVote, Ballot, SessionBinding, BallotError, vote, vote_body};
 
 fn body(w: &World) -> VoteBody {
     let permit = w.admit(&w.note()).unwrap();
-    let binding = Binding {
+    let binding = SessionBinding {
         attempt: Attempt(2),
         signers: vec![name(0), name(1)],
         nonce: Digest([1; 32]),
@@ -20,12 +20,12 @@ fn body(w: &World) -> VoteBody {
     vote_body(&unlimited(&permit), &binding)
 }
 
-fn by(boot: &BootIdentity, body: &VoteBody) -> Statement {
+fn vote_by(boot: &BootIdentity, body: &VoteBody) -> SignedMessage {
     body.sign(boot.key(), boot.cert())
 }
 
 fn ballot(w: &World) -> Ballot {
-    Ballot::open(body(w), name(0), by(&w.boots[0], &body(w)), w.bundle.roster().into())
+    Ballot::open(body(w), name(0), vote_by(&w.boots[0], &body(w)), w.bundle.roster().into())
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn votes_of_all_session_signers_form_a_quorum_certificate() {
     let roster = w.bundle.roster();
     let mut ballot = ballot(&w);
     assert_eq!(ballot.missing(), [name(1)]);
-    ballot.add(&name(1), by(&w.boots[1], &body(&w)), roster).unwrap();
+    ballot.add(&name(1), vote_by(&w.boots[1], &body(&w)), roster).unwrap();
     assert_eq!(ballot.missing(), []);
     let certified = ballot.close(NOW).unwrap();
     assert_eq!(*certified.body(), body(&w));
@@ -45,8 +45,8 @@ fn votes_of_all_session_signers_form_a_quorum_certificate() {
 fn certificate_bytes_are_identical_on_every_node() {
     let w = World::new();
     let made_by = |me: usize, other: usize| {
-        let mut ballot = Ballot::open(body(&w), name(me), by(&w.boots[me], &body(&w)), w.bundle.roster().into());
-        ballot.add(&name(other), by(&w.boots[other], &body(&w)), w.bundle.roster()).unwrap();
+        let mut ballot = Ballot::open(body(&w), name(me), vote_by(&w.boots[me], &body(&w)), w.bundle.roster().into());
+        ballot.add(&name(other), vote_by(&w.boots[other], &body(&w)), w.bundle.roster()).unwrap();
         ballot.close(NOW).unwrap().certificate().clone()
     };
     assert_eq!(made_by(0, 1), made_by(1, 0));
@@ -56,14 +56,14 @@ fn certificate_bytes_are_identical_on_every_node() {
 #[test]
 fn vote_with_a_mismatched_key_id_is_rejected() {
     let w = World::new();
-    let honest = by(&w.boots[1], &body(&w));
+    let honest = vote_by(&w.boots[1], &body(&w));
     let (mut signed, mut certified) = (honest.clone(), honest.clone());
     signed.signed.as_mut().unwrap().signatures[0].key_id.push('0');
     certified.boot_cert.as_mut().unwrap().signatures[0].key_id.clear();
-    for lies in [signed, certified] {
+    for tampered in [signed, certified] {
         let mut ballot = ballot(&w);
-        assert_eq!(ballot.add(&name(1), lies.clone(), w.bundle.roster()), Err(BadVote::Hint));
-        assert_eq!(ballot.add_passed_on(lies, w.bundle.roster()), Err(BadVote::Hint));
+        assert_eq!(ballot.add(&name(1), tampered.clone(), w.bundle.roster()), Err(BadVote::KeyIdMismatch));
+        assert_eq!(ballot.add_forwarded(tampered, w.bundle.roster()), Err(BadVote::KeyIdMismatch));
         ballot.add(&name(1), honest.clone(), w.bundle.roster()).unwrap();
     }
 }
@@ -71,12 +71,12 @@ fn vote_with_a_mismatched_key_id_is_rejected() {
 #[test]
 fn certificate_requires_every_vote() {
     let w = World::new();
-    assert_eq!(ballot(&w).close(NOW).err(), Some(Unclosed::Missing));
+    assert_eq!(ballot(&w).close(NOW).err(), Some(BallotError::Missing));
     // The same vote again counts once.
     let mut again = ballot(&w);
-    again.add(&name(0), by(&w.boots[0], &body(&w)), w.bundle.roster()).unwrap();
+    again.add(&name(0), vote_by(&w.boots[0], &body(&w)), w.bundle.roster()).unwrap();
     assert_eq!(again.missing(), [name(1)]);
-    assert_eq!(again.close(NOW).err(), Some(Unclosed::Missing));
+    assert_eq!(again.close(NOW).err(), Some(BallotError::Missing));
 }
 
 #[test]
@@ -96,10 +96,10 @@ fn vote_for_a_different_body_is_rejected_and_the_fault_is_attributed() {
         (false, VoteBody { intent_digest: elsewhere, ..mine.clone() }),
         (false, VoteBody { nonce_binding: elsewhere, ..mine }),
     ];
-    for (own_words, other) in others {
+    for (self_contradictory, other) in others {
         let mut ballot = ballot(&w);
-        let refused = ballot.add(&name(1), by(&w.boots[1], &other), w.bundle.roster());
-        assert_eq!(refused, Err(BadVote::Differs { own_words }), "{other:?}");
+        let refused = ballot.add(&name(1), vote_by(&w.boots[1], &other), w.bundle.roster());
+        assert_eq!(refused, Err(BadVote::Differs { self_contradictory }), "{other:?}");
         assert_eq!(ballot.missing(), [name(1)]);
     }
 }
@@ -107,44 +107,44 @@ fn vote_for_a_different_body_is_rejected_and_the_fault_is_attributed() {
 #[test]
 fn s_3_20_a_vote_counts_only_for_the_node_that_sent_it() {
     let w = World::new();
-    let refused = ballot(&w).add(&name(1), by(&w.boots[0], &body(&w)), w.bundle.roster());
-    assert_eq!(refused, Err(BadVote::NotTheSenders));
+    let refused = ballot(&w).add(&name(1), vote_by(&w.boots[0], &body(&w)), w.bundle.roster());
+    assert_eq!(refused, Err(BadVote::WrongSigner));
 }
 
 #[test]
 fn vote_verifies_only_under_a_boot_key_certified_by_the_identity_key() {
     let w = World::new();
-    let add = |vote: Statement| ballot(&w).add(&name(1), vote, w.bundle.roster());
-    let signature = Err(BadVote::Statement(BadStatement::Signature));
-    let forged = Uncertified::new(ClusterId::parse("test").unwrap(), name(1), Incarnation(2), &[7; 32]);
+    let add = |vote: SignedMessage| ballot(&w).add(&name(1), vote, w.bundle.roster());
+    let signature = Err(BadVote::Statement(BadSignedMessage::Signature));
+    let forged = UncertifiedBootKey::new(ClusterId::parse("test").unwrap(), name(1), Incarnation(2), &[7; 32]);
     let wrong = SigningKey::ed25519(&[8; 32]);
-    let by_wrong_token = wrong.sign(&forged.to_sign());
-    let forged = forged.certified(wrong.verifying_key().to_string(), by_wrong_token);
-    assert_eq!(add(by(&forged, &body(&w))), signature);
+    let wrong_signature = wrong.sign(&forged.to_sign());
+    let forged = forged.certify(wrong.verifying_key().to_string(), wrong_signature);
+    assert_eq!(add(vote_by(&forged, &body(&w))), signature);
     // The boot certificate of one incarnation with the key of another.
     let reboot = w.reboot(1, 2);
     assert_eq!(add(body(&w).sign(reboot.key(), w.boots[1].cert())), signature);
-    assert_eq!(add(by(&reboot, &body(&w))), Ok(()));
+    assert_eq!(add(vote_by(&reboot, &body(&w))), Ok(()));
     // A signed message of another type with the bytes of a vote.
-    let other_kind = Statement::sign("application/x", body(&w).to_bytes(), w.boots[1].key(), w.boots[1].cert());
+    let other_kind = SignedMessage::sign("application/x", body(&w).to_bytes(), w.boots[1].key(), w.boots[1].cert());
     assert_eq!(add(other_kind), signature);
-    let promise = Abandonment { tenant: body(&w).tenant, request_id: body(&w).request_id, attempt: Attempt(2) };
-    assert_eq!(add(promise.sign(w.boots[1].key(), w.boots[1].cert())), signature);
-    let elsewhere = Uncertified::new(ClusterId::parse("elsewhere").unwrap(), name(1), Incarnation(1), &[7; 32]);
-    let elsewhere = elsewhere.certified(String::new(), Vec::new());
-    assert_eq!(add(by(&elsewhere, &body(&w))), Err(BadVote::Statement(BadStatement::UnknownNode)));
-    let empty = Statement { signed: None, boot_cert: None };
-    assert_eq!(add(empty), Err(BadVote::Statement(BadStatement::Malformed)));
+    let abandonment = Abandonment { tenant: body(&w).tenant, request_id: body(&w).request_id, attempt: Attempt(2) };
+    assert_eq!(add(abandonment.sign(w.boots[1].key(), w.boots[1].cert())), signature);
+    let elsewhere = UncertifiedBootKey::new(ClusterId::parse("elsewhere").unwrap(), name(1), Incarnation(1), &[7; 32]);
+    let elsewhere = elsewhere.certify(String::new(), Vec::new());
+    assert_eq!(add(vote_by(&elsewhere, &body(&w))), Err(BadVote::Statement(BadSignedMessage::UnknownNode)));
+    let empty = SignedMessage { signed: None, boot_cert: None };
+    assert_eq!(add(empty), Err(BadVote::Statement(BadSignedMessage::Malformed)));
 }
 
 #[test]
 fn vote_write_batch_stores_exactly_the_vote_that_is_sent() {
     let w = World::new();
-    let (statement, step) = vote(&body(&w), &w.boots[0], NOW);
-    let [Write::Vote { attempt, statement: written, body: asked }] = step.writes.as_slice() else {
-        panic!("{:?}", step.writes)
+    let (message, batch) = vote(&body(&w), &w.boots[0], NOW);
+    let [Write::Vote { attempt, message: written, body: stored_body }] = batch.writes.as_slice() else {
+        panic!("{:?}", batch.writes)
     };
-    assert_eq!((attempt.attempt, asked), (Attempt(2), &body(&w).to_bytes()));
-    assert_eq!(*written, prost::Message::encode_to_vec(&statement));
-    assert_eq!(step.leaves.len(), 1);
+    assert_eq!((attempt.attempt, stored_body), (Attempt(2), &body(&w).to_bytes()));
+    assert_eq!(*written, prost::Message::encode_to_vec(&message));
+    assert_eq!(batch.log_entries.len(), 1);
 }

@@ -2,14 +2,14 @@
 
 use crate::world::*;
 use std::collections::BTreeSet;
-use tally_audit::event::{Event, What};
+use tally_audit::event::{Event, EventBody};
 use tally_domain::freeze::{FreezeSpec, IN_FORCE_MAX, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{FreezeWrite, Step, Write};
+use tally_domain::ports::store::{FreezeWrite, WriteBatch, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::{admit_create, admit_sign, open};
-use tally_signer::freeze::{Freezes, Frozen, admit_freeze, admit_unfreeze, lift_step, unless_frozen};
+use tally_signer::admit::{admit_create, admit_sign, verify_intent};
+use tally_signer::freeze::{Freezes, SignedFreeze, admit_freeze, admit_unfreeze, unfreeze_batch, unless_frozen};
 use tally_signer::hsm_key::admit_create_hsm;
 use tally_signer::hsm_sign::admit_hsm_sign;
 use tally_signer::request::Permit;
@@ -43,21 +43,21 @@ fn acme() -> Tenant {
 }
 
 fn admit(w: &World, intent: &Intent) -> Result<Permit<FreezeSpec>, Refusal> {
-    open(&w.bundle, w.seal(intent))
-        .and_then(|opened| admit_freeze(opened, Some(&acme()), &w.boots[0].node, &w.bundle, NOW))
+    verify_intent(&w.bundle, w.sign_intent(intent))
+        .and_then(|verified| admit_freeze(verified, Some(&acme()), &w.boots[0].node, &w.bundle, NOW))
 }
 
 fn lift(w: &World, intent: &Intent, freezes: &Freezes) -> Result<Permit<UnfreezeSpec>, Refusal> {
-    let opened = open(&w.bundle, w.seal(intent))?;
-    admit_unfreeze(opened, Some(&acme()), freezes, &w.boots[0].node, &w.bundle, NOW)
+    let verified = verify_intent(&w.bundle, w.sign_intent(intent))?;
+    admit_unfreeze(verified, Some(&acme()), freezes, &w.boots[0].node, &w.bundle, NOW)
 }
 
 /// A freeze by node `i`.
-pub fn frozen(w: &World, i: usize, id: u8, scope: &Scope) -> Frozen {
+pub fn frozen(w: &World, i: usize, id: u8, scope: &Scope) -> SignedFreeze {
     admit(w, &freeze_intent(w, scope)).unwrap().start_uncharged().unwrap().freeze(FreezeId([id; 16]), &w.boots[i], NOW)
 }
 
-pub fn knowing(frozen: &[&Frozen]) -> Freezes {
+pub fn freezes_of(frozen: &[&SignedFreeze]) -> Freezes {
     let mut freezes = Freezes::default();
     frozen.iter().for_each(|f| freezes.note((*f).clone()));
     freezes
@@ -66,13 +66,13 @@ pub fn knowing(frozen: &[&Frozen]) -> Freezes {
 #[test]
 fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
     let w = World::new();
-    let one = knowing(&[&frozen(&w, 1, 7, &notes())]);
+    let one = freezes_of(&[&frozen(&w, 1, 7, &notes())]);
     // Policy would deny it: the note is too long.
     let denied = Intent { content: vec![b'x'; 17], ..w.note() };
     let sign = |intent: &Intent, freezes: &Freezes| {
         let record = w.record(&intent.key);
-        let opened = open(&w.bundle, w.seal(intent))?;
-        admit_sign(opened, Some((&record, KeyState::Active)), freezes, &w.bundle, NOW, |_| Ok(Vec::new()))
+        let verified = verify_intent(&w.bundle, w.sign_intent(intent))?;
+        admit_sign(verified, Some((&record, KeyState::Active)), freezes, &w.bundle, NOW, |_| Ok(Vec::new()))
     };
     for intent in [w.note(), denied] {
         let refusal = sign(&intent, &one).unwrap_err();
@@ -82,7 +82,7 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
     }
     // Another key is left alone, until everything is frozen.
     assert!(sign(&w.payout(), &one).is_ok());
-    let all = knowing(&[&frozen(&w, 2, 8, &Scope::All)]);
+    let all = freezes_of(&[&frozen(&w, 2, 8, &Scope::All)]);
     let refusal = sign(&w.payout(), &all).unwrap_err();
     assert_eq!((refusal.reason, &*refusal.metadata["scope"]), (Reason::Frozen, "all"));
     assert!(!refusal.metadata.contains_key("key"));
@@ -96,7 +96,7 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
         ..w.note()
     };
     let creates = |freezes: &Freezes| {
-        open(&w.bundle, w.seal(&create))
+        verify_intent(&w.bundle, w.sign_intent(&create))
             .and_then(|o| admit_create(o, None, freezes, &w.boots[0].node, &w.bundle, NOW))
             .map(drop)
     };
@@ -106,8 +106,8 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home: name(0) };
     let create =
         Intent { action: Action::CreateHsmKey, kind: ContentKind::HsmKeySpec, content: spec.to_bytes(), ..create };
-    let opened = open(&w.bundle, w.seal(&create)).unwrap();
-    let refusal = admit_create_hsm(opened, None, &name(0), &all, &w.bundle, NOW).unwrap_err();
+    let verified = verify_intent(&w.bundle, w.sign_intent(&create)).unwrap();
+    let refusal = admit_create_hsm(verified, None, &name(0), &all, &w.bundle, NOW).unwrap_err();
     assert_eq!(refusal.reason, Reason::Frozen);
 
     let signing = p256::ecdsa::SigningKey::from_slice(&[5; 32]).unwrap();
@@ -122,8 +122,8 @@ fn every_use_of_a_frozen_key_is_refused_before_policy_evaluation() {
     };
     let token = Intent { key: record.name.clone(), ..w.note() };
     let signs = |freezes: &Freezes| {
-        let opened = open(&w.bundle, w.seal(&token)).unwrap();
-        admit_hsm_sign(opened, (&record, KeyState::Active), &name(0), freezes, &w.bundle, NOW).map(drop)
+        let verified = verify_intent(&w.bundle, w.sign_intent(&token)).unwrap();
+        admit_hsm_sign(verified, (&record, KeyState::Active), &name(0), freezes, &w.bundle, NOW).map(drop)
     };
     assert_eq!(signs(&one), Ok(()));
     assert_eq!(signs(&all).unwrap_err().reason, Reason::Frozen);
@@ -134,7 +134,7 @@ fn freeze_request_passes_the_usual_admission_checks() {
     let w = World::new();
     for scope in [Scope::All, notes()] {
         let permit = admit(&w, &freeze_intent(&w, &scope)).unwrap();
-        assert_eq!((&permit.ask().scope, permit.rule()), (&scope, "stop"));
+        assert_eq!((&permit.operation().scope, permit.rule()), (&scope, "stop"));
     }
     let refused = |change: fn(&mut Intent)| {
         let mut intent = freeze_intent(&w, &notes());
@@ -159,37 +159,37 @@ fn freeze_request_passes_the_usual_admission_checks() {
     assert_eq!(admit(&w, &freeze_intent(&w, &hot)).unwrap_err().reason, Reason::PolicyDenied);
     // A key that this node does not know, and one of another tenant, are the same to the caller.
     for owner in [None, Some(Tenant::parse("other").unwrap())] {
-        let opened = open(&w.bundle, w.seal(&freeze_intent(&w, &notes()))).unwrap();
-        let refusal = admit_freeze(opened, owner.as_ref(), &w.boots[0].node, &w.bundle, NOW).unwrap_err();
+        let verified = verify_intent(&w.bundle, w.sign_intent(&freeze_intent(&w, &notes()))).unwrap();
+        let refusal = admit_freeze(verified, owner.as_ref(), &w.boots[0].node, &w.bundle, NOW).unwrap_err();
         assert_eq!(refusal.reason, Reason::KeyNotFound);
     }
-    let opened = open(&w.bundle, w.seal(&freeze_intent(&w, &Scope::All))).unwrap();
-    assert!(admit_freeze(opened, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "a cluster freeze needs no key owner");
+    let verified = verify_intent(&w.bundle, w.sign_intent(&freeze_intent(&w, &Scope::All))).unwrap();
+    assert!(admit_freeze(verified, None, &w.boots[0].node, &w.bundle, NOW).is_ok(), "a cluster freeze needs no key owner");
 }
 
 #[test]
 fn freeze_is_stored_with_its_signed_message_and_audit_log_entry() {
     let w = World::new();
     let frozen = frozen(&w, 0, 7, &notes());
-    assert_eq!(Freeze::open(&frozen.statement, w.bundle.roster()), Ok((name(0), frozen.freeze.clone())));
+    assert_eq!(Freeze::verify(&frozen.message, w.bundle.roster()), Ok((name(0), frozen.freeze.clone())));
     assert_eq!(frozen.freeze.intent, freeze_intent(&w, &notes()).digest());
-    let step = frozen.step(&w.boots[1], NOW);
-    let [Write::Freeze(FreezeWrite::Put { name: written, scope, .. })] = &*step.writes else { panic!("{step:?}") };
+    let batch = frozen.batch(&w.boots[1], NOW);
+    let [Write::Freeze(FreezeWrite::Put { name: written, scope, .. })] = &*batch.writes else { panic!("{batch:?}") };
     assert_eq!((written, scope), (&FreezeName { by: name(0), id: FreezeId([7; 16]) }, &notes()));
-    let [leaf] = &*step.leaves else { panic!("{step:?}") };
-    assert_eq!(Event::from_leaf(leaf).unwrap().what, What::Frozen { statement: frozen.statement });
+    let [entry] = &*batch.log_entries else { panic!("{batch:?}") };
+    assert_eq!(Event::from_entry(entry).unwrap().body, EventBody::Frozen { message: frozen.message });
 
-    let guarded = unless_frozen(Step::default(), &KeyName::parse("notes").unwrap());
-    assert!(matches!(&*guarded.writes, [Write::Freeze(FreezeWrite::Unfrozen { key })] if key.as_str() == "notes"));
+    let guarded = unless_frozen(WriteBatch::default(), &KeyName::parse("notes").unwrap());
+    assert!(matches!(&*guarded.writes, [Write::Freeze(FreezeWrite::NotFrozen { key })] if key.as_str() == "notes"));
 }
 
 #[test]
 fn node_votes_to_unfreeze_only_known_freezes_of_the_requested_scope() {
     let w = World::new();
     let (one, all) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &Scope::All));
-    let mut freezes = knowing(&[&one, &all]);
+    let mut freezes = freezes_of(&[&one, &all]);
     let permit = lift(&w, &unfreeze_intent(&w, &notes(), &[&one.name()]), &freezes).unwrap();
-    assert_eq!((permit.rule(), &permit.ask().scope), ("go-on", &notes()));
+    assert_eq!((permit.rule(), &permit.operation().scope), ("go-on", &notes()));
     let refused = |lifts: &[&FreezeName], freezes: &Freezes| {
         lift(&w, &unfreeze_intent(&w, &notes(), lifts), freezes).unwrap_err()
     };
@@ -201,11 +201,11 @@ fn node_votes_to_unfreeze_only_known_freezes_of_the_requested_scope() {
     let everything = unfreeze_intent(&w, &Scope::All, &[&all.name()]);
     assert_eq!(lift(&w, &everything, &freezes).unwrap_err().reason, Reason::PolicyDenied);
     // The same id of another node is another freeze.
-    let unheard = FreezeName { by: name(2), id: one.freeze.id };
-    assert_eq!(refused(&[&unheard], &freezes).reason, Reason::FreezeNotFound);
+    let unknown = FreezeName { by: name(2), id: one.freeze.id };
+    assert_eq!(refused(&[&unknown], &freezes).reason, Reason::FreezeNotFound);
     // Naming a freeze that is already lifted is not an error.
-    freezes.note_lifted(unheard.clone());
-    assert!(lift(&w, &unfreeze_intent(&w, &notes(), &[&unheard, &one.name()]), &freezes).is_ok());
+    freezes.note_lifted(unknown.clone());
+    assert!(lift(&w, &unfreeze_intent(&w, &notes(), &[&unknown, &one.name()]), &freezes).is_ok());
 
     let mut intent = unfreeze_intent(&w, &notes(), &[&one.name()]);
     intent.action = Action::Freeze;
@@ -221,21 +221,21 @@ fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     let w = World::new();
     let key = KeyName::parse("notes").unwrap();
     let (first, second) = (frozen(&w, 1, 7, &notes()), frozen(&w, 1, 8, &notes()));
-    let mut freezes = knowing(&[&first, &second]);
+    let mut freezes = freezes_of(&[&first, &second]);
     let intent = unfreeze_intent(&w, &notes(), &[&first.name()]);
     let permit = lift(&w, &intent, &freezes).unwrap().start_uncharged().unwrap();
-    let (statements, steps): (Vec<_>, Vec<Step>) =
-        w.boots.iter().take(2).map(|boot| permit.sign_statement(boot, NOW)).unzip();
-    assert!(steps.iter().all(|step| step.writes.is_empty() && step.leaves.len() == 1));
-    let certificate = UnfreezeCertificate { statements };
-    let said: Unfreeze = certificate.open(w.bundle.roster()).unwrap();
-    assert!(permit.matches(&said));
+    let (messages, steps): (Vec<_>, Vec<WriteBatch>) =
+        w.boots.iter().take(2).map(|boot| permit.sign_vote(boot, NOW)).unzip();
+    assert!(steps.iter().all(|batch| batch.writes.is_empty() && batch.log_entries.len() == 1));
+    let certificate = UnfreezeCertificate { votes: messages };
+    let unfreeze: Unfreeze = certificate.verify(w.bundle.roster()).unwrap();
+    assert!(permit.matches(&unfreeze));
     let other = lift(&w, &unfreeze_intent(&w, &notes(), &[&first.name(), &second.name()]), &freezes).unwrap();
-    assert!(!other.start_uncharged().unwrap().matches(&said));
-    let step = lift_step(&said, &certificate, &w.boots[2], NOW);
-    assert!(matches!(&*step.writes, [Write::Freeze(FreezeWrite::Lift { lifts, .. })] if *lifts == said.lifts));
+    assert!(!other.start_uncharged().unwrap().matches(&unfreeze));
+    let batch = unfreeze_batch(&unfreeze, &certificate, &w.boots[2], NOW);
+    assert!(matches!(&*batch.writes, [Write::Freeze(FreezeWrite::Lift { lifts, .. })] if *lifts == unfreeze.lifts));
 
-    freezes.lift(&said);
+    freezes.lift(&unfreeze);
     assert_eq!(freezes.check(&key).unwrap_err().metadata["freeze"], "08".repeat(16));
     freezes.note_lifted(second.name());
     assert_eq!(freezes.check(&key), Ok(()));
@@ -243,7 +243,7 @@ fn majority_of_unfreeze_votes_permanently_lifts_only_the_named_freezes() {
     freezes.note(first.clone());
     freezes.note(second);
     assert_eq!(freezes.check(&key), Ok(()));
-    assert!(freezes.is_lifted(&first.name()) && freezes.knows(&first.name()) && freezes.scope(&first.name()).is_none());
+    assert!(freezes.is_lifted(&first.name()) && freezes.contains(&first.name()) && freezes.scope(&first.name()).is_none());
     freezes.note(frozen(&w, 1, 9, &notes()));
     assert!(freezes.check(&key).is_err());
 }
@@ -254,21 +254,21 @@ fn one_node_cannot_flood_its_peers_with_freezes() {
     let all = frozen(&w, 0, 200, &Scope::All);
     let mut freezes = Freezes::default();
     for id in 0..u8::try_from(IN_FORCE_MAX).unwrap() {
-        freezes.check_room(&name(0), &notes(), w.bundle.roster(), false).unwrap();
+        freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap();
         freezes.note(frozen(&w, 0, id, &notes()));
     }
     assert_eq!(
-        freezes.check_room(&name(0), &notes(), w.bundle.roster(), false).unwrap_err().reason,
+        freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap_err().reason,
         Reason::Overloaded
     );
     // That blocks neither another node's freezes nor a cluster-wide freeze.
     let mut replaced = w.bundle.roster().clone();
     replaced.nodes[0].identity = tally_domain::dsse::SigningKey::ed25519(&[91; 32]).verifying_key();
-    freezes.check_room(&name(0), &notes(), &replaced, false).unwrap();
-    freezes.check_room(&name(0), &notes(), &replaced, true).unwrap_err();
-    freezes.check_room(&name(1), &notes(), w.bundle.roster(), false).unwrap();
-    freezes.check_room(&name(0), &Scope::All, w.bundle.roster(), false).unwrap();
+    freezes.check_quota(&name(0), &notes(), &replaced, false).unwrap();
+    freezes.check_quota(&name(0), &notes(), &replaced, true).unwrap_err();
+    freezes.check_quota(&name(1), &notes(), w.bundle.roster(), false).unwrap();
+    freezes.check_quota(&name(0), &Scope::All, w.bundle.roster(), false).unwrap();
     freezes.note(all);
     freezes.note_lifted(FreezeName { by: name(0), id: FreezeId([0; 16]) });
-    freezes.check_room(&name(0), &notes(), w.bundle.roster(), false).unwrap();
+    freezes.check_quota(&name(0), &notes(), w.bundle.roster(), false).unwrap();
 }

@@ -1,19 +1,19 @@
 //! Tests KEKs: every admission error, the choice of version, and the handling of the HSM's output.
 
 use crate::world::*;
-use tally_audit::event::{Event, What};
+use tally_audit::event::{Event, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::hsm::{KekId, KekMade, KeyCheckValue};
+use tally_domain::ports::hsm::{KekId, GeneratedKek, KeyCheckValue};
 use tally_domain::ports::store::{KekWrite, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::wrap::{PLAINTEXT_MAX_BYTES, commitment};
 use tally_domain::*;
-use tally_signer::admit::{Opened, open};
+use tally_signer::admit::{VerifiedIntent, verify_intent};
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
-use tally_signer::kek::{KekChanging, KekView, Plan, admit_change_kek, end_step, new_version};
+use tally_signer::kek::{PlannedKekChange, KekView, KekPlan, admit_change_kek, destroy_batch, new_version};
 use tally_signer::request::Permit;
-use tally_signer::wrap::{AttachedData, Job, WrapInProgress, Wrapping, admit_wrap, describe};
+use tally_signer::wrap::{AttachedData, Job, WrapInProgress, WrapOperation, admit_wrap, describe};
 
 pub const HOUR: u64 = 3_600_000;
 const SALT: [u8; 32] = [4; 32];
@@ -32,10 +32,10 @@ pub fn vault() -> HsmKeyRecord {
 
 pub fn version(n: u8, state: KekState) -> KekVersion {
     let (id, check_value) = (KekId([n; 16]), KeyCheckValue([n; 3]));
-    KekVersion { number: KekNumber(n.into()), id, check_value, state, made_at: UnixMillis(1) }
+    KekVersion { number: KekNumber(n.into()), id, check_value, state, created_at: UnixMillis(1) }
 }
 
-pub fn both() -> Vec<KekVersion> {
+pub fn two_versions() -> Vec<KekVersion> {
     vec![version(1, KekState::Enabled), version(2, KekState::Enabled)]
 }
 
@@ -43,7 +43,7 @@ fn context() -> EncryptionContext {
     EncryptionContext::from_pairs([("app".to_owned(), "ledger".to_owned())]).unwrap()
 }
 
-pub fn wish(w: &World, call: WrapCall) -> Intent {
+pub fn wrap_intent(w: &World, call: WrapCall) -> Intent {
     let spec = WrapSpec { context: context(), call };
     Intent {
         action: spec.call.kind().action(),
@@ -55,23 +55,23 @@ pub fn wish(w: &World, call: WrapCall) -> Intent {
     }
 }
 
-pub fn opened(w: &World, intent: &Intent) -> Opened {
-    open(&w.bundle, w.seal(intent)).unwrap()
+pub fn verified(w: &World, intent: &Intent) -> VerifiedIntent {
+    verify_intent(&w.bundle, w.sign_intent(intent)).unwrap()
 }
 
-fn ask(w: &World, intent: &Intent, versions: &[KekVersion], beside: AttachedData) -> Result<Permit<Wrapping>, Refusal> {
+fn admit(w: &World, intent: &Intent, versions: &[KekVersion], attached: AttachedData) -> Result<Permit<WrapOperation>, Refusal> {
     let (record, freezes) = (vault(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
-    admit_wrap(opened(w, intent), kek, beside, None, &name(0), &w.bundle, NOW)
+    admit_wrap(verified(w, intent), kek, attached, None, &name(0), &w.bundle, NOW)
 }
 
 /// Starts work to which no limit applies.
-pub fn started(permit: Permit<Wrapping>) -> (Job, WrapInProgress) {
-    let leave = permit.work().uncharged().unwrap();
-    permit.start(leave).unwrap().into_job()
+pub fn started(permit: Permit<WrapOperation>) -> (Job, WrapInProgress) {
+    let clearance = permit.work().uncharged().unwrap();
+    permit.start(clearance).unwrap().into_job()
 }
 
-pub fn draw(version: Option<u32>) -> WrapCall {
+pub fn generate(version: Option<u32>) -> WrapCall {
     WrapCall::GenerateDataKey { bytes: 32, plaintext: false, version: version.map(KekNumber) }
 }
 
@@ -88,9 +88,9 @@ pub fn blob(label: WrapLabel) -> Vec<u8> {
     WrappedKey { label, sealed: vec![7; 109] }.to_bytes()
 }
 
-fn open_blob(w: &World, versions: &[KekVersion], bytes: Vec<u8>) -> Result<Permit<Wrapping>, Refusal> {
-    let intent = wish(w, WrapCall::Unwrap { blob: Digest::of(&bytes) });
-    ask(w, &intent, versions, AttachedData::Wrapped(bytes))
+fn unwrap_blob(w: &World, versions: &[KekVersion], bytes: Vec<u8>) -> Result<Permit<WrapOperation>, Refusal> {
+    let intent = wrap_intent(w, WrapCall::Unwrap { blob: Digest::of(&bytes) });
+    admit(w, &intent, versions, AttachedData::Wrapped(bytes))
 }
 
 pub fn reason<T>(outcome: Result<T, Refusal>) -> Reason {
@@ -101,9 +101,9 @@ pub fn reason<T>(outcome: Result<T, Refusal>) -> Reason {
 fn kek_admission_fails_with_the_same_reasons_as_signing() {
     let w = World::new();
     let refused = |change: fn(&mut Intent)| {
-        let mut intent = wish(&w, draw(None));
+        let mut intent = wrap_intent(&w, generate(None));
         change(&mut intent);
-        reason(ask(&w, &intent, &both(), AttachedData::Nothing))
+        reason(admit(&w, &intent, &two_versions(), AttachedData::Nothing))
     };
     assert_eq!(refused(|i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(refused(|i| i.not_before = NOW.plus(CLOCK_TOLERANCE_MS + 1)), Reason::TooEarly);
@@ -118,19 +118,19 @@ fn kek_admission_fails_with_the_same_reasons_as_signing() {
     assert_eq!(refused(|i| i.purpose = Purpose::Message), Reason::KeyPurpose);
     assert_eq!(refused(|i| i.key = KeyName::parse("other").unwrap()), Reason::KeyNotFound);
     // The length is the last field.
-    let mut content = wish(&w, draw(None)).content;
+    let mut content = wrap_intent(&w, generate(None)).content;
     *content.last_mut().unwrap() = 65;
-    let too_long = Intent { content, ..wish(&w, draw(None)) };
-    let refusal = ask(&w, &too_long, &both(), AttachedData::Nothing).map(drop).unwrap_err();
+    let too_long = Intent { content, ..wrap_intent(&w, generate(None)) };
+    let refusal = admit(&w, &too_long, &two_versions(), AttachedData::Nothing).map(drop).unwrap_err();
     assert_eq!(refusal.reason, Reason::ParameterRange);
     assert!(refusal.metadata["detail"].contains("16 to 64 bytes"), "{refusal:?}");
 
     let with = |change: fn(&mut HsmKeyRecord), state| {
         let mut record = vault();
         change(&mut record);
-        let kek = KekView { record: &record, state, versions: &both(), freezes: &Freezes::default() };
+        let kek = KekView { record: &record, state, versions: &two_versions(), freezes: &Freezes::default() };
         reason(admit_wrap(
-            opened(&w, &wish(&w, draw(None))),
+            verified(&w, &wrap_intent(&w, generate(None))),
             kek,
             AttachedData::Nothing,
             None,
@@ -154,19 +154,19 @@ fn newest_enabled_version_wraps_and_any_enabled_version_unwraps() {
     let w = World::new();
     let pending = KekState::PendingDestruction { at: NOW };
     let number =
-        |versions: &[KekVersion], wanted| match ask(&w, &wish(&w, draw(wanted)), versions, AttachedData::Nothing) {
+        |versions: &[KekVersion], wanted| match admit(&w, &wrap_intent(&w, generate(wanted)), versions, AttachedData::Nothing) {
             Ok(permit) => match started(permit) {
-                (Job::Draw { bytes: 32, under, plaintext: false }, _) => Ok(under.kek.0[0]),
+                (Job::Generate { bytes: 32, params: under, plaintext: false }, _) => Ok(under.kek.0[0]),
                 _ => panic!("another job"),
             },
             Err(refusal) => Err(refusal.reason),
         };
-    let opens = |versions: &[KekVersion], n| open_blob(&w, versions, blob(label(n))).map(drop).map_err(|r| r.reason);
-    assert_eq!(number(&both(), None), Ok(2));
-    assert_eq!(number(&both(), Some(1)), Ok(1));
-    assert_eq!(number(&both(), Some(3)), Err(Reason::KekVersionUnknown));
+    let opens = |versions: &[KekVersion], n| unwrap_blob(&w, versions, blob(label(n))).map(drop).map_err(|r| r.reason);
+    assert_eq!(number(&two_versions(), None), Ok(2));
+    assert_eq!(number(&two_versions(), Some(1)), Ok(1));
+    assert_eq!(number(&two_versions(), Some(3)), Err(Reason::KekVersionUnknown));
     assert_eq!(number(&[], None), Err(Reason::KekVersionUnknown));
-    assert_eq!(opens(&both(), 1), Ok(()));
+    assert_eq!(opens(&two_versions(), 1), Ok(()));
     for (state, why) in [
         (KekState::Disabled, Reason::KekDisabled),
         (pending, Reason::KekDisabled),
@@ -183,29 +183,29 @@ fn newest_enabled_version_wraps_and_any_enabled_version_unwraps() {
 #[test]
 fn tampered_wrapped_data_is_never_reported_as_an_unknown_version() {
     let w = World::new();
-    let opens = |label| reason(open_blob(&w, &both(), blob(label)));
+    let opens = |label| reason(unwrap_blob(&w, &two_versions(), blob(label)));
     assert_eq!(opens(WrapLabel { number: KekNumber(2), ..label(1) }), Reason::BlobTampered);
     assert_eq!(opens(WrapLabel { number: KekNumber(9), ..label(1) }), Reason::BlobTampered);
     assert_eq!(opens(WrapLabel { id: KekId([8; 16]), ..label(1) }), Reason::BlobTampered);
     assert_eq!(opens(WrapLabel { kek: KeyName::parse("other").unwrap(), ..label(1) }), Reason::BlobTampered);
     assert_eq!(opens(label(9)), Reason::KekVersionUnknown);
     for bytes in [vec![], b"tlyw".to_vec(), vec![0; 9_000]] {
-        assert_eq!(reason(open_blob(&w, &both(), bytes)), Reason::BlobTampered);
+        assert_eq!(reason(unwrap_blob(&w, &two_versions(), bytes)), Reason::BlobTampered);
     }
 }
 
 #[test]
 fn detached_payload_must_match_the_intent() {
     let w = World::new();
-    let (call, beside) = wrapping(&[9; 32]);
-    let intent = wish(&w, call);
-    let permit = ask(&w, &intent, &both(), beside).unwrap();
+    let (call, attached) = wrapping(&[9; 32]);
+    let intent = wrap_intent(&w, call);
+    let permit = admit(&w, &intent, &two_versions(), attached).unwrap();
     assert_eq!((permit.rule(), permit.bundle()), ("wrap-ledger", w.bundle.digest()));
-    let (Job::Seal { plaintext, under }, _) = started(permit) else { panic!("another job") };
+    let (Job::Encrypt { plaintext, params: under }, _) = started(permit) else { panic!("another job") };
     assert_eq!((plaintext.expose(), under.kek), (&[9; 32][..], KekId([2; 16])));
     assert_eq!(under.aad, label(2).aad(&intent.cluster, &intent.tenant, &context()).0);
 
-    let with = |beside| reason(ask(&w, &intent, &both(), beside));
+    let with = |attached| reason(admit(&w, &intent, &two_versions(), attached));
     let (_, other) = wrapping(&[8; 32]);
     assert_eq!(with(other), Reason::Malformed);
     let salted =
@@ -214,101 +214,101 @@ fn detached_payload_must_match_the_intent() {
     assert_eq!(with(salted(&[])), Reason::Malformed);
     assert_eq!(with(AttachedData::Nothing), Reason::Malformed);
     assert_eq!(with(AttachedData::Wrapped(blob(label(1)))), Reason::Malformed);
-    let unwrap = wish(&w, WrapCall::Unwrap { blob: Digest([1; 32]) });
-    assert_eq!(reason(ask(&w, &unwrap, &both(), AttachedData::Wrapped(blob(label(1))))), Reason::Malformed);
-    assert_eq!(reason(ask(&w, &wish(&w, draw(None)), &both(), wrapping(&[9; 32]).1)), Reason::Malformed);
+    let unwrap = wrap_intent(&w, WrapCall::Unwrap { blob: Digest([1; 32]) });
+    assert_eq!(reason(admit(&w, &unwrap, &two_versions(), AttachedData::Wrapped(blob(label(1))))), Reason::Malformed);
+    assert_eq!(reason(admit(&w, &wrap_intent(&w, generate(None)), &two_versions(), wrapping(&[9; 32]).1)), Reason::Malformed);
 
     for length in [0, PLAINTEXT_MAX_BYTES + 1] {
-        let (call, beside) = wrapping(&vec![1; length]);
-        assert_eq!(reason(ask(&w, &wish(&w, call), &both(), beside)), Reason::ParameterRange);
+        let (call, attached) = wrapping(&vec![1; length]);
+        assert_eq!(reason(admit(&w, &wrap_intent(&w, call), &two_versions(), attached)), Reason::ParameterRange);
     }
     // The length is valid, but larger than the rules permit.
-    let (call, beside) = wrapping(&[1; 65]);
-    let denied = ask(&w, &wish(&w, call), &both(), beside).map(drop).unwrap_err();
+    let (call, attached) = wrapping(&[1; 65]);
+    let denied = admit(&w, &wrap_intent(&w, call), &two_versions(), attached).map(drop).unwrap_err();
     assert_eq!((denied.reason, &*denied.metadata["condition"]), (Reason::PolicyDenied, "context.wrap.bytes <= 64"));
     let long = WrapLabel { bytes: 65, ..label(1) };
-    assert_eq!(reason(open_blob(&w, &both(), blob(long))), Reason::PolicyDenied);
-    let elsewhere = WrapSpec { context: EncryptionContext::default(), call: draw(None) }.to_bytes();
-    let elsewhere = Intent { content: elsewhere, ..wish(&w, draw(None)) };
-    assert_eq!(reason(ask(&w, &elsewhere, &both(), AttachedData::Nothing)), Reason::PolicyDenied);
+    assert_eq!(reason(unwrap_blob(&w, &two_versions(), blob(long))), Reason::PolicyDenied);
+    let elsewhere = WrapSpec { context: EncryptionContext::default(), call: generate(None) }.to_bytes();
+    let elsewhere = Intent { content: elsewhere, ..wrap_intent(&w, generate(None)) };
+    assert_eq!(reason(admit(&w, &elsewhere, &two_versions(), AttachedData::Nothing)), Reason::PolicyDenied);
 }
 
 #[test]
 fn one_write_batch_holds_usage_result_and_log_entry_but_no_plaintext() {
     let w = World::new();
-    let (call, beside) = wrapping(&[0xc5; 32]);
-    let (_, underway) = started(ask(&w, &wish(&w, call), &both(), beside).unwrap());
-    let done = underway.sealed(vec![7; 109]);
-    let step = done.step(&w.boots[0], NOW);
+    let (call, attached) = wrapping(&[0xc5; 32]);
+    let (_, in_progress) = started(admit(&w, &wrap_intent(&w, call), &two_versions(), attached).unwrap());
+    let outcome = in_progress.with_ciphertext(vec![7; 109]);
+    let batch = outcome.batch(&w.boots[0], NOW);
     let wrapped = WrappedKey { label: label(2), sealed: vec![7; 109] };
     let kek = KeyName::parse("vault").unwrap();
     let used = |number, wrapped| Write::Kek(KekWrite::Use { kek: kek.clone(), number: KekNumber(number), wrapped });
-    assert_eq!(step.writes[1], used(2, true));
-    assert!(matches!(&step.writes[2], Write::Complete { result, .. } if *result == done.to_bytes()));
-    let what = Event::from_leaf(&step.leaves[0]).unwrap().what;
-    let What::Wrapped(leaf) = what else { panic!("another leaf") };
-    assert_eq!((leaf.kind, leaf.blob, leaf.number), (WrapKind::Wrap, Digest::of(&wrapped.to_bytes()), KekNumber(2)));
-    let everything = format!("{step:?}");
-    assert!(!everything.contains("197, 197, 197") && !done.to_bytes().windows(3).any(|b| b == [0xc5; 3]));
+    assert_eq!(batch.writes[1], used(2, true));
+    assert!(matches!(&batch.writes[2], Write::Complete { result, .. } if *result == outcome.to_bytes()));
+    let what = Event::from_entry(&batch.log_entries[0]).unwrap().body;
+    let EventBody::Wrapped(entry) = what else { panic!("another leaf") };
+    assert_eq!((entry.kind, entry.blob, entry.number), (WrapKind::Wrap, Digest::of(&wrapped.to_bytes()), KekNumber(2)));
+    let everything = format!("{batch:?}");
+    assert!(!everything.contains("197, 197, 197") && !outcome.to_bytes().windows(3).any(|b| b == [0xc5; 3]));
 
     let old = blob(label(1));
     let call = WrapCall::Rewrap { blob: Digest::of(&old), version: None };
-    let permit = ask(&w, &wish(&w, call), &both(), AttachedData::Wrapped(old.clone())).unwrap();
-    let (Job::Reseal { from, to, .. }, underway) = started(permit) else { panic!("another job") };
+    let permit = admit(&w, &wrap_intent(&w, call), &two_versions(), AttachedData::Wrapped(old.clone())).unwrap();
+    let (Job::Reencrypt { from, to, .. }, in_progress) = started(permit) else { panic!("another job") };
     assert_eq!((from.kek, to.kek), (KekId([1; 16]), KekId([2; 16])));
-    let step = underway.sealed(vec![6; 109]).step(&w.boots[0], NOW);
-    assert_eq!(step.writes[1..3], [used(2, true), used(1, false)]);
+    let batch = in_progress.with_ciphertext(vec![6; 109]).batch(&w.boots[0], NOW);
+    assert_eq!(batch.writes[1..3], [used(2, true), used(1, false)]);
 
-    let (Job::Open { sealed, .. }, underway) = started(open_blob(&w, &both(), old).unwrap()) else {
+    let (Job::Decrypt { sealed, .. }, in_progress) = started(unwrap_blob(&w, &two_versions(), old).unwrap()) else {
         panic!("another job")
     };
     assert_eq!(sealed, vec![7; 109]);
     // The policy was evaluated for 32 bytes.
-    assert_eq!(underway.check(&SecretBytes::new(vec![1; 31])).unwrap_err().reason, Reason::Bug);
-    let step = underway.opened(&SecretBytes::new(vec![0xc5; 32])).unwrap().step(&w.boots[0], NOW);
-    assert_eq!(step.writes[1], used(1, false));
+    assert_eq!(in_progress.check(&SecretBytes::new(vec![1; 31])).unwrap_err().reason, Reason::Bug);
+    let batch = in_progress.verified(&SecretBytes::new(vec![0xc5; 32])).unwrap().batch(&w.boots[0], NOW);
+    assert_eq!(batch.writes[1], used(1, false));
 }
 
 /// A repeated request returns its plaintext again only if that is still permitted.
 #[test]
 fn retry_returns_the_plaintext_data_key_only_if_still_permitted() {
     let w = World::new();
-    let intent = wish(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
+    let intent = wrap_intent(&w, WrapCall::GenerateDataKey { bytes: 32, plaintext: true, version: None });
     let (record, before) = (vault(), blob(label(1)));
     let again = |versions: &[KekVersion], before: &[u8], now| {
         let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &Freezes::default() };
-        admit_wrap(opened(&w, &intent), kek, AttachedData::Nothing, Some(before), &name(0), &w.bundle, now)
+        admit_wrap(verified(&w, &intent), kek, AttachedData::Nothing, Some(before), &name(0), &w.bundle, now)
     };
-    let (Job::Open { under, .. }, _) = started(again(&both(), &before, NOW).unwrap()) else { panic!("another job") };
+    let (Job::Decrypt { params: under, .. }, _) = started(again(&two_versions(), &before, NOW).unwrap()) else { panic!("another job") };
     assert_eq!(under.kek, KekId([1; 16]));
-    assert_eq!(reason(again(&both(), &before, intent.expires_at.plus(MINUTE))), Reason::Expired);
+    assert_eq!(reason(again(&two_versions(), &before, intent.expires_at.plus(MINUTE))), Reason::Expired);
     let off = [version(1, KekState::Disabled), version(2, KekState::Enabled)];
     assert_eq!(reason(again(&off, &before, NOW)), Reason::KekDisabled);
-    assert_eq!(reason(again(&both(), b"no blob", NOW)), Reason::Tampered);
+    assert_eq!(reason(again(&two_versions(), b"no blob", NOW)), Reason::Tampered);
 }
 
-fn change(w: &World, change: KekChange, versions: &[KekVersion]) -> Result<Permit<KekChanging>, Refusal> {
-    let intent = change_wish(w, &KekSpec::Change(change));
+fn change(w: &World, change: KekChange, versions: &[KekVersion]) -> Result<Permit<PlannedKekChange>, Refusal> {
+    let intent = change_intent(w, &KekSpec::Change(change));
     let (record, freezes) = (vault(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions, freezes: &freezes };
-    admit_change_kek(opened(w, &intent), kek, HOUR, &name(0), &w.bundle, NOW)
+    admit_change_kek(verified(w, &intent), kek, HOUR, &name(0), &w.bundle, NOW)
 }
 
-pub fn change_wish(w: &World, spec: &KekSpec) -> Intent {
+pub fn change_intent(w: &World, spec: &KekSpec) -> Intent {
     let action = if matches!(spec, KekSpec::Create { .. }) { Action::CreateKek } else { Action::ChangeKek };
-    Intent { action, kind: ContentKind::KekSpec, content: spec.to_bytes(), ..wish(w, draw(None)) }
+    Intent { action, kind: ContentKind::KekSpec, content: spec.to_bytes(), ..wrap_intent(w, generate(None)) }
 }
 
 #[test]
 fn kek_changes_respect_version_states_and_the_minimum_delay() {
     let w = World::new();
     let n = KekNumber(1);
-    let Plan::Make(next) = change(&w, KekChange::Rotate, &both()).unwrap().ask().plan else { panic!("no rotation") };
+    let KekPlan::Generate(next) = change(&w, KekChange::Rotate, &two_versions()).unwrap().operation().plan else { panic!("no rotation") };
     assert_eq!(next, KekNumber(3));
-    let to = |c, state| match change(&w, c, &[version(1, state)]).map(|p| p.ask().plan) {
-        Ok(Plan::Move { to, .. }) => Ok(to),
-        Ok(Plan::Replicate(version)) => Ok(version.state),
-        Ok(Plan::Make(_)) => panic!("a rotation"),
+    let to = |c, state| match change(&w, c, &[version(1, state)]).map(|p| p.operation().plan) {
+        Ok(KekPlan::Transition { to, .. }) => Ok(to),
+        Ok(KekPlan::Replicate(version)) => Ok(version.state),
+        Ok(KekPlan::Generate(_)) => panic!("a rotation"),
         Err(refusal) => Err(refusal.reason),
     };
     let at = NOW.plus(HOUR);
@@ -332,14 +332,14 @@ fn kek_changes_respect_version_states_and_the_minimum_delay() {
     assert_eq!(to(KekChange::Destroy(n, 3_599), KekState::Enabled), Err(Reason::ParameterRange));
     assert_eq!(to(KekChange::Destroy(n, 30 * 24 * 3_600 + 1), KekState::Enabled), Err(Reason::ParameterRange));
     assert_eq!(to(KekChange::Disable(KekNumber(2)), KekState::Enabled), Err(Reason::KekVersionUnknown));
-    assert_eq!(reason(change(&w, KekChange::Disable(KekNumber(2)), &both())), Reason::PolicyDenied);
+    assert_eq!(reason(change(&w, KekChange::Disable(KekNumber(2)), &two_versions())), Reason::PolicyDenied);
 
-    let permit = change(&w, KekChange::Rotate, &both()).unwrap();
-    let made = KekMade { check_value: KeyCheckValue([3; 3]), transfer: None };
+    let permit = change(&w, KekChange::Rotate, &two_versions()).unwrap();
+    let made = GeneratedKek { check_value: KeyCheckValue([3; 3]), transfer: None };
     let third = new_version(next, KekId([3; 16]), &made, NOW);
-    let step = permit.start_uncharged().unwrap().step(&third, Some(vec![1]), &w.boots[0], NOW);
-    assert!(matches!(&step.writes[1], Write::Kek(KekWrite::Put { version, .. }) if *version == third));
-    assert!(matches!(&step.writes[2], Write::Complete { .. }));
+    let batch = permit.start_uncharged().unwrap().batch(&third, Some(vec![1]), &w.boots[0], NOW);
+    assert!(matches!(&batch.writes[1], Write::Kek(KekWrite::Put { version, .. }) if *version == third));
+    assert!(matches!(&batch.writes[2], Write::Complete { .. }));
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn kek_version_is_destroyed_in_two_steps_and_never_early() {
     let w = World::new();
     let kek = KeyName::parse("vault").unwrap();
     let pending = version(1, KekState::PendingDestruction { at: NOW });
-    let end = |version: &KekVersion, event, now| end_step(&kek, version, event, &w.boots[0], now).map(|(_, v)| v.state);
+    let end = |version: &KekVersion, event, now| destroy_batch(&kek, version, event, &w.boots[0], now).map(|(_, v)| v.state);
     assert_eq!(end(&pending, KekEvent::Destroying, NOW.minus(1)), None);
     assert_eq!(end(&pending, KekEvent::Destroyed, NOW), None);
     assert_eq!(end(&pending, KekEvent::Destroying, NOW), Some(KekState::Destroying));
@@ -359,30 +359,30 @@ fn kek_version_is_destroyed_in_two_steps_and_never_early() {
 #[test]
 fn kek_is_created_and_announced_like_a_signing_key() {
     let w = World::new();
-    let intent = change_wish(&w, &KekSpec::Create { home: name(0) });
-    let permit = admit_create_hsm(opened(&w, &intent), None, &name(0), &Freezes::default(), &w.bundle, NOW).unwrap();
-    assert_eq!((permit.ask(), permit.rule()), (&RequestedKey::Kek { home: name(0) }, "make-keks"));
+    let intent = change_intent(&w, &KekSpec::Create { home: name(0) });
+    let permit = admit_create_hsm(verified(&w, &intent), None, &name(0), &Freezes::default(), &w.bundle, NOW).unwrap();
+    assert_eq!((permit.operation(), permit.rule()), (&RequestedKey::Kek { home: name(0) }, "make-keks"));
     let record = permit.start_uncharged().unwrap().record(vault().material, &w.boots[0]).unwrap();
-    let statement = record.sign(w.boots[0].key(), w.boots[0].cert());
-    let told = check_announcement(&opened(&w, &intent), &statement, &name(0), w.bundle.roster()).unwrap();
-    assert_eq!((&told, told.purpose), (&record, Purpose::Wrap));
+    let message = record.sign(w.boots[0].key(), w.boots[0].cert());
+    let announced = check_announcement(&verified(&w, &intent), &message, &name(0), w.bundle.roster()).unwrap();
+    assert_eq!((&announced, announced.purpose), (&record, Purpose::Wrap));
     // An intent to change a KEK cannot create one.
-    let rotate = change_wish(&w, &KekSpec::Change(KekChange::Rotate));
+    let rotate = change_intent(&w, &KekSpec::Change(KekChange::Rotate));
     let as_creation = Intent { action: Action::CreateKek, ..rotate.clone() };
     assert_eq!(
-        reason(admit_create_hsm(opened(&w, &as_creation), None, &name(0), &Freezes::default(), &w.bundle, NOW)),
+        reason(admit_create_hsm(verified(&w, &as_creation), None, &name(0), &Freezes::default(), &w.bundle, NOW)),
         Reason::Malformed
     );
-    let elsewhere = change_wish(&w, &KekSpec::Create { home: name(1) });
+    let elsewhere = change_intent(&w, &KekSpec::Create { home: name(1) });
     assert_eq!(
-        reason(admit_create_hsm(opened(&w, &elsewhere), None, &name(0), &Freezes::default(), &w.bundle, NOW)),
+        reason(admit_create_hsm(verified(&w, &elsewhere), None, &name(0), &Freezes::default(), &w.bundle, NOW)),
         Reason::HomeNode
     );
     let as_change = Intent { action: Action::ChangeKek, ..intent };
-    let (record, versions, freezes) = (vault(), both(), Freezes::default());
+    let (record, versions, freezes) = (vault(), two_versions(), Freezes::default());
     let kek = KekView { record: &record, state: KeyState::Active, versions: &versions, freezes: &freezes };
-    let outcome = admit_change_kek(opened(&w, &as_change), kek, HOUR, &name(0), &w.bundle, NOW);
+    let outcome = admit_change_kek(verified(&w, &as_change), kek, HOUR, &name(0), &w.bundle, NOW);
     assert_eq!(reason(outcome), Reason::Malformed);
     assert_eq!(describe(&rotate).unwrap(), "rotate");
-    assert_eq!(describe(&wish(&w, draw(None))).unwrap(), "data key of 32 bytes for app=ledger");
+    assert_eq!(describe(&wrap_intent(&w, generate(None))).unwrap(), "data key of 32 bytes for app=ledger");
 }

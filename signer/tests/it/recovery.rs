@@ -1,15 +1,15 @@
 //! Tests recovery from the state that earlier signing attempts left behind (G3, G4).
 
 use crate::world::*;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::vote::{Abandonment, VoteBody};
 use tally_domain::*;
-use tally_signer::claims::{Binding, vote_body};
-use tally_signer::recovery::{AttemptEnd, AttemptReport, Next, next, proves_dead};
+use tally_signer::claims::{SessionBinding, vote_body};
+use tally_signer::recovery::{AttemptOutcome, AttemptReport, RecoveryAction, next_action, proves_abandoned};
 
 fn vote(w: &World, attempt: u32, signers: &[usize]) -> VoteBody {
     let permit = w.admit(&w.note()).unwrap();
-    let binding = Binding {
+    let binding = SessionBinding {
         attempt: Attempt(attempt),
         signers: signers.iter().map(|i| name(*i)).collect(),
         nonce: Digest::of(&[u8::try_from(attempt).unwrap(), u8::try_from(signers[0]).unwrap()]),
@@ -18,41 +18,41 @@ fn vote(w: &World, attempt: u32, signers: &[usize]) -> VoteBody {
     vote_body(&unlimited(&permit), &binding)
 }
 
-fn promise(w: &World, who: usize, attempt: u32) -> Statement {
+fn abandonment(w: &World, index: usize, attempt: u32) -> SignedMessage {
     let vote = vote(w, attempt, &[0, 1]);
     Abandonment { tenant: vote.tenant, request_id: vote.request_id, attempt: Attempt(attempt) }
-        .sign(w.boots[who].key(), w.boots[who].cert())
+        .sign(w.boots[index].key(), w.boots[index].cert())
 }
 
-fn abandoned(w: &World, who: usize, attempt: u32, signers: &[usize]) -> AttemptReport {
+fn abandoned(w: &World, index: usize, attempt: u32, signers: &[usize]) -> AttemptReport {
     AttemptReport {
-        node: name(who),
+        node: name(index),
         vote: vote(w, attempt, signers),
-        end: AttemptEnd::Abandoned(promise(w, who, attempt)),
+        outcome: AttemptOutcome::Abandoned(abandonment(w, index, attempt)),
     }
 }
 
-fn released(w: &World, who: usize, attempt: u32, signers: &[usize]) -> AttemptReport {
+fn released(w: &World, index: usize, attempt: u32, signers: &[usize]) -> AttemptReport {
     let vote = vote(w, attempt, signers);
     let certificate = w.certificate(&vote, signers);
     AttemptReport {
-        node: name(who),
+        node: name(index),
         vote,
-        end: AttemptEnd::Released { partial: vec![u8::try_from(who).unwrap()], certificate },
+        outcome: AttemptOutcome::Released { partial: vec![u8::try_from(index).unwrap()], certificate },
     }
 }
 
-fn start(attempt: u32, abandonments: Vec<Statement>) -> Next {
-    Next::Start { attempt: Attempt(attempt), abandonments }
+fn start(attempt: u32, abandonments: Vec<SignedMessage>) -> RecoveryAction {
+    RecoveryAction::Start { attempt: Attempt(attempt), abandonments }
 }
 
-fn in_doubt(attempt: u32, missing: &[usize]) -> Next {
-    Next::InDoubt { attempt: Attempt(attempt), missing: missing.iter().map(|i| name(*i)).collect() }
+fn in_doubt(attempt: u32, missing: &[usize]) -> RecoveryAction {
+    RecoveryAction::InDoubt { attempt: Attempt(attempt), missing: missing.iter().map(|i| name(*i)).collect() }
 }
 
-fn combine(w: &World, attempt: u32, signers: &[usize]) -> Next {
+fn combine(w: &World, attempt: u32, signers: &[usize]) -> RecoveryAction {
     let vote = vote(w, attempt, signers);
-    Next::Combine {
+    RecoveryAction::Combine {
         certificate: w.certificate(&vote, signers),
         vote: Box::new(vote),
         partials: signers.iter().map(|i| (name(*i), vec![u8::try_from(*i).unwrap()])).collect(),
@@ -62,8 +62,8 @@ fn combine(w: &World, attempt: u32, signers: &[usize]) -> Next {
 #[test]
 fn next_recovery_action_depends_on_the_outcome_of_every_attempt() {
     let w = World::new();
-    let (first, second) = (promise(&w, 0, 1), promise(&w, 1, 2));
-    let table: Vec<(&str, Vec<AttemptReport>, Next)> = vec![
+    let (first, second) = (abandonment(&w, 0, 1), abandonment(&w, 1, 2));
+    let table: Vec<(&str, Vec<AttemptReport>, RecoveryAction)> = vec![
         ("nobody knows of any", vec![], start(1, vec![])),
         ("one promise ends an attempt", vec![abandoned(&w, 0, 1, &[0, 1])], start(2, vec![first.clone()])),
         (
@@ -90,7 +90,7 @@ fn next_recovery_action_depends_on_the_outcome_of_every_attempt() {
         ),
     ];
     for (what, reports, expected) in table {
-        assert_eq!(next(&reports), expected, "{what}");
+        assert_eq!(next_action(&reports), expected, "{what}");
     }
 }
 
@@ -103,16 +103,16 @@ fn abandonment_ends_only_attempts_that_need_the_abandoning_node() {
     for reports in
         [[std::slice::from_ref(&cut_off), &both[..]].concat(), [&both[..], std::slice::from_ref(&cut_off)].concat()]
     {
-        assert_eq!(next(&reports), combine(&w, 1, &[1, 2]));
+        assert_eq!(next_action(&reports), combine(&w, 1, &[1, 2]));
     }
-    assert_eq!(next(&[cut_off.clone(), both[0].clone()]), in_doubt(1, &[2]));
+    assert_eq!(next_action(&[cut_off.clone(), both[0].clone()]), in_doubt(1, &[2]));
     // Both signer sets' attempts are dead when a node of each has abandoned, and both abandonments are presented.
     let other = abandoned(&w, 1, 1, &[1, 2]);
-    assert_eq!(next(&[cut_off.clone(), other]), start(2, vec![promise(&w, 0, 1), promise(&w, 1, 1)]));
+    assert_eq!(next_action(&[cut_off.clone(), other]), start(2, vec![abandonment(&w, 0, 1), abandonment(&w, 1, 1)]));
     // One abandonment by a node that is in both sets ends both attempts.
     let needed = abandoned(&w, 2, 1, &[1, 2]);
-    assert_eq!(next(&[both[0].clone(), needed.clone()]), start(2, vec![promise(&w, 2, 1)]));
-    assert_eq!(next(&[cut_off, needed]), start(2, vec![promise(&w, 0, 1), promise(&w, 2, 1)]));
+    assert_eq!(next_action(&[both[0].clone(), needed.clone()]), start(2, vec![abandonment(&w, 2, 1)]));
+    assert_eq!(next_action(&[cut_off, needed]), start(2, vec![abandonment(&w, 0, 1), abandonment(&w, 2, 1)]));
 }
 
 #[test]
@@ -120,38 +120,38 @@ fn maximum_attempt_number_does_not_wrap() {
     let w = World::new();
     let mut last = abandoned(&w, 0, 1, &[0, 1]);
     last.vote.attempt = Attempt(u32::MAX);
-    assert!(matches!(next(&[last]), Next::Start { attempt: Attempt(u32::MAX), .. }));
+    assert!(matches!(next_action(&[last]), RecoveryAction::Start { attempt: Attempt(u32::MAX), .. }));
 }
 
 #[test]
 fn node_votes_for_a_new_attempt_only_when_its_earlier_attempts_are_proved_dead() {
     let w = World::new();
     let permit = w.admit(&w.note()).unwrap();
-    let dead = |voted: &[(u32, &[usize])], attempt: u32, promises: &[Statement]| {
+    let is_abandoned = |voted: &[(u32, &[usize])], attempt: u32, abandonments: &[SignedMessage]| {
         let voted: Vec<_> = voted
             .iter()
             .map(|(a, signers)| (Attempt(*a), signers.iter().map(|i| name(*i)).collect::<Vec<_>>()))
             .collect();
-        proves_dead(&voted, Attempt(attempt), permit.subject(), promises, w.bundle.roster())
+        proves_abandoned(&voted, Attempt(attempt), permit.subject(), abandonments, w.bundle.roster())
     };
-    assert!(dead(&[], 1, &[]));
-    assert!(dead(&[(2, &[0, 1])], 2, &[]), "only earlier attempts matter");
-    assert!(!dead(&[(1, &[0, 1])], 2, &[]));
-    assert!(dead(&[(1, &[0, 1])], 2, &[promise(&w, 0, 1)]));
-    assert!(!dead(&[(1, &[0, 1])], 2, &[promise(&w, 0, 2)]), "of another attempt");
-    assert!(!dead(&[(1, &[0, 1])], 2, &[promise(&w, 2, 1)]), "of a node that was not needed");
-    assert!(!dead(&[(1, &[0, 1]), (2, &[1, 2])], 3, &[promise(&w, 0, 1)]), "one of two");
-    assert!(dead(&[(1, &[0, 1]), (2, &[1, 2])], 3, &[promise(&w, 2, 2), promise(&w, 0, 1)]));
+    assert!(is_abandoned(&[], 1, &[]));
+    assert!(is_abandoned(&[(2, &[0, 1])], 2, &[]), "only earlier attempts matter");
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[]));
+    assert!(is_abandoned(&[(1, &[0, 1])], 2, &[abandonment(&w, 0, 1)]));
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[abandonment(&w, 0, 2)]), "of another attempt");
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[abandonment(&w, 2, 1)]), "of a node that was not needed");
+    assert!(!is_abandoned(&[(1, &[0, 1]), (2, &[1, 2])], 3, &[abandonment(&w, 0, 1)]), "one of two");
+    assert!(is_abandoned(&[(1, &[0, 1]), (2, &[1, 2])], 3, &[abandonment(&w, 2, 2), abandonment(&w, 0, 1)]));
 
     let other = |change: fn(&mut Abandonment)| {
         let vote = vote(&w, 1, &[0, 1]);
-        let mut promise = Abandonment { tenant: vote.tenant, request_id: vote.request_id, attempt: Attempt(1) };
-        change(&mut promise);
-        promise.sign(w.boots[0].key(), w.boots[0].cert())
+        let mut abandonment = Abandonment { tenant: vote.tenant, request_id: vote.request_id, attempt: Attempt(1) };
+        change(&mut abandonment);
+        abandonment.sign(w.boots[0].key(), w.boots[0].cert())
     };
-    assert!(!dead(&[(1, &[0, 1])], 2, &[other(|p| p.request_id = RequestId([8; 16]))]));
-    assert!(!dead(&[(1, &[0, 1])], 2, &[other(|p| p.tenant = Tenant::parse("other").unwrap())]));
-    let mut forged = promise(&w, 0, 1);
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[other(|p| p.request_id = RequestId([8; 16]))]));
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[other(|p| p.tenant = Tenant::parse("other").unwrap())]));
+    let mut forged = abandonment(&w, 0, 1);
     forged.signed.as_mut().unwrap().signatures[0].signature[0] ^= 1;
-    assert!(!dead(&[(1, &[0, 1])], 2, &[forged]));
+    assert!(!is_abandoned(&[(1, &[0, 1])], 2, &[forged]));
 }

@@ -2,17 +2,17 @@
 
 use crate::world::*;
 use p256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyState;
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::{ApprovalWrite, FreezeWrite, Write};
 use tally_domain::time::{CLOCK_TOLERANCE_MS, INTENT_VALIDITY_MAX_MS};
 use tally_domain::*;
-use tally_signer::admit::open;
+use tally_signer::admit::verify_intent;
 use tally_signer::freeze::Freezes;
 use tally_signer::hsm_key::{RequestedKey, admit_create_hsm, check_announcement};
-use tally_signer::hsm_sign::{HsmSubject, admit_hsm_sign};
-use tally_signer::request::{Permit, Started};
+use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
+use tally_signer::request::{Permit, ClearedPermit};
 
 fn record(key: &str, purpose: Purpose, public_key: PublicKey) -> HsmKeyRecord {
     HsmKeyRecord {
@@ -42,15 +42,15 @@ fn note(w: &World) -> Intent {
     Intent { key: KeyName::parse("jwt").unwrap(), ..w.note() }
 }
 
-fn admit(w: &World, intent: &Intent, record: &HsmKeyRecord) -> Result<Permit<HsmSubject>, Refusal> {
-    let opened = open(&w.bundle, w.seal(intent))?;
-    admit_hsm_sign(opened, (record, KeyState::Active), &name(0), &Freezes::default(), &w.bundle, NOW)
+fn admit(w: &World, intent: &Intent, record: &HsmKeyRecord) -> Result<Permit<HsmSignRequest>, Refusal> {
+    let verified = verify_intent(&w.bundle, w.sign_intent(intent))?;
+    admit_hsm_sign(verified, (record, KeyState::Active), &name(0), &Freezes::default(), &w.bundle, NOW)
 }
 
 /// Starts work to which no limit applies.
-fn started(permit: Permit<HsmSubject>) -> Started<HsmSubject> {
-    let leave = permit.work().uncharged().unwrap();
-    permit.start(leave).unwrap()
+fn started(permit: Permit<HsmSignRequest>) -> ClearedPermit<HsmSignRequest> {
+    let clearance = permit.work().uncharged().unwrap();
+    permit.start(clearance).unwrap()
 }
 
 fn reason(w: &World, change: impl FnOnce(&mut Intent)) -> Reason {
@@ -70,7 +70,7 @@ fn hsm_key_admission_fails_with_the_same_reasons_as_for_a_threshold_key() {
     let w = World::new();
     let permit = admit(&w, &note(&w), &jwt()).unwrap();
     assert_eq!((permit.rule(), permit.bundle()), ("tokens", w.bundle.digest()));
-    assert_eq!(permit.ask().jobs().first().to_sign.to_bytes(), Digest::of(b"hello").0);
+    assert_eq!(permit.operation().jobs().first().to_sign.to_bytes(), Digest::of(b"hello").0);
 
     assert_eq!(reason(&w, |i| i.expires_at = i.not_before.plus(INTENT_VALIDITY_MAX_MS + 1)), Reason::ValidityTooLong);
     assert_eq!(reason(&w, |i| i.not_before = NOW.plus(CLOCK_TOLERANCE_MS + 1)), Reason::TooEarly);
@@ -90,9 +90,9 @@ fn hsm_key_admission_fails_with_the_same_reasons_as_for_a_threshold_key() {
     assert_eq!(with_key(&w, |r| r.tenant = Tenant::parse("other").unwrap()), Reason::KeyNotFound);
     assert_eq!(with_key(&w, |r| r.name = KeyName::parse("another").unwrap()), Reason::KeyNotFound);
     assert_eq!(with_key(&w, |r| r.purpose = Purpose::Raw), Reason::KeyPurpose);
-    let opened = open(&w.bundle, w.seal(&note(&w))).unwrap();
+    let verified = verify_intent(&w.bundle, w.sign_intent(&note(&w))).unwrap();
     let pending =
-        admit_hsm_sign(opened, (&jwt(), KeyState::Pending), &name(0), &Freezes::default(), &w.bundle, NOW).unwrap_err();
+        admit_hsm_sign(verified, (&jwt(), KeyState::Pending), &name(0), &Freezes::default(), &w.bundle, NOW).unwrap_err();
     assert_eq!(pending.reason, Reason::KeyNotActive);
 }
 
@@ -123,11 +123,11 @@ fn raw_digest_needs_a_raw_key_and_a_raw_signing_rule() {
         ..w.note()
     };
     let permit = admit(&w, &raw("root"), &key("root")).unwrap();
-    assert_eq!((permit.rule(), permit.ask().jobs().first().to_sign.to_bytes()), ("raw", vec![7; 32]));
+    assert_eq!((permit.rule(), permit.operation().jobs().first().to_sign.to_bytes()), ("raw", vec![7; 32]));
     // The rule `tokens` permits messages with this key, and so says nothing of digests.
     let denied = admit(&w, &raw("jwt"), &key("jwt")).unwrap_err();
-    let said = &*denied.metadata["detail"];
-    assert_eq!((denied.reason, said), (Reason::PolicyDenied, "no rule permits this action on this key"));
+    let detail = &*denied.metadata["detail"];
+    assert_eq!((denied.reason, detail), (Reason::PolicyDenied, "no rule permits this action on this key"));
     assert_eq!(denied.metadata["action"], "sign_raw");
     for bad in [vec![0; 32], vec![7; 31], vec![]] {
         let refusal = admit(&w, &Intent { content: bad, ..raw("root") }, &key("root")).unwrap_err();
@@ -158,19 +158,19 @@ fn only_a_valid_signature_completes_and_is_stored_as_returned() {
         assert_eq!(refused(bad), Reason::Hsm);
     }
     let completed = started(admit(&w, &intent, &jwt()).unwrap()).complete(vec![good.clone()]).unwrap();
-    let step = completed.step(&w.boots[0], NOW);
+    let batch = completed.batch(&w.boots[0], NOW);
     let [
-        Write::Freeze(FreezeWrite::Unfrozen { key }),
+        Write::Freeze(FreezeWrite::NotFrozen { key }),
         Write::Approval(ApprovalWrite::NotRejected { request: not_rejected, .. }),
         Write::Complete { tenant, request, result, .. },
-    ] = step.writes.as_slice()
+    ] = batch.writes.as_slice()
     else {
-        panic!("{:?}", step.writes)
+        panic!("{:?}", batch.writes)
     };
     assert_eq!(key, &intent.key, "the step needs that the key is not frozen by then");
     assert_eq!(not_rejected, &intent.request_id, "nor the request rejected");
     assert_eq!((tenant, request, result), (&intent.tenant, &intent.request_id, &completed.to_bytes()));
-    assert_eq!(step.leaves.len(), 1);
+    assert_eq!(batch.log_entries.len(), 1);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn signed_transaction_embeds_the_signature_and_has_the_key_as_sender() {
     let key = record("cold", Purpose::Transaction, PublicKey::Secp256k1(*k256().verifying_key()));
     let permit = admit(&w, &payout, &key).unwrap();
     assert_eq!(permit.rule(), "cold-payouts");
-    let digest = permit.ask().jobs().first().to_sign.to_bytes();
+    let digest = permit.operation().jobs().first().to_sign.to_bytes();
     let signature: k256::ecdsa::Signature = k256().sign_prehash(&digest).unwrap();
     let signature = signature.normalize_s();
     let completed = started(permit).complete(vec![signature.to_bytes().to_vec()]).unwrap();
@@ -214,11 +214,11 @@ fn new_key_is_checked_against_its_purpose_home_node_and_policy() {
     let create = |spec: &HsmKeySpec, change: fn(&mut Intent)| {
         let mut intent = creation(&w, spec);
         change(&mut intent);
-        let opened = open(&w.bundle, w.seal(&intent))?;
-        admit_create_hsm(opened, None, &name(0), &Freezes::default(), &w.bundle, NOW)
+        let verified = verify_intent(&w.bundle, w.sign_intent(&intent))?;
+        admit_create_hsm(verified, None, &name(0), &Freezes::default(), &w.bundle, NOW)
     };
     let permit = create(&good, |_| {}).unwrap().start_uncharged().unwrap();
-    assert_eq!((permit.ask(), permit.rule()), (&RequestedKey::Signing(good.clone()), "make-hsm-keys"));
+    assert_eq!((permit.operation(), permit.rule()), (&RequestedKey::Signing(good.clone()), "make-hsm-keys"));
     let made = permit.record(Material::Signing(PublicKey::P256(*p256().verifying_key())), &w.boots[0]).unwrap();
     assert_eq!((made.object(), &made.home), (permit.object(), &name(0)));
     let other_scheme = Material::Signing(PublicKey::Secp256k1(*k256().verifying_key()));
@@ -246,16 +246,16 @@ fn key_announcement_must_come_from_the_home_node_and_match_a_client_intent() {
     let w = World::new();
     let spec = HsmKeySpec { scheme: HsmScheme::EcdsaP256, purpose: Purpose::Message, home: name(0) };
     let intent = creation(&w, &spec);
-    let opened = open(&w.bundle, w.seal(&intent)).unwrap();
+    let verified = verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
     let good = HsmKeyRecord { request_id: intent.request_id, ..jwt() };
     let by = |record: &HsmKeyRecord, i: usize| record.sign(w.boots[i].key(), w.boots[i].cert());
     let roster = w.bundle.roster();
-    let told =
-        |statement: &Statement, from| check_announcement(&opened, statement, &from, roster).map_err(|r| r.reason);
-    assert_eq!(told(&by(&good, 0), name(0)), Ok(good.clone()));
-    assert_eq!(told(&by(&good, 0), name(1)), Err(Reason::ProtocolViolation), "brought by another");
-    assert_eq!(told(&by(&good, 1), name(0)), Err(Reason::ProtocolViolation), "signed by another");
-    assert_eq!(told(&Statement::default(), name(0)), Err(Reason::ProtocolViolation));
+    let announce =
+        |message: &SignedMessage, from| check_announcement(&verified, message, &from, roster).map_err(|r| r.reason);
+    assert_eq!(announce(&by(&good, 0), name(0)), Ok(good.clone()));
+    assert_eq!(announce(&by(&good, 0), name(1)), Err(Reason::ProtocolViolation), "brought by another");
+    assert_eq!(announce(&by(&good, 1), name(0)), Err(Reason::ProtocolViolation), "signed by another");
+    assert_eq!(announce(&SignedMessage::default(), name(0)), Err(Reason::ProtocolViolation));
     let changes: [fn(&mut HsmKeyRecord); 7] = [
         |r| r.name = KeyName::parse("another").unwrap(),
         |r| r.tenant = Tenant::parse("other").unwrap(),
@@ -268,9 +268,9 @@ fn key_announcement_must_come_from_the_home_node_and_match_a_client_intent() {
     for change in changes {
         let mut other = good.clone();
         change(&mut other);
-        assert_eq!(told(&by(&other, 0), name(0)), Err(Reason::ProtocolViolation), "{other:?}");
+        assert_eq!(announce(&by(&other, 0), name(0)), Err(Reason::ProtocolViolation), "{other:?}");
     }
     // A signing intent does not authorize creating a key.
-    let opened = open(&w.bundle, w.seal(&note(&w))).unwrap();
-    assert!(check_announcement(&opened, &by(&good, 0), &name(0), roster).is_err());
+    let verified = verify_intent(&w.bundle, w.sign_intent(&note(&w))).unwrap();
+    assert!(check_announcement(&verified, &by(&good, 0), &name(0), roster).is_err());
 }

@@ -6,15 +6,15 @@ use tally_domain::ports::store::Write;
 use tally_domain::vote::VoteBody;
 use tally_domain::*;
 use tally_signer::admit::Permit;
-use tally_signer::claims::{Binding, vote_body};
-use tally_signer::result::{SignResult, build, check, complete_step};
+use tally_signer::claims::{SessionBinding, vote_body};
+use tally_signer::result::{SignResult, build, check, complete_batch};
 
 fn permit(w: &World) -> Permit {
     w.admit(&w.note()).unwrap()
 }
 
 fn body(permit: &Permit, signers: &[usize]) -> VoteBody {
-    let binding = Binding {
+    let binding = SessionBinding {
         attempt: Attempt(1),
         signers: signers.iter().map(|i| name(*i)).collect(),
         nonce: Digest([1; 32]),
@@ -29,7 +29,7 @@ fn result(w: &World, permit: &Permit) -> SignResult {
     build(subject, permit.rule(), &[w.sign(subject)], certificate).unwrap()
 }
 
-fn believed(w: &World, permit: &Permit, result: &SignResult) -> Result<(), Reason> {
+fn verify(w: &World, permit: &Permit, result: &SignResult) -> Result<(), Reason> {
     check(&result.encode_to_vec(), permit.subject(), w.bundle.roster()).map(drop).map_err(|r| r.reason)
 }
 
@@ -41,9 +41,9 @@ fn valid_result_verifies_and_is_stored_unchanged() {
     let bytes = result.encode_to_vec();
     let read = check(&bytes, permit.subject(), w.bundle.roster()).unwrap();
     assert_eq!(read, result);
-    let step = complete_step(permit.subject(), &read, &w.boots[0], NOW);
-    assert!(matches!(step.writes.as_slice(), [Write::Complete { result, .. }] if *result == bytes));
-    assert_eq!(step.leaves.len(), 1);
+    let batch = complete_batch(permit.subject(), &read, &w.boots[0], NOW);
+    assert!(matches!(batch.writes.as_slice(), [Write::Complete { result, .. }] if *result == bytes));
+    assert_eq!(batch.log_entries.len(), 1);
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn result_of_another_request_fails_verification() {
         let mut intent = w.note();
         change(&mut intent);
         let other = w.admit(&intent).unwrap();
-        assert_eq!(believed(&w, &other, &mine), Err(Reason::ProtocolViolation));
-        assert_eq!(believed(&w, &permit, &result(&w, &other)), Err(Reason::ProtocolViolation));
+        assert_eq!(verify(&w, &other, &mine), Err(Reason::ProtocolViolation));
+        assert_eq!(verify(&w, &permit, &result(&w, &other)), Err(Reason::ProtocolViolation));
     }
 }
 
@@ -90,7 +90,7 @@ fn result_with_a_signature_by_another_key_cannot_be_built_or_verified() {
     let signature = stranger.sign(&permit.subject().jobs().first().to_sign.to_bytes());
     let mut foreign = result(&w, &permit);
     foreign.signature.as_mut().unwrap().bytes.clone_from(&signature);
-    assert_eq!(believed(&w, &permit, &foreign), Err(Reason::ProtocolViolation));
+    assert_eq!(verify(&w, &permit, &foreign), Err(Reason::ProtocolViolation));
     let signature = tally_mpc::Signature::Ed25519(signature.try_into().unwrap());
     let certificate = w.certificate(&body(&permit, &[0, 1]), &[0, 1]);
     let refused = build(permit.subject(), permit.rule(), &[signature], certificate).unwrap_err();
@@ -105,7 +105,7 @@ fn a_result_needs_the_votes_of_exactly_t_share_holders_for_this_intent() {
     let with = |body: &VoteBody, voters: &[usize]| {
         let mut bad = result(&w, &permit);
         bad.certificate = Some(w.certificate(body, voters));
-        believed(&w, &permit, &bad)
+        verify(&w, &permit, &bad)
     };
     assert_eq!(with(&good, &[0, 1]), Ok(()));
     assert_eq!(with(&body(&permit, &[1, 2]), &[1, 2]), Ok(()));
@@ -122,5 +122,5 @@ fn a_result_needs_the_votes_of_exactly_t_share_holders_for_this_intent() {
     assert_eq!(with(&VoteBody { tenant: Tenant::parse("other").unwrap(), ..good }, &[0, 1]), refused);
     let mut none = result(&w, &permit);
     none.certificate = None;
-    assert_eq!(believed(&w, &permit, &none), refused);
+    assert_eq!(verify(&w, &permit, &none), refused);
 }

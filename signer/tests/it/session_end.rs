@@ -2,23 +2,23 @@
 
 use std::cell::RefCell;
 use std::task::{Context, Poll, Waker};
-use tally_domain::ports::store::{BanRow, Step, Write};
+use tally_domain::ports::store::{BanRow, WriteBatch, Write};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
-use tally_signer::session::{self, Exit, Failure};
+use tally_signer::session::{self, SessionExit, Failure};
 
 #[derive(Default)]
 struct FullDisk {
     notified: RefCell<Vec<NodeName>>,
 }
 
-impl Exit for &FullDisk {
+impl SessionExit for &FullDisk {
     fn ban(&self, _: BanRow) {}
 
-    async fn commit_last(&mut self, _: Step) -> Result<(), Refusal> {
+    async fn commit_last(&mut self, _: WriteBatch) -> Result<(), Refusal> {
         Err(Reason::Storage.into())
     }
 
-    fn keep_writing(&mut self, _: BanRow) {}
+    fn retry_ban_write(&mut self, _: BanRow) {}
 
     fn send_abort(&self, to: &NodeName) {
         self.notified.borrow_mut().push(to.clone());
@@ -31,8 +31,8 @@ fn peer() -> NodeName {
 
 /// Ends a session that failed for `reason` and owes `writes`. Returns the members that were sent an abort.
 fn notified(reason: Reason, writes: Vec<Write>) -> Vec<NodeName> {
-    let step = Step { writes, leaves: Vec::new() };
-    let failure = Failure { step, refusal: reason.into(), culprits: Vec::new(), missing: Vec::new() };
+    let batch = WriteBatch { writes, log_entries: Vec::new() };
+    let failure = Failure { batch, refusal: reason.into(), culprits: Vec::new(), missing: Vec::new() };
     let disk = FullDisk::default();
     let ending = std::pin::pin!(session::end(&disk, failure, vec![peer()], Vec::new()));
     let Poll::Ready(failed) = ending.poll(&mut Context::from_waker(Waker::noop())) else { panic!("nothing blocks") };
@@ -48,7 +48,7 @@ fn a_full_disk_is_reported_to_the_other_members() {
 #[test]
 fn s_3_15_no_other_failure_is_reported_before_it_is_on_disk() {
     let key = KeyName::parse("hot").unwrap();
-    let ban = Write::Ban { key: key.clone(), epoch: Epoch(1), peer: peer(), what: "a failed check".into() };
+    let ban = Write::Ban { key: key.clone(), epoch: Epoch(1), peer: peer(), check: "a failed check".into() };
     let interruption = Write::CheckInterrupted { key, peer: peer(), at: UnixMillis(1) };
     for owed in [ban, interruption] {
         assert!(notified(Reason::Storage, vec![owed]).is_empty());

@@ -2,12 +2,12 @@
 
 use crate::world::*;
 use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
-use tally_domain::ports::store::{BundleWrite, Step, Write};
+use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
 use tally_domain::*;
-use tally_signer::admit::open;
-use tally_signer::judge::{ApprovalInput, KeyView, judge};
+use tally_signer::admit::verify_intent;
+use tally_signer::judge::{ApprovalInput, KeyView, evaluate};
 use tally_signer::request::Permit;
-use tally_signer::veto::{admit_veto, while_active};
+use tally_signer::veto::{admit_veto, while_bundle_active};
 
 fn vetoed() -> BundleName {
     BundleName { version: 7, digest: Digest::of(b"bundle") }
@@ -27,21 +27,21 @@ fn veto_intent(w: &World) -> Intent {
 fn admitted(w: &World, change: impl FnOnce(&mut Intent)) -> Result<Permit<VetoSpec>, Reason> {
     let mut intent = veto_intent(w);
     change(&mut intent);
-    let opened = open(&w.bundle, w.seal(&intent)).unwrap();
-    admit_veto(opened, &w.boots[0].node, &w.bundle, NOW).map_err(|r| r.reason)
+    let verified = verify_intent(&w.bundle, w.sign_intent(&intent)).unwrap();
+    admit_veto(verified, &w.boots[0].node, &w.bundle, NOW).map_err(|r| r.reason)
 }
 
 #[test]
 fn permitted_veto_is_signed_by_the_node() {
     let w = World::new();
     let permit = admitted(&w, |_| {}).unwrap();
-    assert_eq!((permit.rule(), permit.ask().bundle), ("veto", vetoed()));
-    let made = permit.start_uncharged().unwrap().veto(&w.boots[0], NOW);
-    let (by, said) = BundleVeto::open(&made.statement, w.bundle.roster()).unwrap();
-    assert_eq!((by, said.bundle, said.intent), (w.boots[0].node.clone(), vetoed(), veto_intent(&w).digest()));
-    let step = made.step(&w.boots[0], NOW);
-    assert!(matches!(&*step.writes, [Write::Bundle(BundleWrite::Veto { bundle, .. })] if *bundle == vetoed()));
-    assert_eq!(step.leaves.len(), 1);
+    assert_eq!((permit.rule(), permit.operation().bundle), ("veto", vetoed()));
+    let signed = permit.start_uncharged().unwrap().veto(&w.boots[0], NOW);
+    let (by, veto) = BundleVeto::verify(&signed.message, w.bundle.roster()).unwrap();
+    assert_eq!((by, veto.bundle, veto.intent), (w.boots[0].node.clone(), vetoed(), veto_intent(&w).digest()));
+    let batch = signed.batch(&w.boots[0], NOW);
+    assert!(matches!(&*batch.writes, [Write::Bundle(BundleWrite::Veto { bundle, .. })] if *bundle == vetoed()));
+    assert_eq!(batch.log_entries.len(), 1);
 }
 
 #[test]
@@ -67,23 +67,23 @@ fn malformed_or_untimely_veto_is_refused() {
 #[test]
 fn write_batch_first_checks_that_its_bundle_is_still_active() {
     let digest = Digest::of(b"bundle");
-    let step = while_active(Step { writes: vec![Write::Incarnation(Incarnation(1))], leaves: vec![] }, digest);
+    let batch = while_bundle_active(WriteBatch { writes: vec![Write::Incarnation(Incarnation(1))], log_entries: vec![] }, digest);
     let expected = Write::Bundle(BundleWrite::StillActive { digest });
-    assert_eq!(step.writes, [expected, Write::Incarnation(Incarnation(1))]);
+    assert_eq!(batch.writes, [expected, Write::Incarnation(Incarnation(1))]);
 }
 
 #[test]
 fn judge_returns_the_policy_decision_without_issuing_a_permit() {
     let w = World::new();
-    let judged = judge(&veto_intent(&w), KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap().unwrap();
-    assert_eq!(judged.decision, tally_policy::Decision::Permit { rule: "veto".into() });
-    assert!(judged.summary.contains("veto version 7"), "{}", judged.summary);
+    let evaluation = evaluate(&veto_intent(&w), KeyView::None, ApprovalInput::None, &w.bundle, NOW).unwrap().unwrap();
+    assert_eq!(evaluation.decision, tally_policy::Decision::Permit { rule: "veto".into() });
+    assert!(evaluation.summary.contains("veto version 7"), "{}", evaluation.summary);
     // An unknown key, and an unknown client.
     let refused =
-        |intent: &Intent| judge(intent, KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap_err().reason;
+        |intent: &Intent| evaluate(intent, KeyView::None, ApprovalInput::None, &w.bundle, NOW).unwrap_err().reason;
     assert_eq!(refused(&w.note()), Reason::KeyNotFound);
     let stranger = Intent { client: ClientId::parse("nobody").unwrap(), ..veto_intent(&w) };
     assert_eq!(refused(&stranger), Reason::UnknownClient);
     let wrap = Intent { action: Action::Wrap, ..veto_intent(&w) };
-    assert!(judge(&wrap, KeyView::None, ApprovalInput::Silent, &w.bundle, NOW).unwrap().is_none());
+    assert!(evaluate(&wrap, KeyView::None, ApprovalInput::None, &w.bundle, NOW).unwrap().is_none());
 }

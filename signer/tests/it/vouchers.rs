@@ -10,18 +10,18 @@ use tally_signer::vouchers::Vouchers;
 fn one_node_with_the_keys_of_former_nodes_cannot_unfreeze() {
     let world = World::new();
     let mut roster = world.bundle.roster().clone();
-    for (seat, seed) in [(1, 91), (2, 92)] {
+    for (index, seed) in [(1, 91), (2, 92)] {
         let mut nodes = roster.nodes.clone();
-        nodes[seat].identity = SigningKey::ed25519(&[seed; 32]).verifying_key();
+        nodes[index].identity = SigningKey::ed25519(&[seed; 32]).verifying_key();
         roster = roster.followed_by(nodes, roster.tolerance);
     }
     let vouchers = Vouchers::default();
     let sent = |intent: u8, signers: &[usize], from: usize| {
         let lifts = [FreezeName { by: name(0), id: FreezeId::from_slice(&[1; 16]).unwrap() }].into();
-        let said = Unfreeze { cluster: roster.cluster.clone(), intent: Digest([intent; 32]), lifts };
-        let statements = signers.iter().map(|i| said.sign(world.boots[*i].key(), world.boots[*i].cert())).collect();
-        let certificate = UnfreezeCertificate { statements };
-        vouchers.open(&roster, &name(from), &certificate.statements, |r| certificate.open(r)).map(|said| said.is_some())
+        let unfreeze = Unfreeze { cluster: roster.cluster.clone(), intent: Digest([intent; 32]), lifts };
+        let messages = signers.iter().map(|i| unfreeze.sign(world.boots[*i].key(), world.boots[*i].cert())).collect();
+        let certificate = UnfreezeCertificate { votes: messages };
+        vouchers.verify(&roster, &name(from), &certificate.votes, |r| certificate.verify(r)).map(|unfreeze| unfreeze.is_some())
     };
     assert_eq!([sent(1, &[1, 2], 0), sent(1, &[0, 1, 2], 0)], [Ok(false); 2]);
     assert_eq!(sent(2, &[1, 2], 1), Ok(false), "another certificate's sender does not count");

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::*;
 use tally_mpc::Signature;
 use tally_policy::Bundle;
-use tally_signer::admit::{self, Permit, Subject};
-use tally_signer::boot::{BootIdentity, Uncertified};
-use tally_signer::claims::{Claimed, claim};
+use tally_signer::admit::{self, Permit, SignRequest};
+use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
+use tally_signer::claims::{ReservedPermit, attach_reservations};
 use tally_signer::freeze::Freezes;
 
 /// 2026-11-21T22:01:00Z.
@@ -89,13 +89,13 @@ pub struct World {
 
 /// Returns an approver's key. Alice has two keys, Carol operates the requesting client, and Dora is not in the group
 /// `treasury`.
-pub fn person_key(person: &str) -> SigningKey {
-    let number = ["alice", "alice-2", "bob", "carol", "dora"].iter().position(|name| *name == person).unwrap();
+pub fn approver_key(approver: &str) -> SigningKey {
+    let number = ["alice", "alice-2", "bob", "carol", "dora"].iter().position(|name| *name == approver).unwrap();
     SigningKey::ed25519(&[60 + u8::try_from(number).unwrap(); 32])
 }
 
 fn groups() -> String {
-    let key = |name| person_key(name).verifying_key();
+    let key = |name| approver_key(name).verifying_key();
     format!(
         "[[person]]\nname = \"alice\"\nkeys = [\"{}\", \"{}\"]\n[[person]]\nname = \"bob\"\nkeys = [\"{}\"]\n\
          [[person]]\nname = \"carol\"\nkeys = [\"{}\"]\nclients = [\"edwards\"]\n\
@@ -233,7 +233,7 @@ impl World {
         }
     }
 
-    pub fn seal(&self, intent: &Intent) -> Envelope {
+    pub fn sign_intent(&self, intent: &Intent) -> Envelope {
         self.clients[intent.client.as_str()].seal(PAYLOAD_TYPE, intent.to_bytes())
     }
 
@@ -273,32 +273,32 @@ impl World {
         key: Option<(&KeyRecord, KeyState)>,
         now: UnixMillis,
     ) -> Result<Permit, Refusal> {
-        admit::open(&self.bundle, self.seal(intent)).and_then(|opened| {
-            admit::admit_sign(opened, key, &Freezes::default(), &self.bundle, now, |_| Ok(Vec::new()))
+        admit::verify_intent(&self.bundle, self.sign_intent(intent)).and_then(|verified| {
+            admit::admit_sign(verified, key, &Freezes::default(), &self.bundle, now, |_| Ok(Vec::new()))
         })
     }
 
     /// Admits a request with these limit charges.
     pub fn admit_charged(&self, intent: &Intent, charges: &[Charge]) -> Result<Permit, Refusal> {
         let record = self.record(&intent.key);
-        let opened = admit::open(&self.bundle, self.seal(intent))?;
+        let verified = admit::verify_intent(&self.bundle, self.sign_intent(intent))?;
         let key = Some((&record, KeyState::Active));
-        admit::admit_sign(opened, key, &Freezes::default(), &self.bundle, NOW, |_| Ok(charges.to_vec()))
+        admit::admit_sign(verified, key, &Freezes::default(), &self.bundle, NOW, |_| Ok(charges.to_vec()))
     }
 
     /// The one signature of a message key.
-    pub fn sign(&self, subject: &Subject) -> Signature {
+    pub fn sign(&self, subject: &SignRequest) -> Signature {
         Signature::Ed25519(self.ed25519.sign(&subject.jobs().first().to_sign.to_bytes()).try_into().unwrap())
     }
 
-    pub fn certificate(&self, body: &VoteBody, voters: &[usize]) -> Certificate {
-        Certificate { votes: voters.iter().map(|i| body.sign(self.boots[*i].key(), self.boots[*i].cert())).collect() }
+    pub fn certificate(&self, body: &VoteBody, voters: &[usize]) -> QuorumCertificate {
+        QuorumCertificate { votes: voters.iter().map(|i| body.sign(self.boots[*i].key(), self.boots[*i].cert())).collect() }
     }
 }
 
 /// The permit of a request that no limit applies to.
-pub fn unlimited(permit: &Permit) -> Claimed {
-    claim(permit.clone(), None, NOW).unwrap()
+pub fn unlimited(permit: &Permit) -> ReservedPermit {
+    attach_reservations(permit.clone(), None, NOW).unwrap()
 }
 
 fn boot(identity: &SigningKey, i: usize, incarnation: u64) -> BootIdentity {
@@ -307,7 +307,7 @@ fn boot(identity: &SigningKey, i: usize, incarnation: u64) -> BootIdentity {
 }
 
 fn boot_with(identity: &SigningKey, i: usize, incarnation: u64, seed: &[u8; 32]) -> BootIdentity {
-    let uncertified = Uncertified::new(ClusterId::parse("test").unwrap(), name(i), Incarnation(incarnation), seed);
+    let uncertified = UncertifiedBootKey::new(ClusterId::parse("test").unwrap(), name(i), Incarnation(incarnation), seed);
     let signature = identity.sign(&uncertified.to_sign());
-    uncertified.certified(identity.verifying_key().to_string(), signature)
+    uncertified.certify(identity.verifying_key().to_string(), signature)
 }

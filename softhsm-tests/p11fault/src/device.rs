@@ -59,13 +59,13 @@ impl Device {
         }
     }
 
-    fn is_ordered(self) -> bool {
+    fn is_emulated(self) -> bool {
         crate::rules::device() == Some(self)
     }
 }
 
 /// The real module's functions, with a device's in place of those that differ.
-pub fn over(real: &CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
+pub fn function_table(real: &CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
     CK_FUNCTION_LIST {
         C_GetTokenInfo: Some(get_token_info),
         C_OpenSession: Some(open_session),
@@ -115,10 +115,10 @@ fn outward(session: CK_SESSION_HANDLE, handle: &mut CK_OBJECT_HANDLE) {
     });
 }
 
-fn lacks(mechanism: &CK_MECHANISM) -> bool {
+fn is_unsupported(mechanism: &CK_MECHANISM) -> bool {
     match mechanism.mechanism {
         CKM_EDDSA | CKM_EC_EDWARDS_KEY_PAIR_GEN => true,
-        CKM_AES_KEY_WRAP | CKM_AES_KEY_WRAP_PAD => Device::CloudHsm.is_ordered(),
+        CKM_AES_KEY_WRAP | CKM_AES_KEY_WRAP_PAD => Device::CloudHsm.is_emulated(),
         _ => false,
     }
 }
@@ -131,7 +131,7 @@ unsafe fn items<'a, T>(at: *mut T, count: CK_ULONG) -> &'a mut [T] {
 }
 
 unsafe extern "C" fn get_token_info(slot: CK_SLOT_ID, info: *mut CK_TOKEN_INFO) -> CK_RV {
-    let (maker, model) = if Device::LunaFips.is_ordered() { ("SafeNet", "LunaSA 7") } else { ("Marvell", "CloudHSM") };
+    let (maker, model) = if Device::LunaFips.is_emulated() { ("SafeNet", "LunaSA 7") } else { ("Marvell", "CloudHSM") };
     // SAFETY: the host's arguments; the real module has filled `info`.
     unsafe {
         real!(C_GetTokenInfo(slot, info));
@@ -163,7 +163,7 @@ unsafe extern "C" fn sign_init(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if lacks(&*mechanism) {
+        if is_unsupported(&*mechanism) {
             CKR_MECHANISM_INVALID
         } else {
             real!(C_SignInit(session, mechanism, inward(session, key)))

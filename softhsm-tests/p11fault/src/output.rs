@@ -21,7 +21,7 @@ pub enum Output {
 
 impl Output {
     /// Whether the caller receives data, as opposed to only querying its length.
-    pub fn is_given(self) -> bool {
+    pub fn has_data(self) -> bool {
         match self {
             Self::Nothing => false,
             Self::Bytes(at, _) | Self::Fixed(at, _) => !at.is_null(),

@@ -14,7 +14,7 @@ use std::time::Duration;
 pub const UNREADABLE: CK_RV = 0x8000_0bad;
 
 /// How often a hanging call checks whether it has been released.
-const RELEASE_EVERY: Duration = Duration::from_millis(5);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 static RULES: Mutex<Rules> = Mutex::new(Rules { version: None, device: None, list: Ok(Vec::new()) });
 
@@ -48,8 +48,8 @@ struct Rule {
     count: Option<u64>,
 }
 
-/// Returns the fault for this call, if any, and the version of the rules file. `gives` is whether the call has output.
-pub fn fault_for(function: &str, gives: bool) -> Option<(Fault, Version)> {
+/// Returns the fault for this call, if any, and the version of the rules file. `has_output` is whether the call has output.
+pub fn fault_for(function: &str, has_output: bool) -> Option<(Fault, Version)> {
     let mut rules = RULES.lock().unwrap_or_else(PoisonError::into_inner);
     let now = version();
     if rules.version != now {
@@ -59,10 +59,10 @@ pub fn fault_for(function: &str, gives: bool) -> Option<(Fault, Version)> {
         *rules = Rules { version: now, device: text.lines().find_map(named), list };
     }
     let fault = match &mut rules.list {
-        Ok(rules) => rules.iter_mut().find_map(|rule| rule.apply(function, gives))?,
+        Ok(rules) => rules.iter_mut().find_map(|rule| rule.apply(function, has_output))?,
         Err(()) => Fault { rv: Some(UNREADABLE), ..Fault::default() },
     };
-    note(function);
+    log_fault(function);
     Some((fault, now))
 }
 
@@ -72,9 +72,9 @@ pub fn device() -> Option<Device> {
 }
 
 /// Blocks until the rules file differs from the version that requested the hang.
-pub fn hang(ordered_by: Version) {
-    while version() == ordered_by {
-        std::thread::sleep(RELEASE_EVERY);
+pub fn hang(rules_version: Version) {
+    while version() == rules_version {
+        std::thread::sleep(RELEASE_POLL_INTERVAL);
     }
 }
 
@@ -88,7 +88,7 @@ fn version() -> Version {
 }
 
 /// Appends to the fault log, if there is one. Write errors are ignored.
-fn note(function: &str) {
+fn log_fault(function: &str) {
     let Some(path) = std::env::var_os("P11FAULT_LOG") else { return };
     if let Ok(mut log) = fs::OpenOptions::new().create(true).append(true).open(path) {
         let _unread = log.write_all(format!("{function}\n").as_bytes());
@@ -97,8 +97,8 @@ fn note(function: &str) {
 
 impl Rule {
     /// Counts a matching call. Returns the fault if `skip` and `count` select this call.
-    fn apply(&mut self, function: &str, gives: bool) -> Option<Fault> {
-        if self.function.as_deref().is_some_and(|f| f != function) || (self.fault.flip && !gives) {
+    fn apply(&mut self, function: &str, has_output: bool) -> Option<Fault> {
+        if self.function.as_deref().is_some_and(|f| f != function) || (self.fault.flip && !has_output) {
             return None;
         }
         if self.skip > 0 {
@@ -120,10 +120,10 @@ fn parse(line: &str) -> Option<Result<Rule, ()>> {
     let function = words.next()?;
     let function = (function != "*").then(|| function.to_owned());
     let mut rule = Rule { function, fault: Fault::default(), skip: 0, count: None };
-    Some(words.try_for_each(|word| order(&mut rule, word).ok_or(())).map(|()| rule))
+    Some(words.try_for_each(|word| apply_option(&mut rule, word).ok_or(())).map(|()| rule))
 }
 
-fn order(rule: &mut Rule, word: &str) -> Option<()> {
+fn apply_option(rule: &mut Rule, word: &str) -> Option<()> {
     let (name, value) = word.split_once('=').unwrap_or((word, ""));
     let number = || match value.strip_prefix("0x") {
         Some(hex) => u64::from_str_radix(hex, 16).ok(),

@@ -47,7 +47,7 @@ pub fn real() -> Option<&'static CK_FUNCTION_LIST> {
 
 /// The functions that calls are forwarded to: the real module's, or those of the emulated device.
 fn behind() -> Option<CK_FUNCTION_LIST> {
-    real().map(|real| if rules::device().is_some() { crate::device::over(real) } else { *real })
+    real().map(|real| if rules::device().is_some() { crate::device::function_table(real) } else { *real })
 }
 
 fn load() -> Option<Real> {
@@ -68,13 +68,13 @@ fn load() -> Option<Real> {
 /// # Safety
 /// `output` belongs to `call`, which may be made once.
 unsafe fn through(function: &str, output: Output, call: impl FnOnce() -> CK_RV) -> CK_RV {
-    let Some((fault, ordered_by)) = rules::fault_for(function, output.is_given()) else { return call() };
+    let Some((fault, rules_version)) = rules::fault_for(function, output.has_data()) else { return call() };
     std::thread::sleep(fault.delay);
     if fault.crash {
         std::process::abort();
     }
     if fault.hang {
-        rules::hang(ordered_by);
+        rules::hang(rules_version);
     }
     if let Some(slot) = fault.close_all
         && let Some(close) = real().and_then(|r| r.C_CloseAllSessions)

@@ -21,9 +21,9 @@ impl Kind for Kryoptic {
     const PROFILE: &'static str = include_str!("../../../hsm-adapter/profiles/kryoptic-1.5.toml");
     const SCHEMES: &'static [HsmScheme] = &[HsmScheme::EcdsaP256, HsmScheme::Ed25519, HsmScheme::Rsa3072];
     const PIN_LOCKS: bool = true;
-    const TELLS_WRONG_PINS: bool = false;
+    const REPORTS_WRONG_PINS: bool = false;
     const SEES_A_NEW_PIN: bool = true;
-    const READS_WHILE_AWAY: bool = true;
+    const READS_WITHOUT_STORAGE: bool = true;
     const DEVIATIONS: &'static [Deviation] = &[Deviation {
         set: "aes_wrap",
         tests: &[22..=22, 64..=64, 119..=119],

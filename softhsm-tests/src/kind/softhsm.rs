@@ -14,9 +14,9 @@ impl Kind for SoftHsm {
     const SCHEMES: &'static [HsmScheme] =
         &[HsmScheme::EcdsaP256, HsmScheme::EcdsaSecp256k1, HsmScheme::Ed25519, HsmScheme::Rsa3072];
     const PIN_LOCKS: bool = false;
-    const TELLS_WRONG_PINS: bool = true;
+    const REPORTS_WRONG_PINS: bool = true;
     const SEES_A_NEW_PIN: bool = false;
-    const READS_WHILE_AWAY: bool = false;
+    const READS_WITHOUT_STORAGE: bool = false;
     const DEVIATIONS: &'static [Deviation] = &[
         Deviation {
             set: "aes_wrap",

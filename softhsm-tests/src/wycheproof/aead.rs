@@ -1,7 +1,7 @@
 //! AES-GCM as it is used here: IVs of 96 bits, tags of 128, keys of every length.
 
 use super::{Verdicts, import, with_key};
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use cryptoki::error::Result;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
@@ -15,15 +15,15 @@ const IV_BITS: usize = 96;
 const TAG_BITS: usize = 128;
 
 pub fn gcm_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
-    let mut verdicts = Verdicts::on("aes_gcm");
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let mut verdicts = Verdicts::new("aes_gcm");
     let groups = TestSet::load(TestName::AesGcm).unwrap().test_groups.into_iter();
     for group in groups.filter(|g| g.nonce_size == IV_BITS && g.tag_size == TAG_BITS) {
         for test in group.tests {
             let usage = [Attribute::Encrypt(true), Attribute::Decrypt(true)];
             let key = import(&session, KeyType::AES, &test.key, &usage);
             let outcome = with_key(&session, key, |key| both_ways(&session, key, &test));
-            verdicts.note(test.tc_id, test.result, outcome);
+            verdicts.record(test.tc_id, test.result, outcome);
         }
     }
     verdicts.finish::<K>();

@@ -1,7 +1,7 @@
 //! Verification of signatures, with imported public keys.
 
 use super::{Verdicts, with_key};
-use crate::kind::{Kind, Token};
+use crate::kind::{Kind, TestHsm};
 use cryptoki::error::Result;
 use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
@@ -39,27 +39,27 @@ pub fn ecdsa_secp256k1_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
 }
 
 pub fn ed25519_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
+    let session = TestHsm::create::<K>(dir).standalone_session();
     let mechanism = Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
-    let mut verdicts = Verdicts::on("ed25519");
+    let mut verdicts = Verdicts::new("ed25519");
     for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
         for test in group.tests {
             let key = point(&session, KeyType::EC_EDWARDS, ED25519, &group.key.pk);
             let outcome = with_key(&session, key, |key| session.verify(&mechanism, key, &test.msg, &test.sig));
-            verdicts.note(test.tc_id, test.result, outcome.map(|()| true));
+            verdicts.record(test.tc_id, test.result, outcome.map(|()| true));
         }
     }
     verdicts.finish::<K>();
 }
 
 pub fn rsa_pss_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
-    let session = Token::create::<K>(dir).alone();
+    let session = TestHsm::create::<K>(dir).standalone_session();
     let mechanism = Mechanism::RsaPkcsPss(PkcsPssParams {
         hash_alg: MechanismType::SHA256,
         mgf: PkcsMgfType::MGF1_SHA256,
         s_len: 32.into(),
     });
-    let mut verdicts = Verdicts::on("rsa_pss_3072_sha256_mgf1_32");
+    let mut verdicts = Verdicts::new("rsa_pss_3072_sha256_mgf1_32");
     let set = rsa_pss_verify::TestSet::load(rsa_pss_verify::TestName::RsaPss3072Sha256Mgf1SaltLen32).unwrap();
     for group in set.test_groups {
         for test in group.tests {
@@ -67,21 +67,21 @@ pub fn rsa_pss_matches_wycheproof_vectors<K: Kind>(dir: &Path) {
                 &session,
                 &[
                     Attribute::KeyType(KeyType::RSA),
-                    Attribute::Modulus(bare(&group.key.n).to_vec()),
-                    Attribute::PublicExponent(bare(&group.key.e).to_vec()),
+                    Attribute::Modulus(strip_leading_zero(&group.key.n).to_vec()),
+                    Attribute::PublicExponent(strip_leading_zero(&group.key.e).to_vec()),
                 ],
             );
             let digest = Sha256::digest(&test.msg);
             let outcome = with_key(&session, key, |key| session.verify(&mechanism, key, &digest, &test.sig));
-            verdicts.note(test.tc_id, test.result, outcome.map(|()| true));
+            verdicts.record(test.tc_id, test.result, outcome.map(|()| true));
         }
     }
     verdicts.finish::<K>();
 }
 
 fn ecdsa_verdicts<K: Kind>(dir: &Path, scheme: HsmScheme, set: &'static str, name: ecdsa::TestName, curve: &[u8]) {
-    let session = Token::create::<K>(dir).alone();
-    let mut verdicts = Verdicts::on(set);
+    let session = TestHsm::create::<K>(dir).standalone_session();
+    let mut verdicts = Verdicts::new(set);
     let offered = K::SCHEMES.contains(&scheme);
     for group in ecdsa::TestSet::load(name).unwrap().test_groups {
         for test in group.tests {
@@ -92,7 +92,7 @@ fn ecdsa_verdicts<K: Kind>(dir: &Path, scheme: HsmScheme, set: &'static str, nam
             }
             let digest = Sha256::digest(&test.msg);
             let outcome = with_key(&session, key, |key| session.verify(&Mechanism::Ecdsa, key, &digest, &test.sig));
-            verdicts.note(test.tc_id, test.result, outcome.map(|()| true));
+            verdicts.record(test.tc_id, test.result, outcome.map(|()| true));
         }
     }
     verdicts.finish::<K>();
@@ -116,6 +116,6 @@ fn public(session: &Session, shape: &[Attribute]) -> Result<ObjectHandle> {
 }
 
 /// Without the zero that keeps the number from being negative in DER.
-fn bare(number: &[u8]) -> &[u8] {
+fn strip_leading_zero(number: &[u8]) -> &[u8] {
     number.strip_prefix(&[0]).unwrap_or(number)
 }

@@ -4,12 +4,12 @@
 //! configured to announce edition 1 in heartbeats. These tests check the decisions that follow from the announcement,
 //! not the behaviour of 0.1.0 itself.
 
-use super::NEWER;
-use crate::harness::admins::{self, ALICE, BOB, Signed, TIGHTER, decides_by};
+use super::TO_EDITION_2;
+use crate::harness::admins::{self, ALICE, BOB, TestBundle, RESTRICTIVE, wait_active};
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::people::until;
-use crate::key_ends::{comes_to, destroy, permit_ends, retire};
+use crate::harness::people::poll_request;
+use crate::key_ends::{wait_for_key_state, destroy, permit_retirement, retire};
 use crate::stolen::entry_of;
 use tally_client::Client;
 use tally_domain::Reason;
@@ -18,24 +18,24 @@ use tally_domain::Reason;
 async fn start_with_two_older(cluster: &mut Cluster) {
     cluster.launch(0, &[]);
     (1..3).for_each(|i| cluster.launch(i, &[("TALLY_TEST_EDITION", "1")]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     for (i, editions) in [[1, 1], [2, 1], [2, 1]].into_iter().enumerate() {
-        knows_editions(cluster, i, editions).await;
+        wait_for_peer_editions(cluster, i, editions).await;
     }
 }
 
 /// Waits until node `i` has received these editions from its two peers.
-async fn knows_editions(cluster: &Cluster, i: usize, editions: [u32; 2]) {
-    let heard = async |c: Client| {
+async fn wait_for_peer_editions(cluster: &Cluster, i: usize, editions: [u32; 2]) {
+    let received = async |c: Client| {
         c.node().await.ok().filter(|node| node.peers.iter().map(|peer| peer.edition).eq(editions.map(Some)))
     };
-    until(cluster, i, "it knows the editions of its peers", heard).await;
+    poll_request(cluster, i, "it knows the editions of its peers", received).await;
 }
 
 async fn update(cluster: &mut Cluster, i: usize) {
     cluster.stop(i);
     cluster.launch(i, &[]);
-    cluster.serving(i).await;
+    cluster.wait_serving(i).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,12 +44,12 @@ async fn bundles_that_older_peers_cannot_follow_are_refused_or_delayed() {
     start_with_two_older(&mut cluster).await;
     a_newer_edition_and_a_change_of_nodes_are_refused(&cluster, &first).await;
     passkeys_are_not_signed_into_a_bundle(&cluster, &first);
-    the_loss_of_a_right_waits_and_blocks_no_other_bundle(&cluster, &first).await;
+    right_removal_is_time_locked_without_blocking_bundles(&cluster, &first).await;
 }
 
 /// The older peers would refuse either bundle, and could then take part in nothing.
-async fn a_newer_edition_and_a_change_of_nodes_are_refused(cluster: &Cluster, first: &Signed) {
-    for bundle in [first.next(2, NEWER, &[ALICE, BOB]), first.with_tls_key(2, 0, &"ab".repeat(32))] {
+async fn a_newer_edition_and_a_change_of_nodes_are_refused(cluster: &Cluster, first: &TestBundle) {
+    for bundle in [first.next(2, TO_EDITION_2, &[ALICE, BOB]), first.with_tls_key(2, 0, &"ab".repeat(32))] {
         let error = admins::propose(&cluster.at(0), &bundle).await.unwrap_err();
         let refused = error.refused().unwrap();
         assert_eq!((refused.reason, &*refused.metadata["update_first"]), (Reason::BundleEdition, "node-2, node-3"));
@@ -57,33 +57,33 @@ async fn a_newer_edition_and_a_change_of_nodes_are_refused(cluster: &Cluster, fi
 }
 
 /// `tally policy sign` names the older nodes before an admin signs a bundle that they cannot read.
-fn passkeys_are_not_signed_into_a_bundle(cluster: &Cluster, first: &Signed) {
-    let mut files = first.next(2, NEWER, &[]).files;
+fn passkeys_are_not_signed_into_a_bundle(cluster: &Cluster, first: &TestBundle) {
+    let mut files = first.next(2, TO_EDITION_2, &[]).files;
     files.insert("console.toml".into(), b"rp_id = \"localhost\"\n[pages]\nnode-1 = \"http://localhost:1\"\n".into());
     for (name, content) in files {
         let file = cluster.file("next").join(name);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(file, content).unwrap();
     }
-    let said = cluster.printed(1, "tally policy sign next --previous first.bundle --dry-run");
-    assert!(said.contains("nothing was signed: node-2, node-3 cannot read console.toml"), "{said}");
+    let output_text = cluster.run_text(1, "tally policy sign next --previous first.bundle --dry-run");
+    assert!(output_text.contains("nothing was signed: node-2, node-3 cannot read console.toml"), "{output_text}");
 }
 
 /// Version 0.1.0 time-locks the removal of a right. A node that voted earlier than those peers would block every other
 /// successor of the active bundle until the time lock expired.
-async fn the_loss_of_a_right_waits_and_blocks_no_other_bundle(cluster: &Cluster, first: &Signed) {
-    let without_reader = |before: &Signed, version| {
+async fn right_removal_is_time_locked_without_blocking_bundles(cluster: &Cluster, first: &TestBundle) {
+    let without_reader = |before: &TestBundle, version| {
         let roster = String::from_utf8(before.files["roster.toml"].clone()).unwrap();
         before.next(version, ("roster.toml", &entry_of(&roster, "reader"), ""), &[ALICE, BOB])
     };
-    let (loss, urgent) = (without_reader(first, 2), first.next(3, TIGHTER, &[ALICE, BOB]));
+    let (loss, urgent) = (without_reader(first, 2), first.next(3, RESTRICTIVE, &[ALICE, BOB]));
     let proposed = admins::propose(&cluster.at(0), &loss).await.unwrap().proposal;
     assert_eq!((proposed.state.as_str(), proposed.tightens), ("waiting", false));
     assert_eq!(admins::propose(&cluster.at(0), &urgent).await.unwrap().proposal.state, "active");
     let gone = without_reader(&urgent, 4);
     assert_eq!(admins::propose(&cluster.at(0), &gone).await.unwrap().proposal.state, "waiting");
     for i in 0..3 {
-        decides_by(cluster, i, &gone).await;
+        wait_active(cluster, i, &gone).await;
     }
     assert_eq!(reason(cluster.client("reader").policy().await), Reason::UnknownClient);
 }
@@ -92,7 +92,7 @@ async fn the_loss_of_a_right_waits_and_blocks_no_other_bundle(cluster: &Cluster,
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade() {
     let mut cluster = Cluster::prepare(3);
-    permit_ends(&cluster);
+    permit_retirement(&cluster);
     start_with_two_older(&mut cluster).await;
     create_fast(&cluster.at(0)).await;
     let error = retire(&cluster.at(0), "fast").await.unwrap_err();
@@ -100,10 +100,10 @@ async fn key_retirement_names_older_peers_and_reaches_them_after_their_upgrade()
     assert_eq!((refused.reason, &*refused.metadata["refused"]), (Reason::Participants, "BUNDLE_EDITION"));
 
     update(&mut cluster, 1).await;
-    knows_editions(&cluster, 0, [2, 1]).await;
+    wait_for_peer_editions(&cluster, 0, [2, 1]).await;
     retire(&cluster.at(0), "fast").await.unwrap();
     let third = destroy(&cluster.at(0), "fast").await.unwrap().nodes.remove(2);
     assert_eq!((third.state, third.reason), (None, Some(Reason::BundleEdition)));
     update(&mut cluster, 2).await;
-    comes_to(&cluster, 2, "fast", "destroyed").await;
+    wait_for_key_state(&cluster, 2, "fast", "destroyed").await;
 }

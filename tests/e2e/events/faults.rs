@@ -3,13 +3,13 @@
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
 use crate::harness::orders::*;
-use crate::harness::sinks::{self, Answer, Nats, Receiver, SECRET, from_the_beginning};
+use crate::harness::sinks::{self, ScriptedResponse, Nats, Receiver, SECRET, from_the_beginning};
 use crate::harness::wait::wait_for;
 use crate::harness::watch;
 use crate::key_ends::tally;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tally_client::{Order, SinkInfo};
+use tally_client::{RequestParams, SinkInfo};
 use tally_domain::Reason;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -18,31 +18,31 @@ const REQUESTS: &str = "events = [\"request\"]";
 /// Only the first node runs: it needs no other to refuse a request.
 async fn start(cluster: &mut Cluster, ahead_ms: u64) {
     cluster.launch(0, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ahead_ms.to_string())]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
 }
 
 /// Sends `count` failing requests, each producing two events. Returns all request events so far.
-async fn refusals(cluster: &Cluster, count: usize) -> Vec<String> {
+async fn send_failing_requests(cluster: &Cluster, count: usize) -> Vec<String> {
     let client = cluster.at(0);
     for _ in 0..count {
-        let intent = client.seal(Order::sign_message(key("none"), b"hello".to_vec())).unwrap();
+        let intent = client.seal(RequestParams::sign_message(key("none"), b"hello".to_vec())).unwrap();
         assert_eq!(reason(client.sign(&intent).await), Reason::KeyNotFound);
     }
     sinks::read(cluster, 0, from_the_beginning(&["request"])).await
 }
 
-async fn once(cluster: &Cluster, name: &str, holds: impl Fn(&SinkInfo) -> bool) -> SinkInfo {
+async fn wait_for_sink(cluster: &Cluster, name: &str, holds: impl Fn(&SinkInfo) -> bool) -> SinkInfo {
     let found =
         async || cluster.at(0).node().await.ok()?.sinks.into_iter().find(|sink| sink.name == name && holds(sink));
     wait_for(&format!("sink {name} has the expected state"), found).await
 }
 
 async fn fault(cluster: &Cluster, name: &str) -> String {
-    once(cluster, name, |sink| sink.failing.is_some()).await.failing.unwrap().1
+    wait_for_sink(cluster, name, |sink| sink.failing.is_some()).await.failing.unwrap().1
 }
 
 /// Removes duplicates, preserving the order of first arrival.
-fn each_once(bodies: &[String]) -> Vec<String> {
+fn deduplicate(bodies: &[String]) -> Vec<String> {
     let mut seen = BTreeSet::new();
     bodies.iter().filter(|body| seen.insert(*body)).cloned().collect()
 }
@@ -52,74 +52,74 @@ async fn faulty_sink_is_reported_blocks_nothing_and_loses_no_events() {
     let mut cluster = Cluster::prepare(3);
     let receiver = Receiver::start(None).await;
     let stranger = Receiver::start(Some(&crate::harness::certs::Authority::new().issue("spiffe://other/x"))).await;
-    let answers = [
-        ("away", Answer::Status(503)),
-        ("slow", Answer::Late(Duration::from_secs(3_600))),
-        ("moved", Answer::WithHeader(307, "location", receiver.url("elsewhere"))),
-        ("busy", Answer::WithHeader(429, "retry-after", "7200".into())),
-        ("gone", Answer::Status(410)),
+    let responses = [
+        ("away", ScriptedResponse::Status(503)),
+        ("slow", ScriptedResponse::Delayed(Duration::from_secs(3_600))),
+        ("moved", ScriptedResponse::WithHeader(307, "location", receiver.url("elsewhere"))),
+        ("busy", ScriptedResponse::WithHeader(429, "retry-after", "7200".into())),
+        ("gone", ScriptedResponse::Status(410)),
     ];
-    let mut config: String = answers.iter().map(|(name, _)| receiver.webhook(name, REQUESTS)).collect();
-    answers.into_iter().for_each(|(name, answer)| receiver.answer(name, answer));
+    let mut config: String = responses.iter().map(|(name, _)| receiver.webhook(name, REQUESTS)).collect();
+    responses.into_iter().for_each(|(name, response)| receiver.set_response(name, response));
     config += &stranger.webhook("stranger", REQUESTS);
     let by_name = stranger.webhook("private", REQUESTS).replace("127.0.0.1", "localhost");
     config += &by_name.replace("allow = [\"127.0.0.0/8\"]\n", "");
     sinks::configure(&cluster, 0, &config);
     start(&mut cluster, 0).await;
-    let told = refusals(&cluster, 3).await;
+    let emitted = send_failing_requests(&cluster, 3).await;
 
-    assert!(fault(&cluster, "moved").await.contains("redirects are not followed") && receiver.got("elsewhere").is_empty());
+    assert!(fault(&cluster, "moved").await.contains("redirects are not followed") && receiver.deliveries("elsewhere").is_empty());
     let private = fault(&cluster, "private").await;
     assert!(private.contains("is a private address") && private.contains("to `allow`"), "{private}");
     assert!(fault(&cluster, "stranger").await.contains("the TLS handshake with"));
-    assert!(stranger.got("stranger").is_empty() && stranger.got("private").is_empty());
-    let busy = once(&cluster, "busy", |sink| sink.failing.is_some()).await;
+    assert!(stranger.deliveries("stranger").is_empty() && stranger.deliveries("private").is_empty());
+    let busy = wait_for_sink(&cluster, "busy", |sink| sink.failing.is_some()).await;
     assert!(busy.next_try.unwrap() >= busy.failing.unwrap().0.plus(2 * HOUR_MS));
-    assert!(once(&cluster, "gone", |sink| sink.paused).await.behind_leaves > 0);
+    assert!(wait_for_sink(&cluster, "gone", |sink| sink.paused).await.behind_leaves > 0);
     assert_eq!(fault(&cluster, "slow").await, "no answer within 15 s");
-    assert_eq!([receiver.got("gone").len(), receiver.got("busy").len()], [1, 1]);
-    let tries = receiver.at_least("away", 3).await;
+    assert_eq!([receiver.deliveries("gone").len(), receiver.deliveries("busy").len()], [1, 1]);
+    let tries = receiver.wait_for_count("away", 3).await;
     assert!(
-        tries.iter().all(|one| one.body == told[0] && one.verifies(SECRET)),
+        tries.iter().all(|one| one.body == emitted[0] && one.verifies(SECRET)),
         "nothing overtakes, and each is signed anew"
     );
     assert_ne!(tries[0].header("webhook-timestamp"), tries[2].header("webhook-timestamp"));
-    assert_eq!(watch::number(&cluster, 0, "tally_sink_paused{sink=\"gone\"}"), 1.0);
-    assert!(watch::number(&cluster, 0, "tally_sink_lag_seconds{sink=\"away\"}") > 0.0);
+    assert_eq!(watch::metric_value(&cluster, 0, "tally_sink_paused{sink=\"gone\"}"), 1.0);
+    assert!(watch::metric_value(&cluster, 0, "tally_sink_lag_seconds{sink=\"away\"}") > 0.0);
     assert!(tally(&cluster, "node status").1["not_well"].to_string().contains("sink gone of node-1 is paused"));
     assert!(!cluster.log_of(0).contains("keeps to itself") && !cluster.log_of(0).contains("/moved"));
 
-    away_for_a_day_and_for_a_week(&mut cluster, &receiver, &told).await;
-    a_reload_moves_a_sink_and_changes_its_secret(&mut cluster, &receiver, &told).await;
+    sink_is_unreachable_for_a_day_and_a_week(&mut cluster, &receiver, &emitted).await;
+    a_reload_moves_a_sink_and_changes_its_secret(&mut cluster, &receiver, &emitted).await;
 }
 
-async fn away_for_a_day_and_for_a_week(cluster: &mut Cluster, receiver: &Receiver, told: &[String]) {
+async fn sink_is_unreachable_for_a_day_and_a_week(cluster: &mut Cluster, receiver: &Receiver, emitted: &[String]) {
     cluster.stop(0);
     start(cluster, 24 * HOUR_MS).await;
-    let away = once(cluster, "away", |sink| sink.failing.is_some()).await;
-    let waits = away.next_try.unwrap().0 - away.failing.unwrap().0.0;
+    let unreachable = wait_for_sink(cluster, "away", |sink| sink.failing.is_some()).await;
+    let waits = unreachable.next_try.unwrap().0 - unreachable.failing.unwrap().0.0;
     assert!((25 * HOUR_MS..26 * HOUR_MS).contains(&waits), "after a day it is tried each hour: {waits}");
     cluster.stop(0);
     start(cluster, 7 * 24 * HOUR_MS).await;
-    once(cluster, "away", |sink| sink.paused).await;
+    wait_for_sink(cluster, "away", |sink| sink.paused).await;
     for name in ["away", "slow", "moved", "busy", "gone"] {
-        receiver.answer(name, Answer::Status(204));
+        receiver.set_response(name, ScriptedResponse::Status(204));
     }
-    cluster.hang_up(0);
+    cluster.sighup(0);
     for name in ["away", "slow", "moved", "busy", "gone"] {
-        assert_eq!(each_once(&receiver.up_to(name, told.last().unwrap()).await), told, "{name}");
-        once(cluster, name, |sink| sink.failing.is_none() && sink.behind_leaves == 0).await;
+        assert_eq!(deduplicate(&receiver.receive_until(name, emitted.last().unwrap()).await), emitted, "{name}");
+        wait_for_sink(cluster, name, |sink| sink.failing.is_none() && sink.behind_leaves == 0).await;
     }
     cluster.stop(0);
 }
 
-async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, receiver: &Receiver, told: &[String]) {
+async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, receiver: &Receiver, emitted: &[String]) {
     let next = "whsec_c2Vjb25kIHNlY3JldCwgb2YgMjQgYnl0ZXMgYW5kIG1vcmU=";
     write_secret(&cluster.nodes[0].dir.join("both"), format!("{SECRET}\r\n{next}\r\n").as_bytes());
-    let (before, usual) = (receiver.got("gone").len(), receiver.webhook("gone", REQUESTS));
+    let (before, usual) = (receiver.deliveries("gone").len(), receiver.webhook("gone", REQUESTS));
     sinks::configure(cluster, 0, &usual);
     start(cluster, 0).await;
-    for (wrong, said) in [
+    for (wrong, reported) in [
         (usual.replace("allow = [\"127.0.0.0/8\"]", "allow = [\"10.0.0.0/8\"]"), "add \"127.0.0.1/32\" to `allow`"),
         (usual.replace("allow = [\"127.0.0.0/8\"]", ""), "use https://"),
         (usual.replace("\"secret\"", "\"node.pem\""), "others can read it"),
@@ -131,62 +131,62 @@ async fn a_reload_moves_a_sink_and_changes_its_secret(cluster: &mut Cluster, rec
         (usual.clone() + "since = \"node-2/0\"", "the cursor belongs to node-2"),
     ] {
         sinks::configure(cluster, 0, &wrong);
-        cluster.hang_up(0);
-        let refused = async || cluster.at(0).node().await.ok()?.work.reload?.1.filter(|fault| fault.contains(said));
-        assert!(!wait_for(&format!("the reload is refused with {said}"), refused).await.contains(sinks::PASSWORD));
+        cluster.sighup(0);
+        let refused = async || cluster.at(0).node().await.ok()?.work.reload?.1.filter(|fault| fault.contains(reported));
+        assert!(!wait_for(&format!("the reload is refused with {reported}"), refused).await.contains(sinks::PASSWORD));
         assert_eq!(cluster.at(0).node().await.unwrap().sinks.len(), 1, "what ran goes on");
     }
     sinks::configure(cluster, 0, &(usual.clone() + "since = \"node-1/999999\""));
     cluster.stop(0);
     start(cluster, 0).await;
-    assert!(once(cluster, "gone", |sink| sink.paused).await.failing.unwrap().1.contains("has only"), "the node starts");
-    let cursor = told[1].parse::<serde_json::Value>().unwrap()["cursor"].to_string();
+    assert!(wait_for_sink(cluster, "gone", |sink| sink.paused).await.failing.unwrap().1.contains("has only"), "the node starts");
+    let cursor = emitted[1].parse::<serde_json::Value>().unwrap()["cursor"].to_string();
     sinks::configure(cluster, 0, &(usual.replace("\"secret\"", "\"both\"") + &format!("since = {cursor}")));
-    cluster.hang_up(0);
-    let again = receiver.at_least("gone", before + told.len() - 2).await.split_off(before);
-    assert!(again.iter().map(|one| &one.body).eq(&told[2..]));
+    cluster.sighup(0);
+    let again = receiver.wait_for_count("gone", before + emitted.len() - 2).await.split_off(before);
+    assert!(again.iter().map(|one| &one.body).eq(&emitted[2..]));
     assert!(again.iter().all(|one| one.verifies(SECRET) && one.verifies(next)));
     // An unchanged `since` does not reposition the sink again after a restart.
-    once(cluster, "gone", |sink| sink.behind_leaves == 0).await;
+    wait_for_sink(cluster, "gone", |sink| sink.behind_leaves == 0).await;
     cluster.stop(0);
     start(cluster, 0).await;
-    let more = refusals(cluster, 1).await;
-    assert_eq!(receiver.up_to("gone", more.last().unwrap()).await[before..], more[2..]);
+    let more = send_failing_requests(cluster, 1).await;
+    assert_eq!(receiver.receive_until("gone", more.last().unwrap()).await[before..], more[2..]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_event_is_lost_when_node_or_server_is_killed_during_delivery() {
     let mut cluster = Cluster::prepare(3);
     let (receiver, mut nats) = (Receiver::start(None).await, Nats::start(&cluster).await);
-    receiver.answer("ledger", Answer::Late(Duration::from_millis(20)));
+    receiver.set_response("ledger", ScriptedResponse::Delayed(Duration::from_millis(20)));
     sinks::configure(&cluster, 0, &(receiver.webhook("ledger", REQUESTS) + &nats.sink(REQUESTS)));
     start(&mut cluster, 0).await;
-    refusals(&cluster, 1).await;
+    send_failing_requests(&cluster, 1).await;
     assert!(fault(&cluster, "nats").await.contains("no stream matches tally.events.acme.request.asked.v1"));
     nats.make_stream().await;
     for round in 0..4 {
-        refusals(&cluster, 20).await;
+        send_failing_requests(&cluster, 20).await;
         if round == 1 {
             nats.kill();
-            refusals(&cluster, 5).await;
+            send_failing_requests(&cluster, 5).await;
             fault(&cluster, "nats").await;
             nats.launch().await;
         }
         // Kill the node while a delivery is in flight and unacknowledged.
-        receiver.answer("ledger", Answer::Late(Duration::from_secs(3_600)));
-        let count = receiver.got("ledger").len();
-        refusals(&cluster, 5).await;
-        receiver.at_least("ledger", count + 1).await;
+        receiver.set_response("ledger", ScriptedResponse::Delayed(Duration::from_secs(3_600)));
+        let count = receiver.deliveries("ledger").len();
+        send_failing_requests(&cluster, 5).await;
+        receiver.wait_for_count("ledger", count + 1).await;
         cluster.kill(0);
-        receiver.answer("ledger", Answer::Late(Duration::from_millis(20)));
+        receiver.set_response("ledger", ScriptedResponse::Delayed(Duration::from_millis(20)));
         start(&mut cluster, 0).await;
     }
-    let told = refusals(&cluster, 1).await;
-    let got = receiver.up_to("ledger", told.last().unwrap()).await;
-    assert_eq!(each_once(&got), told);
-    let ids: BTreeSet<_> = receiver.got("ledger").iter().map(|one| one.header("webhook-id").to_owned()).collect();
-    assert!(ids.len() == told.len() && got.len() >= told.len() + 4, "ids say which came twice");
-    let (_, stored): (Vec<_>, Vec<_>) = nats.up_to(told.last().unwrap()).await.into_iter().unzip();
-    assert_eq!(stored, told, "the stream drops repeats by their ids");
+    let emitted = send_failing_requests(&cluster, 1).await;
+    let got = receiver.receive_until("ledger", emitted.last().unwrap()).await;
+    assert_eq!(deduplicate(&got), emitted);
+    let ids: BTreeSet<_> = receiver.deliveries("ledger").iter().map(|one| one.header("webhook-id").to_owned()).collect();
+    assert!(ids.len() == emitted.len() && got.len() >= emitted.len() + 4, "ids say which came twice");
+    let (_, stored): (Vec<_>, Vec<_>) = nats.receive_until(emitted.last().unwrap()).await.into_iter().unzip();
+    assert_eq!(stored, emitted, "the stream drops repeats by their ids");
     assert!(!cluster.log_of(0).contains(sinks::PASSWORD));
 }

@@ -1,15 +1,15 @@
 //! Clusters whose policy is signed: two of three admins, and a first bundle that every node pins.
 
 use super::cluster::Cluster;
-use super::people::until;
-use crate::main_job::logs_of;
+use super::people::poll_request;
+use crate::main_job::export_logs;
 use std::path::Path;
-use tally_audit::verify::{Basis, BundleFacts, Bundles, Report, verify_together};
+use tally_audit::verify::{TrustedInputs, BundleFacts, Bundles, Report, verify_together};
 use tally_client::{Client, ClientError, Proposed};
 use tally_domain::activation::BundleName;
 use tally_domain::dsse::SigningKey;
 use tally_domain::{Digest, UnixMillis};
-use tally_policy::{Bundle, Files, SignedBundle, Trust, Validity, changes, tightens_only};
+use tally_policy::{Bundle, Files, SignedBundle, Trust, Validity, changes, is_restrictive};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -31,20 +31,20 @@ pub fn now() -> UnixMillis {
 }
 
 /// A signed bundle, with the data needed to build and verify its successor.
-pub struct Signed {
+pub struct TestBundle {
     pub envelope: SignedBundle,
     pub bundle: Bundle,
     pub files: Files,
 }
 
-impl Signed {
+impl TestBundle {
     pub fn read(file: &Path) -> Self {
         Self::of(SignedBundle::from_bytes(&std::fs::read(file).unwrap()).unwrap())
     }
 
     pub fn of(envelope: SignedBundle) -> Self {
         let files = envelope.files().unwrap();
-        let bundle = envelope.open(Trust::Reopened(envelope.digest()), now()).unwrap();
+        let bundle = envelope.verify(Trust::Reopened(envelope.digest()), now()).unwrap();
         Self { envelope, bundle, files }
     }
 
@@ -74,39 +74,39 @@ impl Signed {
         let text = String::from_utf8(files[file].clone()).unwrap();
         assert!(text.contains(from), "{file} has no {from}");
         files.insert(file.into(), text.replace(from, to).into_bytes());
-        let mut envelope = SignedBundle::pack(&files, Some(&self.bundle), valid(valid_ms)).unwrap();
+        let mut envelope = SignedBundle::pack(&files, Some(&self.bundle), validity(valid_ms)).unwrap();
         signers.iter().for_each(|seed| envelope.sign(&admin(*seed)));
         Self::of(envelope)
     }
 }
 
-pub fn valid(ms: u64) -> Validity {
+pub fn validity(ms: u64) -> Validity {
     let not_before = now();
     Validity { not_before, not_after: not_before.plus(ms) }
 }
 
 /// A restrictive policy edit. `LOOSER` is a permissive one.
-pub const TIGHTER: (&str, &str, &str) = (
+pub const RESTRICTIVE: (&str, &str, &str) = (
     "policy.cedar",
     "@id(\"raw\")",
     "@id(\"no-large\") forbid (principal, action == Action::\"sign_message\", resource) when { context.message.bytes > 64 };\n@id(\"raw\")",
 );
-pub const LOOSER: (&str, &str, &str) = ("policy.cedar", "decimal(\"1000\")", "decimal(\"5000\")");
-pub const SAME: (&str, &str, &str) = ("policy.cedar", "@id(\"raw\")", "@id(\"raw\")");
+pub const PERMISSIVE: (&str, &str, &str) = ("policy.cedar", "decimal(\"1000\")", "decimal(\"5000\")");
+pub const NO_CHANGE: (&str, &str, &str) = ("policy.cedar", "@id(\"raw\")", "@id(\"raw\")");
 
 /// Three nodes under a signed first bundle; nothing runs.
-pub fn prepare() -> (Cluster, Signed) {
+pub fn prepare() -> (Cluster, TestBundle) {
     prepare_within(30 * DAY_MS)
 }
 
-pub fn prepare_within(valid_ms: u64) -> (Cluster, Signed) {
+pub fn prepare_within(valid_ms: u64) -> (Cluster, TestBundle) {
     let cluster = Cluster::prepare(3);
     let first = sign_first(&cluster, valid_ms);
     (cluster, first)
 }
 
 /// Signs the cluster's policy directory, and pins the bundle at every node.
-pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> Signed {
+pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> TestBundle {
     let dir = cluster.dir.path().join("policy");
     let mut files = Files::new();
     for file in ["bundle.toml", "assets.toml", "roster.toml", "policy.cedar", "groups.toml", "lists/vendors.txt"] {
@@ -120,9 +120,9 @@ pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> Signed {
         roster += &format!("[[admin]]\nname = \"{name}\"\nkeys = [\"{}\"]\n", admin(seed).verifying_key());
     }
     files.insert("roster.toml".into(), roster.into_bytes());
-    let mut envelope = SignedBundle::pack(&files, None, valid(valid_ms)).unwrap();
+    let mut envelope = SignedBundle::pack(&files, None, validity(valid_ms)).unwrap();
     [ALICE, BOB].iter().for_each(|seed| envelope.sign(&admin(*seed)));
-    let first = Signed::of(envelope);
+    let first = TestBundle::of(envelope);
     std::fs::write(cluster.dir.path().join("first.bundle"), first.bytes()).unwrap();
     for node in &cluster.nodes {
         pin(&node.dir.join("node.toml"), &first);
@@ -130,7 +130,7 @@ pub fn sign_first(cluster: &Cluster, valid_ms: u64) -> Signed {
     first
 }
 
-pub(super) fn pin(config: &Path, first: &Signed) {
+pub(super) fn pin(config: &Path, first: &TestBundle) {
     let text = std::fs::read_to_string(config).unwrap().replace("bundle_dir = \"../policy\"\n", "");
     let policy = format!(
         "[policy]\npinned = \"sha256:{}\"\nbundle = \"../first.bundle\"\ndelay_max = \"{DELAY_S}s\"\n",
@@ -149,45 +149,45 @@ pub fn set_delay(cluster: &Cluster, seconds: u64) {
 }
 
 /// Three nodes that serve under a signed first bundle.
-pub async fn start() -> (Cluster, Signed) {
+pub async fn start() -> (Cluster, TestBundle) {
     start_with_delay(DELAY_S).await
 }
 
 /// The same, with another time lock.
-pub async fn start_with_delay(seconds: u64) -> (Cluster, Signed) {
+pub async fn start_with_delay(seconds: u64) -> (Cluster, TestBundle) {
     let (mut cluster, first) = prepare();
     set_delay(&cluster, seconds);
     for i in 0..3 {
         cluster.launch(i, &[]);
     }
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     (cluster, first)
 }
 
-pub async fn propose(client: &Client, bundle: &Signed) -> Result<Proposed, ClientError> {
+pub async fn propose(client: &Client, bundle: &TestBundle) -> Result<Proposed, ClientError> {
     client.propose(bundle.bytes()).await
 }
 
 /// Verifies every node's audit log offline against these bundles. The first bundle is the pinned one.
-pub async fn logs_verify(cluster: &Cluster, chain: &[&Signed]) -> Vec<Report> {
-    let logs = logs_of(cluster).await;
-    verify_together(Basis::from(chain[0].bundle.roster()).under(&bundles(chain)), &logs).unwrap()
+pub async fn verify_logs(cluster: &Cluster, chain: &[&TestBundle]) -> Vec<Report> {
+    let logs = export_logs(cluster).await;
+    verify_together(TrustedInputs::from(chain[0].bundle.roster()).with_bundles(&bundles(chain)), &logs).unwrap()
 }
 
-pub fn bundles(chain: &[&Signed]) -> Bundles {
+pub fn bundles(chain: &[&TestBundle]) -> Bundles {
     let facts = chain.iter().enumerate().map(|(i, signed)| BundleFacts {
         name: BundleName { version: signed.bundle.version(), digest: signed.digest() },
         roster: signed.bundle.roster().clone(),
-        loosening_delay_ms: signed.bundle.header().loosening_delay_ms,
-        tightens: i == 0 || tightens_only(&changes(&chain[i - 1].bundle, &signed.bundle)),
+        time_lock_ms: signed.bundle.header().time_lock_ms,
+        restrictive: i == 0 || is_restrictive(&changes(&chain[i - 1].bundle, &signed.bundle)),
     });
-    Bundles::after(chain[0].digest(), facts)
+    Bundles::from_pinned(chain[0].digest(), facts)
 }
 
 /// Waits until the bundle is active at node `i`.
-pub async fn decides_by(cluster: &Cluster, i: usize, bundle: &Signed) {
+pub async fn wait_active(cluster: &Cluster, i: usize, bundle: &TestBundle) {
     let is_active = async |c: Client| c.policy().await.ok().filter(|active| active.digest == bundle.digest());
-    until(cluster, i, &format!("bundle {} must be active", bundle.bundle.version()), is_active).await;
+    poll_request(cluster, i, &format!("bundle {} must be active", bundle.bundle.version()), is_active).await;
 }
 
 /// The state of a bundle version at node `i`.

@@ -11,12 +11,12 @@ pub const CHAIN: u64 = 31_337;
 
 /// The address of the contract that the first transaction of anvil's first account deploys. It is the same on every
 /// run.
-pub const TOKEN: &str = "0x5fbdb2315678afecb367f032d93f642f64180aa3";
+pub const ERC20_ADDRESS: &str = "0x5fbdb2315678afecb367f032d93f642f64180aa3";
 
 pub struct Anvil {
     port: u16,
     child: Child,
-    rich: String,
+    funded_account: String,
 }
 
 impl Anvil {
@@ -28,12 +28,12 @@ impl Anvil {
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        let mut anvil = Self { port, child, rich: String::new() };
+        let mut anvil = Self { port, child, funded_account: String::new() };
         wait_until("anvil listens", async || TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await;
-        anvil.rich = anvil.ask("eth_accounts", json!([])).await[0].as_str().unwrap().to_owned();
+        anvil.funded_account = anvil.rpc("eth_accounts", json!([])).await[0].as_str().unwrap().to_owned();
         let code: String = include_str!("../token/Token.hex").split_whitespace().collect();
-        let created = anvil.send_rich(json!({ "data": format!("0x{code}") })).await;
-        assert_eq!(created["contractAddress"], TOKEN);
+        let created = anvil.send_from_funded(json!({ "data": format!("0x{code}") })).await;
+        assert_eq!(created["contractAddress"], ERC20_ADDRESS);
         anvil
     }
 
@@ -41,37 +41,37 @@ impl Anvil {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    pub async fn ask(&self, method: &str, params: Value) -> Value {
+    pub async fn rpc(&self, method: &str, params: Value) -> Value {
         let stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let head = "POST / HTTP/1.1\r\ncontent-type: application/json";
         let body = call(7, method, params).to_string();
-        let (_, answer) = exchange(stream, head, body.as_bytes()).await.unwrap();
-        result(serde_json::from_str(&answer).unwrap()).unwrap_or_else(|error| panic!("{method}: {error}"))
+        let (_, response) = exchange(stream, head, body.as_bytes()).await.unwrap();
+        result(serde_json::from_str(&response).unwrap()).unwrap_or_else(|error| panic!("{method}: {error}"))
     }
 
     /// Funds an account with 1 ETH for fees and `micro` millionths of the ERC-20 token.
     pub async fn fund(&self, address: &str, micro: u64) {
-        self.send_rich(json!({ "to": address, "value": "0xde0b6b3a7640000" })).await;
+        self.send_from_funded(json!({ "to": address, "value": "0xde0b6b3a7640000" })).await;
         let data = format!("0xa9059cbb{:0>64}{micro:064x}", address.trim_start_matches("0x"));
-        self.send_rich(json!({ "to": TOKEN, "data": data })).await;
+        self.send_from_funded(json!({ "to": ERC20_ADDRESS, "data": data })).await;
     }
 
     /// Submits a signed transaction and returns its receipt.
     pub async fn send(&self, raw: &str) -> Value {
-        let hash = self.ask("eth_sendRawTransaction", json!([raw])).await;
+        let hash = self.rpc("eth_sendRawTransaction", json!([raw])).await;
         self.receipt(hash).await
     }
 
     /// The ERC-20 balance, in millionths.
     pub async fn balance(&self, address: &str) -> u64 {
         let data = format!("0x70a08231{:0>64}", address.trim_start_matches("0x"));
-        let answer = self.ask("eth_call", json!([{ "to": TOKEN, "data": data }, "latest"])).await;
-        u64::from_str_radix(answer.as_str().unwrap().trim_start_matches("0x"), 16).unwrap()
+        let response = self.rpc("eth_call", json!([{ "to": ERC20_ADDRESS, "data": data }, "latest"])).await;
+        u64::from_str_radix(response.as_str().unwrap().trim_start_matches("0x"), 16).unwrap()
     }
 
-    async fn send_rich(&self, mut tx: Value) -> Value {
-        tx["from"] = self.rich.clone().into();
-        let hash = self.ask("eth_sendTransaction", json!([tx])).await;
+    async fn send_from_funded(&self, mut tx: Value) -> Value {
+        tx["from"] = self.funded_account.clone().into();
+        let hash = self.rpc("eth_sendTransaction", json!([tx])).await;
         let receipt = self.receipt(hash).await;
         assert_eq!(receipt["status"], "0x1", "{receipt}");
         receipt
@@ -79,7 +79,7 @@ impl Anvil {
 
     async fn receipt(&self, hash: Value) -> Value {
         let receipt =
-            async || Some(self.ask("eth_getTransactionReceipt", json!([hash])).await).filter(|r| !r.is_null());
+            async || Some(self.rpc("eth_getTransactionReceipt", json!([hash])).await).filter(|r| !r.is_null());
         wait_for(&format!("{hash} is in a block"), receipt).await
     }
 }

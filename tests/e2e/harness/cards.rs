@@ -4,91 +4,91 @@ use super::orders::key;
 use super::vault::home;
 use std::collections::BTreeSet;
 use tally_client::{
-    BoundCard, CardRow, Client, ClientError, Deleted, DomainInfo, DoneBy, Found, Order, Revealed, TokenInfo, Tokenized,
+    BoundCard, CardRow, Client, ClientError, Deleted, DomainInfo, DoneBy, FoundTokens, RequestParams, Revealed, TokenInfo, Tokenized,
 };
-use tally_domain::token::{Reuse, Token, TokenDomain};
+use tally_domain::token::{Reuse, CardToken, TokenDomain};
 use tally_domain::{DomainName, SecretBytes, Subject, Tenant};
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Keeping, Mode};
+use tally_tokenization::spec::{Reversibility, Mode};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format};
 
 /// A test card of a network, which must never be in any file.
 pub const CANARY: &str = "4000056655665556";
 
-pub fn hybrid() -> Keeping {
-    Keeping::Reversible { mode: Mode::Hybrid, uses: None }
+pub fn hybrid() -> Reversibility {
+    Reversibility::Reversible { mode: Mode::Hybrid, uses: None }
 }
 
-pub fn strict() -> Keeping {
-    Keeping::Reversible { mode: Mode::Strict, uses: None }
+pub fn strict() -> Reversibility {
+    Reversibility::Reversible { mode: Mode::Strict, uses: None }
 }
 
 /// A token domain at the first node that always returns the same card token for a card.
-pub fn spec(name: &str, keeping: Keeping) -> DomainSpec {
+pub fn spec(name: &str, storage_mode: Reversibility) -> DomainSpec {
     DomainSpec {
         domain: TokenDomain { tenant: Tenant::parse("acme").unwrap(), name: DomainName::parse(name).unwrap() },
         home: home(0),
         format: Format::Opaque,
         reuse: Reuse::PerDomain,
-        keeping,
+        keeping: storage_mode,
         life_s: None,
         brands: BTreeSet::new(),
     }
 }
 
-pub async fn make_domain(client: &Client, spec: &DomainSpec) -> Result<DomainInfo, ClientError> {
-    let intent = client.seal(Order::create_domain(spec).unwrap()).unwrap();
+pub async fn create_domain(client: &Client, spec: &DomainSpec) -> Result<DomainInfo, ClientError> {
+    let intent = client.seal(RequestParams::create_domain(spec).unwrap()).unwrap();
     Ok(client.create_domain(&intent).await?.0)
 }
 
 pub async fn change(client: &Client, domain: &str, change: DomainChange) -> Result<DoneBy, ClientError> {
-    client.change_domain(&client.seal(Order::change_domain(key(domain), change)).unwrap()).await
+    client.change_domain(&client.seal(RequestParams::change_domain(key(domain), change)).unwrap()).await
 }
 
 /// Returns a new request ID and the card bound to it.
-pub fn bound(client: &Client, card: &str, whose: Option<&str>) -> (tally_domain::RequestId, BoundCard) {
+pub fn bind_card(client: &Client, card: &str, subject: Option<&str>) -> (tally_domain::RequestId, BoundCard) {
     let id = client.draw_request_id().unwrap();
-    let subject = whose.map(|whose| Subject::parse(whose).unwrap());
+    let subject = subject.map(|subject| Subject::parse(subject).unwrap());
     (id, BoundCard::new(client.profile(), id, SecretBytes::new(card.as_bytes().to_vec()), subject).unwrap())
 }
 
-pub async fn tokenize_of(
+pub async fn tokenize_for_subject(
     client: &Client,
     domain: &str,
     card: &str,
-    whose: Option<&str>,
+    subject: Option<&str>,
 ) -> Result<Tokenized, ClientError> {
-    let (id, card) = bound(client, card, whose);
-    let order = Order::tokens(key(domain), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    client.tokenize(&client.seal(order).unwrap(), &card).await
+    let (id, card) = bind_card(client, card, subject);
+    let params = RequestParams::tokens(key(domain), "", Call::Tokenize { card: card.commitment() }).request_id(id);
+    client.tokenize(&client.seal(params).unwrap(), &card).await
 }
 
 pub async fn tokenize(client: &Client, domain: &str, card: &str) -> Result<Tokenized, ClientError> {
-    tokenize_of(client, domain, card, None).await
+    tokenize_for_subject(client, domain, card, None).await
 }
 
-pub async fn search(client: &Client, domain: &str, card: &str) -> Result<Found, ClientError> {
-    let (id, card) = bound(client, card, None);
-    let order = Order::tokens(key(domain), "", Call::Search { card: card.commitment() }).request_id(id);
-    client.search(&client.seal(order).unwrap(), &card).await
+pub async fn search(client: &Client, domain: &str, card: &str) -> Result<FoundTokens, ClientError> {
+    let (id, card) = bind_card(client, card, None);
+    let params = RequestParams::tokens(key(domain), "", Call::Search { card: card.commitment() }).request_id(id);
+    client.search(&client.seal(params).unwrap(), &card).await
 }
 
-pub fn reveal_order(domain: &str, token: &Token, form: Form, purpose: &str) -> Order {
-    Order::tokens(key(domain), purpose, Call::Reveal { token: token.clone(), form })
+pub fn reveal_params(domain: &str, token: &CardToken, form: Form, purpose: &str) -> RequestParams {
+    RequestParams::tokens(key(domain), purpose, Call::Reveal { token: token.clone(), form })
 }
 
 pub async fn reveal_as(
     client: &Client,
     domain: &str,
-    token: &Token,
+    token: &CardToken,
     form: Form,
     purpose: &str,
 ) -> Result<String, ClientError> {
-    client.reveal(&client.seal(reveal_order(domain, token, form, purpose)).unwrap()).await.map(|r| text(&r))
+    client.reveal(&client.seal(reveal_params(domain, token, form, purpose)).unwrap()).await.map(|r| text(&r))
 }
 
 /// Reveals the full card number, with the purpose `refund`.
-pub async fn reveal(client: &Client, domain: &str, token: &Token) -> Result<String, ClientError> {
+pub async fn reveal(client: &Client, domain: &str, token: &CardToken) -> Result<String, ClientError> {
     reveal_as(client, domain, token, Form::Full, "refund").await
 }
 
@@ -96,30 +96,30 @@ pub fn text(revealed: &Revealed) -> String {
     String::from_utf8(revealed.value.expose().to_vec()).unwrap()
 }
 
-pub async fn show(client: &Client, domain: &str, token: &Token) -> Result<TokenInfo, ClientError> {
-    let order = Order::tokens(key(domain), "", Call::Show { token: token.clone() });
-    Ok(client.token(&client.seal(order).unwrap()).await?.0)
+pub async fn show(client: &Client, domain: &str, token: &CardToken) -> Result<TokenInfo, ClientError> {
+    let params = RequestParams::tokens(key(domain), "", Call::Show { token: token.clone() });
+    Ok(client.token(&client.seal(params).unwrap()).await?.0)
 }
 
 /// Suspends or resumes a card token, and returns its new state.
-pub async fn set_suspended(client: &Client, domain: &str, token: &Token, on: bool) -> Result<String, ClientError> {
+pub async fn set_suspended(client: &Client, domain: &str, token: &CardToken, on: bool) -> Result<String, ClientError> {
     let token = token.clone();
     let call = if on { Call::Suspend { token } } else { Call::Resume { token } };
-    let intent = client.seal(Order::tokens(key(domain), "", call)).unwrap();
+    let intent = client.seal(RequestParams::tokens(key(domain), "", call)).unwrap();
     let done = if on { client.suspend_token(&intent).await } else { client.resume_token(&intent).await };
     Ok(done?.0)
 }
 
-pub async fn delete(client: &Client, domain: &str, token: &Token) -> Result<Deleted, ClientError> {
-    let order = Order::tokens(key(domain), "", Call::Delete { token: token.clone() });
-    client.delete_token(&client.seal(order).unwrap(), None).await
+pub async fn delete(client: &Client, domain: &str, token: &CardToken) -> Result<Deleted, ClientError> {
+    let params = RequestParams::tokens(key(domain), "", Call::Delete { token: token.clone() });
+    client.delete_token(&client.seal(params).unwrap(), None).await
 }
 
-pub async fn delete_subject(client: &Client, domain: &str, whose: &str) -> Result<Deleted, ClientError> {
+pub async fn delete_subject(client: &Client, domain: &str, subject: &str) -> Result<Deleted, ClientError> {
     let id = client.draw_request_id().unwrap();
-    let whose = BoundCard::of_subject(client.profile(), id, Subject::parse(whose).unwrap()).unwrap();
-    let order = Order::tokens(key(domain), "", Call::DeleteSubject { subject: whose.commitment() }).request_id(id);
-    client.delete_token(&client.seal(order).unwrap(), Some(&whose)).await
+    let subject = BoundCard::of_subject(client.profile(), id, Subject::parse(subject).unwrap()).unwrap();
+    let params = RequestParams::tokens(key(domain), "", Call::DeleteSubject { subject: subject.commitment() }).request_id(id);
+    client.delete_token(&client.seal(params).unwrap(), Some(&subject)).await
 }
 
 /// The n-th test card number. The numbers span many issuers, because the enumeration guard allows only a few queries
@@ -140,9 +140,9 @@ pub fn row(card: &str) -> CardRow {
 }
 
 /// Tokenizes the cards in one stream.
-pub async fn many(client: &Client, domain: &str, cards: &[String]) -> Vec<Token> {
+pub async fn tokenize_many(client: &Client, domain: &str, cards: &[String]) -> Vec<CardToken> {
     let call = Call::TokenizeMany { rows_max: 100_000, import: None };
-    let mut stream = client.tokenize_many(&client.seal(Order::tokens(key(domain), "", call)).unwrap()).await.unwrap();
+    let mut stream = client.tokenize_many(&client.seal(RequestParams::tokens(key(domain), "", call)).unwrap()).await.unwrap();
     let mut tokens = Vec::new();
     for chunk in cards.chunks(200) {
         stream.send(chunk.iter().map(|card| row(card)).collect()).await.unwrap();

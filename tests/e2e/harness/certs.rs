@@ -12,7 +12,7 @@ pub struct Authority {
 
 /// A certificate as PEM, its key as PEM, and the SHA-256 of its public key info.
 #[derive(Clone)]
-pub struct Issued {
+pub struct IssuedCert {
     pub cert: String,
     pub key: String,
     pub spki: String,
@@ -32,21 +32,21 @@ impl Authority {
         self.issuer.pem()
     }
 
-    pub fn issue(&self, uri: &str) -> Issued {
+    pub fn issue(&self, uri: &str) -> IssuedCert {
         self.certify(uri, KeyPair::generate().unwrap(), |_| {})
     }
 
     /// Another certificate for the same key.
-    pub fn renew(&self, uri: &str, old: &Issued) -> Issued {
+    pub fn renew(&self, uri: &str, old: &IssuedCert) -> IssuedCert {
         self.renew_as(uri, old, |_| {})
     }
 
     /// Renews a certificate with modified parameters.
-    pub fn renew_as(&self, uri: &str, old: &Issued, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    pub fn renew_as(&self, uri: &str, old: &IssuedCert, change: impl FnOnce(&mut CertificateParams)) -> IssuedCert {
         self.certify(uri, KeyPair::from_pem(&old.key).unwrap(), change)
     }
 
-    fn certify(&self, uri: &str, key: KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Issued {
+    fn certify(&self, uri: &str, key: KeyPair, change: impl FnOnce(&mut CertificateParams)) -> IssuedCert {
         let mut params = CertificateParams::new(vec!["127.0.0.1".into(), "localhost".into()]).unwrap();
         params.distinguished_name = name(uri);
         params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
@@ -54,11 +54,11 @@ impl Authority {
         change(&mut params);
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         let spki = tally_domain::Digest::of(&key.subject_public_key_info()).to_string();
-        Issued { cert: cert.pem(), key: key.serialize_pem(), spki }
+        IssuedCert { cert: cert.pem(), key: key.serialize_pem(), spki }
     }
 }
 
-impl Issued {
+impl IssuedCert {
     pub fn write(&self, dir: &Path, stem: &str) {
         std::fs::write(dir.join(format!("{stem}.pem")), &self.cert).unwrap();
         write_secret(&dir.join(format!("{stem}.key")), self.key.as_bytes());

@@ -1,6 +1,6 @@
 //! A cluster of real processes in a directory of its own, stopped when it is dropped.
 
-use super::certs::{Authority, Issued, write_secret};
+use super::certs::{Authority, IssuedCert, write_secret};
 use super::programs;
 use super::wait::{wait_blocking, wait_until};
 use super::{people, ports};
@@ -25,7 +25,7 @@ pub const HOLD_FILE: &str = "hold";
 /// How many lines of each node's log a failed test prints. The files have the rest.
 const LOG_LINES_SHOWN: usize = 15;
 
-/// Most tests stop a session at one of its rounds, so presignatures are off unless [`Cluster::presign`] enables them.
+/// Most tests stop a session at one of its rounds, so presignatures are off unless [`Cluster::enable_presignatures`] enables them.
 const NO_PRESIGNATURES: &str = "[signing]\npresignatures = 0\n";
 
 pub struct Cluster {
@@ -39,7 +39,7 @@ pub struct Cluster {
 
 /// The composition of a test cluster.
 #[derive(Clone, Copy)]
-pub struct Makeup<'a> {
+pub struct ClusterSpec<'a> {
     pub signers: usize,
     pub witnesses: usize,
     /// `limits.toml`
@@ -51,15 +51,15 @@ pub struct NodeProcess {
     pub role: &'static str,
     pub port: u16,
     pub dir: PathBuf,
-    pub tls: Issued,
-    pub token: SoftHsmToken,
+    pub tls: IssuedCert,
+    pub hsm: SoftHsmToken,
     /// The `tallyd` binary: the current build, unless a test overrides it.
     pub program: PathBuf,
     pub(super) child: Option<Child>,
 }
 
 pub struct TestClient {
-    pub tls: Issued,
+    pub tls: IssuedCert,
     pub seed: [u8; 32],
     pub kind: &'static str,
 }
@@ -80,7 +80,7 @@ impl Cluster {
         for i in 0..3 {
             cluster.launch(i, &[]);
         }
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         cluster
     }
 
@@ -89,7 +89,7 @@ impl Cluster {
         let mut cluster = Self::prepare(3);
         cluster.production_timings();
         (0..3).for_each(|i| cluster.launch(i, &[]));
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         cluster
     }
 
@@ -99,38 +99,38 @@ impl Cluster {
     }
 
     /// Three signers and two witnesses that serve, with these limits: four of five must agree.
-    pub async fn limited(limits: &str) -> Self {
-        let mut cluster = Self::prepare_as(Makeup { signers: 3, witnesses: 2, limits: Some(limits) });
+    pub async fn start_with_limits(limits: &str) -> Self {
+        let mut cluster = Self::prepare_with(ClusterSpec { signers: 3, witnesses: 2, limits: Some(limits) });
         for i in 0..cluster.nodes.len() {
             cluster.launch(i, &[]);
         }
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         cluster
     }
 
     /// Nodes that serve under the second edition, with `rules` beside the usual ones.
-    pub async fn of_edition_two(makeup: Makeup<'_>, rules: &str) -> Self {
-        let mut cluster = Self::prepare_as(makeup);
+    pub async fn start_edition_two(spec: ClusterSpec<'_>, rules: &str) -> Self {
+        let mut cluster = Self::prepare_with(spec);
         let policy = cluster.dir.path().join("policy");
         std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
         std::fs::write(policy.join("policy.cedar"), [include_str!("policy.cedar"), rules].concat()).unwrap();
         (0..cluster.nodes.len()).for_each(|i| cluster.launch(i, &[]));
-        cluster.all_serving().await;
+        cluster.wait_all_serving().await;
         cluster
     }
 
     /// Writes the files for `n` signers, without starting them.
     pub fn prepare(n: usize) -> Self {
-        Self::prepare_as(Makeup { signers: n, witnesses: 0, limits: None })
+        Self::prepare_with(ClusterSpec { signers: n, witnesses: 0, limits: None })
     }
 
     /// Like `prepare`, with a custom composition.
-    pub fn prepare_as(makeup: Makeup<'_>) -> Self {
-        Self::prepare_by(&programs::path("tallyd"), makeup)
+    pub fn prepare_with(spec: ClusterSpec<'_>) -> Self {
+        Self::prepare_with_program(&programs::path("tallyd"), spec)
     }
 
     /// Like `prepare_as`, with nodes that run `program`.
-    pub fn prepare_by(program: &Path, makeup: Makeup<'_>) -> Self {
+    pub fn prepare_with_program(program: &Path, spec: ClusterSpec<'_>) -> Self {
         let dir = TempDir::new().unwrap();
         let authority = Authority::new();
         let mut clients = BTreeMap::new();
@@ -138,17 +138,17 @@ impl Cluster {
             let tls = authority.issue(&format!("spiffe://{CLUSTER}/client/{id}"));
             clients.insert(id.to_owned(), TestClient { tls, seed: [seed; 32], kind });
         }
-        let role = |i| if i <= makeup.signers { "signer" } else { "witness" };
-        let nodes = 1..=makeup.signers + makeup.witnesses;
+        let role = |i| if i <= spec.signers { "signer" } else { "witness" };
+        let nodes = 1..=spec.signers + spec.witnesses;
         let nodes = nodes.map(|i| node(dir.path(), &authority, i, role(i), program)).collect();
         let cluster = Self { nodes, dir, authority, clients, has_test_timings: true };
-        cluster.write_files(makeup.limits);
+        cluster.write_files(spec.limits);
         cluster
     }
 
     /// Reopens an existing cluster of three signers in this directory. Its clients exist only as files.
-    pub fn again(dir: TempDir) -> Self {
-        let nodes = (1..=3).map(|i| NodeProcess::again(dir.path(), &format!("node-{i}"))).collect();
+    pub fn reopen(dir: TempDir) -> Self {
+        let nodes = (1..=3).map(|i| NodeProcess::reopen(dir.path(), &format!("node-{i}"))).collect();
         Self { nodes, dir, authority: Authority::new(), clients: BTreeMap::new(), has_test_timings: true }
     }
 
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Creates a client in another tenant, or moves an existing one there. Call this before the nodes start.
-    pub fn of_tenant(&mut self, id: &str, tenant: &str, groups: &str) {
+    pub fn set_client_tenant(&mut self, id: &str, tenant: &str, groups: &str) {
         let root = self.dir.path().to_owned();
         if !self.clients.contains_key(id) {
             let tls = self.authority.issue(&format!("spiffe://{CLUSTER}/client/{id}"));
@@ -224,7 +224,7 @@ impl Cluster {
     }
 
     /// Lets the nodes make presignatures as by default, from their next start on.
-    pub fn presign(&self) {
+    pub fn enable_presignatures(&self) {
         for file in self.nodes.iter().map(|node| node.dir.join("node.toml")) {
             std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(NO_PRESIGNATURES, "")).unwrap();
         }
@@ -237,11 +237,11 @@ impl Cluster {
 
     /// A client that sends each call once, to node `i`, and waits for the answer even if the machine is busy.
     pub fn at(&self, i: usize) -> Client {
-        self.as_at("payouts-1", i)
+        self.client_at("payouts-1", i)
     }
 
     /// As [`Self::at`], for another client.
-    pub fn as_at(&self, id: &str, i: usize) -> Client {
+    pub fn client_at(&self, id: &str, i: usize) -> Client {
         self.client(id).pinned(i).unwrap()
     }
 
@@ -257,7 +257,7 @@ impl Cluster {
         node.child = Some(tallyd.envs(env.iter().copied()).stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    pub async fn serving(&mut self, i: usize) {
+    pub async fn wait_serving(&mut self, i: usize) {
         let client = self.at(i);
         wait_until(&format!("node {i} serves"), async || {
             assert!(!self.has_exited(i), "node {i} stopped: {}", self.log_of(i));
@@ -270,9 +270,9 @@ impl Cluster {
         self.nodes[i].child.as_mut().unwrap().try_wait().unwrap().is_some()
     }
 
-    pub async fn all_serving(&mut self) {
+    pub async fn wait_all_serving(&mut self) {
         for i in 0..self.nodes.len() {
-            self.serving(i).await;
+            self.wait_serving(i).await;
         }
     }
 
@@ -304,14 +304,14 @@ impl Cluster {
     }
 
     /// Pauses (SIGSTOP) or resumes (SIGCONT) a node's process. A paused node stays connected but does not respond.
-    pub fn freeze(&self, i: usize, frozen: bool) {
+    pub fn set_paused(&self, i: usize, frozen: bool) {
         use rustix::process::{Pid, Signal, kill_process};
         let pid = Pid::from_child(self.nodes[i].child.as_ref().unwrap());
         kill_process(pid, if frozen { Signal::STOP } else { Signal::CONT }).unwrap();
     }
 
     /// SIGHUP.
-    pub fn hang_up(&self, i: usize) {
+    pub fn sighup(&self, i: usize) {
         use rustix::process::{Pid, Signal, kill_process};
         kill_process(Pid::from_child(self.nodes[i].child.as_ref().unwrap()), Signal::HUP).unwrap();
     }
@@ -334,11 +334,11 @@ impl Cluster {
 
     /// Asserts that a node refuses to start, and returns its error output.
     pub fn refuses_to_start(&self, i: usize) -> String {
-        refuses(self.nodes[i].tallyd())
+        expect_start_failure(self.nodes[i].tallyd())
     }
 
     /// Waits until a node has killed itself at a failpoint.
-    pub async fn died(&mut self, i: usize) {
+    pub async fn wait_for_crash(&mut self, i: usize) {
         wait_until(&format!("node {i} reaches its failpoint"), async || self.has_exited(i)).await;
         self.nodes[i].child = None;
     }
@@ -366,11 +366,11 @@ impl Drop for Cluster {
 }
 
 impl NodeProcess {
-    fn again(root: &Path, name: &str) -> Self {
+    fn reopen(root: &Path, name: &str) -> Self {
         let dir = root.join(name);
         let read = |file: &str| std::fs::read_to_string(dir.join(file)).unwrap();
-        let tls = Issued { cert: read("node.pem"), key: read("node.key"), spki: String::new() };
-        let token = SoftHsmToken {
+        let tls = IssuedCert { cert: read("node.pem"), key: read("node.key"), spki: String::new() };
+        let hsm = SoftHsmToken {
             module: SoftHsmToken::module().unwrap(),
             label: format!("tally-{name}"),
             serial: String::new(),
@@ -378,12 +378,12 @@ impl NodeProcess {
             env: ("SOFTHSM2_CONF", dir.join("token/softhsm2.conf")),
         };
         let program = programs::path("tallyd");
-        Self { name: name.into(), role: "signer", port: 0, dir, tls, token, program, child: None }
+        Self { name: name.into(), role: "signer", port: 0, dir, tls, hsm, program, child: None }
     }
 
     pub(super) fn write_config(&self) {
         self.tls.write(&self.dir, "node");
-        let (name, port, token) = (&self.name, self.port, &self.token);
+        let (name, port, hsm) = (&self.name, self.port, &self.hsm);
         // Clusters of the last release keep the default, so that an upgrade is tested with presignatures.
         let signing = if self.program == programs::path("tallyd") { NO_PRESIGNATURES } else { "" };
         let config = format!(
@@ -392,12 +392,12 @@ impl NodeProcess {
              [hsm]\nmodule = \"{}\"\ntoken_label = \"{}\"\ntoken_serial = \"{}\"\npin_file = \"{}\"\n\
              env = {{ {} = \"{}\" }}\n{signing}[log]\nlevel = \"info\"\n\
              [wrap]\ndestroy_delay_min = \"1s\"\n[metrics]\nlisten = \"127.0.0.1:0\"\n",
-            token.module.display(),
-            token.label,
-            token.serial,
-            token.pin_file.display(),
-            token.env.0,
-            token.env.1.display(),
+            hsm.module.display(),
+            hsm.label,
+            hsm.serial,
+            hsm.pin_file.display(),
+            hsm.env.0,
+            hsm.env.1.display(),
         );
         std::fs::write(self.dir.join("node.toml"), config).unwrap();
     }
@@ -437,9 +437,9 @@ pub(super) fn node(root: &Path, authority: &Authority, i: usize, role: &'static 
     let name = format!("node-{i}");
     let dir = root.join(&name);
     std::fs::create_dir(&dir).unwrap();
-    let token = SoftHsmToken::create(&dir.join("token"), &format!("tally-{name}")).unwrap();
+    let hsm = SoftHsmToken::create(&dir.join("token"), &format!("tally-{name}")).unwrap();
     let tls = authority.issue(&format!("spiffe://{CLUSTER}/node/{name}"));
-    NodeProcess { name, role, port: ports::free(), dir, tls, token, program: program.into(), child: None }
+    NodeProcess { name, role, port: ports::free(), dir, tls, hsm, program: program.into(), child: None }
 }
 
 pub fn tallyd(config: &Path) -> Command {
@@ -449,7 +449,7 @@ pub fn tallyd(config: &Path) -> Command {
 }
 
 /// Runs a node that must refuse to start, and returns its error output.
-pub fn refuses(mut command: Command) -> String {
+pub fn expect_start_failure(mut command: Command) -> String {
     let mut node = KillOnDrop(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let status = wait_blocking(&format!("this node refuses to start: {command:?}"), || node.0.try_wait().unwrap());
     assert!(!status.success());

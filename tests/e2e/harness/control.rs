@@ -8,17 +8,17 @@ use tally_node::timings::Task;
 
 /// Keeps a node paused at a failpoint until it is dropped.
 #[must_use = "the node continues when this is dropped"]
-pub struct Hold {
+pub struct FailpointGuard {
     dir: PathBuf,
     failpoint: String,
 }
 
 impl Cluster {
     /// Waits until node `i` has started and completed `count` further rounds of a background task.
-    pub async fn rounds(&self, i: usize, task: Task, count: u32) {
+    pub async fn wait_rounds(&self, i: usize, task: Task, count: u32) {
         let series = format!("tally_background_rounds_total{{task=\"{}\"}} ", task.label());
         let completed = || -> u32 {
-            let metrics = watch::shown(self, i);
+            let metrics = watch::node_metrics(self, i);
             metrics.lines().find_map(|line| line.strip_prefix(&series)).map_or(0, |value| value.parse().unwrap())
         };
         // The round that is running now may have started before this call.
@@ -27,8 +27,8 @@ impl Cluster {
     }
 
     /// Makes node `i` pause every write at `failpoint`, for example `vote.before`.
-    pub fn hold(&self, i: usize, failpoint: &str) -> Hold {
-        let hold = Hold { dir: self.nodes[i].dir.clone(), failpoint: failpoint.into() };
+    pub fn pause_at(&self, i: usize, failpoint: &str) -> FailpointGuard {
+        let hold = FailpointGuard { dir: self.nodes[i].dir.clone(), failpoint: failpoint.into() };
         if hold.marker().exists() {
             std::fs::remove_file(hold.marker()).unwrap();
         }
@@ -37,11 +37,11 @@ impl Cluster {
     }
 }
 
-impl Hold {
+impl FailpointGuard {
     /// Waits until the node is paused at the failpoint.
-    pub async fn reached(&self) {
-        let what = format!("{} reaches {}", self.dir.display(), self.failpoint);
-        wait_until(&what, async || self.marker().exists()).await;
+    pub async fn wait_reached(&self) {
+        let description = format!("{} reaches {}", self.dir.display(), self.failpoint);
+        wait_until(&description, async || self.marker().exists()).await;
     }
 
     fn marker(&self) -> PathBuf {
@@ -60,7 +60,7 @@ impl Hold {
     }
 }
 
-impl Drop for Hold {
+impl Drop for FailpointGuard {
     fn drop(&mut self) {
         if self.dir.exists() {
             let all = self.read();

@@ -1,6 +1,6 @@
 //! A raw JSON-RPC client. It sends the exact bytes that a library would, and also requests that no library would send.
 
-use super::certs::Issued;
+use super::certs::IssuedCert;
 use super::cluster::Cluster;
 use super::ports;
 use rustls::pki_types::pem::PemObject as _;
@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Configures a JSON-RPC endpoint for `payouts-1` on a node that is not running yet. Returns its port.
-pub fn provide(cluster: &Cluster, node: usize, chain: u64, accounts: &str) -> u16 {
+pub fn configure_endpoint(cluster: &Cluster, node: usize, chain: u64, accounts: &str) -> u16 {
     let port = ports::free();
     let path = cluster.nodes[node].dir.join("node.toml");
     let mut config = std::fs::read_to_string(&path).unwrap();
@@ -36,7 +36,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub fn new(cluster: &Cluster, port: u16, who: Option<&Issued>) -> Self {
+    pub fn new(cluster: &Cluster, port: u16, client_cert: Option<&IssuedCert>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(cluster.authority.pem().as_bytes()).unwrap()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -44,10 +44,10 @@ impl Caller {
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots);
-        let config = match who {
-            Some(who) => {
-                let chain = vec![CertificateDer::from_pem_slice(who.cert.as_bytes()).unwrap()];
-                config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(who.key.as_bytes()).unwrap()).unwrap()
+        let config = match client_cert {
+            Some(client_cert) => {
+                let chain = vec![CertificateDer::from_pem_slice(client_cert.cert.as_bytes()).unwrap()];
+                config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(client_cert.key.as_bytes()).unwrap()).unwrap()
             }
             None => config.with_no_client_auth(),
         };
@@ -67,9 +67,9 @@ impl Caller {
         let head = full_head(&format!("{}\r\nexpect: 100-continue", post_to("/")), length);
         stream.write_all(head.as_bytes()).await.unwrap();
         stream.flush().await.unwrap();
-        let mut answer = [0; CONTINUE.len()];
-        stream.read_exact(&mut answer).await.unwrap();
-        assert_eq!(answer, CONTINUE, "{}", String::from_utf8_lossy(&answer));
+        let mut response = [0; CONTINUE.len()];
+        stream.read_exact(&mut response).await.unwrap();
+        assert_eq!(response, CONTINUE, "{}", String::from_utf8_lossy(&response));
         stream
     }
 
@@ -79,9 +79,9 @@ impl Caller {
     }
 
     pub async fn post(&self, path: &str, body: &Value) -> Value {
-        let (status, answer) = self.http(&post_to(path), body.to_string().as_bytes()).await.unwrap();
-        assert_eq!(status, 200, "{answer}");
-        serde_json::from_str(&answer).unwrap()
+        let (status, response) = self.http(&post_to(path), body.to_string().as_bytes()).await.unwrap();
+        assert_eq!(status, 200, "{response}");
+        serde_json::from_str(&response).unwrap()
     }
 
     pub async fn call(&self, method: &str, params: Value) -> Result<Value, Value> {
@@ -97,10 +97,10 @@ pub fn call(id: u64, method: &str, params: Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
 }
 
-pub fn result(mut answer: Value) -> Result<Value, Value> {
-    assert_eq!((&answer["jsonrpc"], &answer["id"]), (&json!("2.0"), &json!(7)), "{answer}");
-    match answer["error"].take() {
-        Value::Null => Ok(answer["result"].take()),
+pub fn result(mut response: Value) -> Result<Value, Value> {
+    assert_eq!((&response["jsonrpc"], &response["id"]), (&json!("2.0"), &json!(7)), "{response}");
+    match response["error"].take() {
+        Value::Null => Ok(response["result"].take()),
         error => Err(error),
     }
 }
@@ -111,13 +111,13 @@ pub async fn exchange(
     head: &str,
     body: &[u8],
 ) -> std::io::Result<(u16, String)> {
-    let answer = whole(stream, head, body).await?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(std::io::ErrorKind::UnexpectedEof)?;
+    let response = exchange_raw(stream, head, body).await?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or(std::io::ErrorKind::UnexpectedEof)?;
     Ok((head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned()))
 }
 
 /// Like `exchange`, but returns the whole response, including its headers.
-pub async fn whole(
+pub async fn exchange_raw(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     head: &str,
     body: &[u8],
@@ -136,11 +136,11 @@ pub async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin, body: &[u8]
     let _ = stream.write_all(body).await;
     // Flush explicitly, because reading does not send buffered TLS data.
     let _ = stream.flush().await;
-    let mut answer = Vec::new();
-    if let Err(error) = stream.read_to_end(&mut answer).await
-        && answer.is_empty()
+    let mut response = Vec::new();
+    if let Err(error) = stream.read_to_end(&mut response).await
+        && response.is_empty()
     {
         return Err(error);
     }
-    Ok(String::from_utf8(answer).unwrap())
+    Ok(String::from_utf8(response).unwrap())
 }

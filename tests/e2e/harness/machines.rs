@@ -1,15 +1,15 @@
 //! Machines that are lost, replaced and added, in a cluster whose policy is signed ([`super::admins::sign_first`]).
 
-use super::admins::{self, ALICE, BOB, Signed};
+use super::admins::{self, ALICE, BOB, TestBundle};
 use super::cluster::{self, Cluster};
-use super::people::until;
+use super::people::poll_request;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{KeyName, NodeName};
 use tally_policy::{Files, SignedBundle, VALIDITY_MAX_MS, with_nodes};
 
-impl Signed {
+impl TestBundle {
     /// A successor with these nodes, signed by enough admins.
     pub fn with_nodes(&self, version: u64, nodes: &[RosterNode], keys_lost: &[KeyName]) -> Self {
         let mut files = self.files.clone();
@@ -21,14 +21,14 @@ impl Signed {
     }
 
     /// The successor that `tally policy nodes` writes with these arguments, signed by enough admins.
-    pub fn by_command(&self, cluster: &Cluster, arguments: &str) -> Self {
+    pub fn next_from_cli(&self, cluster: &Cluster, arguments: &str) -> Self {
         let dir = tempfile::tempdir_in(cluster.dir.path()).unwrap();
         for (name, content) in &self.files {
             let file = dir.path().join(name);
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, content).unwrap();
         }
-        let mut tally = std::process::Command::new(super::released::todays("tally"));
+        let mut tally = std::process::Command::new(super::released::current_program("tally"));
         let done = tally.args(["policy", "nodes"]).arg(dir.path()).args(arguments.split(' ')).output().unwrap();
         assert!(done.status.success(), "{done:?}");
         let written = |name: &String| (name.clone(), std::fs::read(dir.path().join(name)).unwrap());
@@ -43,7 +43,7 @@ impl Signed {
     }
 
     fn followed_by(&self, files: &Files) -> Self {
-        let mut envelope = SignedBundle::pack(files, Some(&self.bundle), admins::valid(VALIDITY_MAX_MS)).unwrap();
+        let mut envelope = SignedBundle::pack(files, Some(&self.bundle), admins::validity(VALIDITY_MAX_MS)).unwrap();
         [ALICE, BOB].iter().for_each(|seed| envelope.sign(&admins::admin(*seed)));
         Self::of(envelope)
     }
@@ -63,24 +63,24 @@ impl Signed {
 impl Cluster {
     /// Kills node `i`, deletes its directory and HSM, and starts a new machine in its place. Returns the new active
     /// bundle.
-    pub async fn replace_node(&mut self, i: usize, active: &Signed) -> Signed {
-        let next = self.seat_machine(i, self.nodes[i].role, active).await;
+    pub async fn replace_node(&mut self, i: usize, active: &TestBundle) -> TestBundle {
+        let next = self.enrol_machine(i, self.nodes[i].role, active).await;
         self.launch(i, &[]);
-        self.has_learnt(i).await;
+        self.wait_synced(i).await;
         next
     }
 
     /// Adds a `signer` or `witness` after the last node. Clients that are made from now on know it.
-    pub async fn add_node(&mut self, role: &'static str, active: &Signed) -> Signed {
+    pub async fn add_node(&mut self, role: &'static str, active: &TestBundle) -> TestBundle {
         let i = self.nodes.len();
-        let next = self.seat_machine(i, role, active).await;
+        let next = self.enrol_machine(i, role, active).await;
         self.launch(i, &[]);
-        self.has_learnt(i).await;
+        self.wait_synced(i).await;
         next
     }
 
     /// Puts a new machine in the roster, like `replace_node` and `add_node`, but does not start it.
-    pub async fn seat_machine(&mut self, i: usize, role: &'static str, active: &Signed) -> Signed {
+    pub async fn enrol_machine(&mut self, i: usize, role: &'static str, active: &TestBundle) -> TestBundle {
         let machine = self.new_machine(i, role);
         let next = active.with_nodes(active.bundle.version() + 1, &active.nodes_with(&machine), &[]);
         self.change_nodes(active, &next).await;
@@ -101,7 +101,7 @@ impl Cluster {
         let mut new = cluster::node(self.dir.path(), &self.authority, i + 1, role, program);
         match port {
             Some(port) => new.port = port,
-            None => self.tell_clients(new.port),
+            None => self.add_client_endpoint(new.port),
         }
         new.write_config();
         let identity = VerifyingKey::parse(&new.init_identity()).unwrap();
@@ -112,7 +112,7 @@ impl Cluster {
         entry
     }
 
-    fn tell_clients(&self, port: u16) {
+    fn add_client_endpoint(&self, port: u16) {
         for profile in self.clients.keys().map(|id| self.dir.path().join(id).join("profile.toml")) {
             let text = std::fs::read_to_string(&profile).unwrap();
             std::fs::write(profile, text.replace("]\nca =", &format!(", \"https://127.0.0.1:{port}\"]\nca =")))
@@ -121,13 +121,13 @@ impl Cluster {
     }
 
     /// Waits until a new machine serves and votes.
-    pub async fn has_learnt(&mut self, i: usize) {
-        self.serving(i).await;
-        until(self, i, "learns", async |c| c.node().await.ok().filter(|n| n.learning.is_none())).await;
+    pub async fn wait_synced(&mut self, i: usize) {
+        self.wait_serving(i).await;
+        poll_request(self, i, "learns", async |c| c.node().await.ok().filter(|n| n.learning.is_none())).await;
     }
 
     /// Pins this bundle as a new machine's first one.
-    pub fn pin(&self, i: usize, bundle: &Signed) {
+    pub fn pin(&self, i: usize, bundle: &TestBundle) {
         let config = self.nodes[i].dir.join("node.toml");
         std::fs::write(self.nodes[i].dir.join("first.bundle"), bundle.bytes()).unwrap();
         admins::pin(&config, bundle);
@@ -136,7 +136,7 @@ impl Cluster {
     }
 
     /// The operator of node `i` accepts a change of nodes, with `more` arguments.
-    pub fn accept(&self, i: usize, active: &Signed, next: &Signed, more: &[&str]) {
+    pub fn accept(&self, i: usize, active: &TestBundle, next: &TestBundle, more: &[&str]) {
         for consent in consents(active.bundle.roster(), next.bundle.roster()) {
             let output = self.nodes[i].tallyd().args(consent.to_string().split(' ')).args(more).output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -144,14 +144,14 @@ impl Cluster {
     }
 
     /// Accepts a roster change at all running nodes that remain, and waits until it is active there.
-    pub async fn change_nodes(&self, active: &Signed, next: &Signed) {
+    pub async fn change_nodes(&self, active: &TestBundle, next: &TestBundle) {
         let stays = |name: &str| next.bundle.roster().nodes.iter().any(|node| node.name.as_str() == name);
         let running = |i: &usize| self.nodes[*i].child.is_some() && stays(&self.nodes[*i].name);
         let running: Vec<_> = (0..self.nodes.len()).filter(running).collect();
         running.iter().for_each(|i| self.accept(*i, active, next, &[]));
         admins::propose(&self.at(running[0]), next).await.unwrap();
         for i in running {
-            admins::decides_by(self, i, next).await;
+            admins::wait_active(self, i, next).await;
         }
     }
 }

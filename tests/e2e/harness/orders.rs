@@ -2,7 +2,7 @@
 
 use super::cluster::{USDC, VENDOR};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
-use tally_client::{Client, ClientError, KeyBacking, Order, Signed};
+use tally_client::{Client, ClientError, KeyBacking, RequestParams, Signed};
 use tally_domain::facts::Amount;
 use tally_domain::{HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, PublicKey, Purpose, Reason, Scheme, Threshold};
 
@@ -35,12 +35,12 @@ pub fn call(chain_id: u64, nonce: u64, input: Vec<u8>) -> Vec<u8> {
     })
 }
 
-pub fn pay(nonce: u64, whole_usdc: u128) -> Order {
-    Order::sign_evm(key("hot"), "eip155:1", usdc(1, nonce, whole_usdc * 1_000_000))
+pub fn pay(nonce: u64, whole_usdc: u128) -> RequestParams {
+    RequestParams::sign_evm(key("hot"), "eip155:1", usdc(1, nonce, whole_usdc * 1_000_000))
 }
 
-pub fn say(text: &str) -> Order {
-    Order::sign_message(key("fast"), text.as_bytes().to_vec())
+pub fn message_params(text: &str) -> RequestParams {
+    RequestParams::sign_message(key("fast"), text.as_bytes().to_vec())
 }
 
 /// `fast`: Ed25519, 2 of 3, for messages.
@@ -56,13 +56,13 @@ pub async fn create_hot(client: &Client) -> Vec<u8> {
 /// Creates a 2-of-3 threshold key.
 pub async fn create(client: &Client, name: &str, scheme: Scheme, purpose: Purpose) -> Vec<u8> {
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3).unwrap(), purpose };
-    let intent = client.seal(Order::create_key(key(name), spec)).unwrap();
+    let intent = client.seal(RequestParams::create_key(key(name), spec)).unwrap();
     client.create_key(&intent).await.unwrap().key.public_key
 }
 
 /// Creates a key in the HSM of a node, by asking `client`.
 pub async fn create_hsm(client: &Client, name: &str, spec: &HsmKeySpec) -> Result<PublicKey, ClientError> {
-    let intent = client.seal(Order::create_hsm_key(key(name), spec)).unwrap();
+    let intent = client.seal(RequestParams::create_hsm_key(key(name), spec)).unwrap();
     let created = client.create_key(&intent).await?.key;
     let KeyBacking::Hsm { public_key, home } = created.backing else { panic!("not in an HSM") };
     assert_eq!((home, created.state.as_str()), (spec.home.clone(), "active"));
@@ -74,8 +74,8 @@ pub fn in_hsm_of(node: usize, scheme: HsmScheme, purpose: Purpose) -> HsmKeySpec
     HsmKeySpec { scheme, purpose, home: NodeName::parse(&format!("node-{}", node + 1)).unwrap() }
 }
 
-pub async fn sign(client: &Client, order: Order) -> Result<Signed, ClientError> {
-    client.sign(&client.seal(order).unwrap()).await
+pub async fn sign(client: &Client, params: RequestParams) -> Result<Signed, ClientError> {
+    client.sign(&client.seal(params).unwrap()).await
 }
 
 /// The reason of a refusal; anything else fails the test.
@@ -85,13 +85,13 @@ pub fn reason<T: std::fmt::Debug>(outcome: Result<T, ClientError>) -> Reason {
 }
 
 /// Verifies an Ed25519 signature with an independent library.
-pub fn verified_ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) {
+pub fn verify_ed25519(public_key: &[u8], message: &[u8], signature: &[u8]) {
     let key = aws_lc_rs::signature::UnparsedPublicKey::new(&aws_lc_rs::signature::ED25519, public_key);
     key.verify(message, signature).expect("the signature must verify with another library");
 }
 
 /// The public key that libsecp256k1 recovers, compressed.
-pub fn recovered(signed: &Signed) -> Vec<u8> {
+pub fn recover_public_key(signed: &Signed) -> Vec<u8> {
     use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
     let id = RecoveryId::try_from(i32::from(signed.recovery_id)).unwrap();
     let signature = RecoverableSignature::from_compact(&signed.signature, id).unwrap();

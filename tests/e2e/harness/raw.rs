@@ -1,6 +1,6 @@
 //! Calls without the SDK: any certificate, any bytes.
 
-use super::certs::{Authority, Issued};
+use super::certs::{Authority, IssuedCert};
 use super::cluster::Cluster;
 use prost::bytes::{Buf as _, BufMut as _};
 use std::time::Duration;
@@ -11,20 +11,20 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-pub async fn connect(cluster: &Cluster, node: usize, who: &Issued) -> Result<Channel, tonic::transport::Error> {
-    connect_under(&cluster.authority, cluster, node, who).await
+pub async fn connect(cluster: &Cluster, node: usize, client_cert: &IssuedCert) -> Result<Channel, tonic::transport::Error> {
+    connect_with_ca(&cluster.authority, cluster, node, client_cert).await
 }
 
 /// Like `connect`, but trusts another certificate authority.
-pub async fn connect_under(
+pub async fn connect_with_ca(
     authority: &Authority,
     cluster: &Cluster,
     node: usize,
-    who: &Issued,
+    client_cert: &IssuedCert,
 ) -> Result<Channel, tonic::transport::Error> {
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(authority.pem()))
-        .identity(Identity::from_pem(&who.cert, &who.key));
+        .identity(Identity::from_pem(&client_cert.cert, &client_cert.key));
     Endpoint::from_shared(format!("https://127.0.0.1:{}", cluster.nodes[node].port))
         .unwrap()
         .tls_config(tls)
@@ -45,15 +45,15 @@ pub async fn as_node(cluster: &Cluster, from: usize, to: usize) -> Channel {
 }
 
 pub fn envelope(cluster: &Cluster, client: &str, payload: Vec<u8>) -> v1::Envelope {
-    wire(cluster.clients[client].intent_key().seal(tally_domain::intent::PAYLOAD_TYPE, payload))
+    to_proto(cluster.clients[client].intent_key().seal(tally_domain::intent::PAYLOAD_TYPE, payload))
 }
 
 /// The envelope as the SDK would send it.
-pub fn envelope_of(intent: &tally_client::SealedIntent) -> v1::Envelope {
-    wire(intent.envelope().clone())
+pub fn envelope_of(intent: &tally_client::SignedIntent) -> v1::Envelope {
+    to_proto(intent.envelope().clone())
 }
 
-pub fn wire(e: tally_domain::dsse::Envelope) -> v1::Envelope {
+pub fn to_proto(e: tally_domain::dsse::Envelope) -> v1::Envelope {
     v1::Envelope {
         payload: e.payload,
         payload_type: e.payload_type,
@@ -75,7 +75,7 @@ pub async fn sign(channel: Channel, intent: v1::Envelope) -> Result<v1::SignResp
 }
 
 /// The typed reason and code of an error; an error without one fails the test.
-pub fn typed<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reason) {
+pub fn reason_and_code<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reason) {
     let status = outcome.expect_err("this must be refused");
     let info = status.get_details_error_info().unwrap_or_else(|| panic!("no ErrorInfo: {status:?}"));
     assert_eq!(info.domain, "tally");
@@ -86,9 +86,9 @@ pub fn typed<T: std::fmt::Debug>(outcome: Result<T, Status>) -> (Code, Reason) {
 
 /// A codec that passes messages through as raw bytes.
 #[derive(Default)]
-struct Bytes;
+struct BytesCodec;
 
-impl Codec for Bytes {
+impl Codec for BytesCodec {
     type Encode = Vec<u8>;
     type Decode = Vec<u8>;
     type Encoder = Self;
@@ -103,7 +103,7 @@ impl Codec for Bytes {
     }
 }
 
-impl Encoder for Bytes {
+impl Encoder for BytesCodec {
     type Item = Vec<u8>;
     type Error = Status;
 
@@ -113,7 +113,7 @@ impl Encoder for Bytes {
     }
 }
 
-impl Decoder for Bytes {
+impl Decoder for BytesCodec {
     type Item = Vec<u8>;
     type Error = Status;
 
@@ -123,7 +123,7 @@ impl Decoder for Bytes {
 }
 
 /// Calls any method with one message. Returns all answers, until the stream ends or `is_enough` accepts them.
-pub async fn ask(
+pub async fn call_method(
     channel: &Channel,
     path: &str,
     message: Vec<u8>,
@@ -132,10 +132,10 @@ pub async fn ask(
     let mut grpc = tonic::client::Grpc::new(channel.clone()).max_decoding_message_size(usize::MAX);
     grpc.ready().await.map_err(|e| Status::unknown(e.to_string()))?;
     let request = tonic::Request::new(tokio_stream::once(message));
-    let mut answers = grpc.streaming(request, path.parse().unwrap(), Bytes).await?.into_inner();
+    let mut responses = grpc.streaming(request, path.parse().unwrap(), BytesCodec).await?.into_inner();
     let mut all = Vec::new();
-    while let Some(answer) = answers.message().await? {
-        all.extend(answer);
+    while let Some(response) = responses.message().await? {
+        all.extend(response);
         if is_enough(&all) {
             break;
         }

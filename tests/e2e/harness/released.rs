@@ -1,19 +1,19 @@
 //! Helpers for compatibility with the last release: its binaries, clusters that it creates, and checks that must pass
 //! with either version.
 
-use super::admins::{self, Signed};
+use super::admins::{self, TestBundle};
 use super::cards::*;
-use super::cluster::{Cluster, Makeup};
+use super::cluster::{Cluster, ClusterSpec};
 use super::orders::*;
-use super::people::{approves, asked, create_board, done, holds, minute, until};
+use super::people::{submit_approval, submit_pending, create_board, wait_for_signature, wait_for_verdicts, board_message, poll_request};
 use super::programs;
-use super::vault::{create_kek, opened, wrap};
-use crate::children::{signs, tagged};
-use crate::freezes::{freeze, of_key, unfreeze};
+use super::vault::{create_kek, unwrap_blob, wrap};
+use crate::children::{sign_and_verify, tagged_hash};
+use crate::freezes::{freeze, key_scope, unfreeze};
 use secp256k1::XOnlyPublicKey;
 use std::path::{Path, PathBuf};
-use tally_client::{Client, Order};
-use tally_domain::token::Token;
+use tally_client::{Client, RequestParams};
+use tally_domain::token::CardToken;
 use tally_domain::{Digest, HsmScheme, PublicKey, Purpose, Reason, Scheme};
 
 /// The limit of `policy/limits.toml` in each release's folder, in whole USDC.
@@ -28,7 +28,7 @@ pub fn newest() -> &'static str {
 }
 
 /// The path of a file recorded for a release.
-pub fn recorded(version: &str, name: &str) -> PathBuf {
+pub fn recorded_path(version: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat").join(version).join(name)
 }
 
@@ -50,7 +50,7 @@ pub fn program(name: &str) -> PathBuf {
 }
 
 /// A binary of the current build.
-pub fn todays(name: &str) -> PathBuf {
+pub fn current_program(name: &str) -> PathBuf {
     let path = programs::path(name);
     assert!(path.is_file(), "{} is missing; to build it: cargo build --workspace --bins", path.display());
     path
@@ -58,19 +58,19 @@ pub fn todays(name: &str) -> PathBuf {
 
 /// Prepares three nodes of the release, with its policy unsigned and at edition 2. Does not start them.
 pub fn prepare_unsigned() -> Cluster {
-    let read = |name: &str| std::fs::read_to_string(recorded(newest(), "policy").join(name)).unwrap();
+    let read = |name: &str| std::fs::read_to_string(recorded_path(newest(), "policy").join(name)).unwrap();
     let limits = read("limits.toml");
-    let cluster = Cluster::prepare_by(&program("tallyd"), Makeup { signers: 3, witnesses: 0, limits: Some(&limits) });
+    let cluster = Cluster::prepare_with_program(&program("tallyd"), ClusterSpec { signers: 3, witnesses: 0, limits: Some(&limits) });
     let policy = cluster.dir.path().join("policy");
     std::fs::write(policy.join("bundle.toml"), "version = 1\nedition = 2\n").unwrap();
     std::fs::write(policy.join("policy.cedar"), read("policy.cedar") + KEY_RULES).unwrap();
     std::fs::write(policy.join("assets.toml"), read("assets.toml")).unwrap();
-    cluster.presign();
+    cluster.enable_presignatures();
     cluster
 }
 
 /// The same under a signed bundle.
-pub fn prepare() -> (Cluster, Signed) {
+pub fn prepare() -> (Cluster, TestBundle) {
     let cluster = prepare_unsigned();
     let first = admins::sign_first(&cluster, 30 * 24 * 3_600_000);
     (cluster, first)
@@ -78,14 +78,14 @@ pub fn prepare() -> (Cluster, Signed) {
 
 /// The keys and data that `make` created.
 #[derive(Clone)]
-pub struct Made {
+pub struct Fixtures {
     pub hot: Vec<u8>,
     pub fast: Vec<u8>,
     pub tap: Vec<u8>,
     pub board: Vec<u8>,
     pub jwt: PublicKey,
     pub wrapped: Vec<u8>,
-    pub cards: Vec<(String, Token)>,
+    pub cards: Vec<(String, CardToken)>,
     /// The ID of a signed request.
     pub request: String,
 }
@@ -94,7 +94,7 @@ const DOMAINS: [&str; 2] = ["fast-cards", "safe-cards"];
 
 /// Creates a threshold key of each scheme, an HSM key and a KEK at the first node, a wrapped blob, and two token
 /// domains with a card each.
-pub async fn make(client: &Client) -> Made {
+pub async fn create_fixtures(client: &Client) -> Fixtures {
     let hot = create_hot(client).await;
     let fast = create_fast(client).await;
     let tap = create(client, "tap", Scheme::Taproot, Purpose::Message).await;
@@ -103,36 +103,36 @@ pub async fn make(client: &Client) -> Made {
     create_kek(client, "vault", 0).await.unwrap();
     let wrapped = wrap(client, "vault", b"wrapped by the release").await.unwrap().blob;
     let mut cards = Vec::new();
-    for (name, keeping) in DOMAINS.into_iter().zip([hybrid(), strict()]) {
-        make_domain(client, &spec(name, keeping)).await.unwrap();
+    for (name, storage_mode) in DOMAINS.into_iter().zip([hybrid(), strict()]) {
+        create_domain(client, &spec(name, storage_mode)).await.unwrap();
         cards.push((name.to_owned(), tokenize(client, name, CANARY).await.unwrap().token));
     }
-    let intent = client.seal(say("the first")).unwrap();
+    let intent = client.seal(message_params("the first")).unwrap();
     client.sign(&intent).await.unwrap();
-    Made { hot, fast, tap, board, jwt, wrapped, cards, request: intent.request_id().to_string() }
+    Fixtures { hot, fast, tap, board, jwt, wrapped, cards, request: intent.request_id().to_string() }
 }
 
 /// Signs a message with `fast`, `tap` and `jwt`. None of this counts towards a limit.
-pub async fn signs_all(client: &Client, made: &Made, text: &str) {
-    verified_ed25519(&made.fast, text.as_bytes(), &sign(client, say(text)).await.unwrap().signature);
-    let order = |name: &str| Order::sign_message(key(name), text.as_bytes().to_vec());
-    let tap = XOnlyPublicKey::from_byte_array(made.tap.clone().try_into().unwrap()).unwrap();
-    signs(client, order("tap"), tagged("tally/message", text.as_bytes()), &tap).await;
-    let signed = sign(client, order("jwt")).await.unwrap();
-    made.jwt.verify(&Digest::of(text.as_bytes()).0, &signed.signature).unwrap();
+pub async fn check_signing(client: &Client, fixtures: &Fixtures, text: &str) {
+    verify_ed25519(&fixtures.fast, text.as_bytes(), &sign(client, message_params(text)).await.unwrap().signature);
+    let params = |name: &str| RequestParams::sign_message(key(name), text.as_bytes().to_vec());
+    let tap = XOnlyPublicKey::from_byte_array(fixtures.tap.clone().try_into().unwrap()).unwrap();
+    sign_and_verify(client, params("tap"), tagged_hash("tally/message", text.as_bytes()), &tap).await;
+    let signed = sign(client, params("jwt")).await.unwrap();
+    fixtures.jwt.verify(&Digest::of(text.as_bytes()).0, &signed.signature).unwrap();
 }
 
 /// Signs a payment, which counts towards the limit.
-pub async fn pays(client: &Client, made: &Made, nonce: u64, whole: u128) {
-    assert_eq!(recovered(&sign(client, pay(nonce, whole)).await.unwrap()), made.hot);
+pub async fn check_payment(client: &Client, fixtures: &Fixtures, nonce: u64, whole: u128) {
+    assert_eq!(recover_public_key(&sign(client, pay(nonce, whole)).await.unwrap()), fixtures.hot);
 }
 
 /// Checks that earlier blobs and cards can still be read, and that wrapping and tokenizing still work.
-pub async fn keeps(client: &Client, made: &Made, text: &str) {
-    assert_eq!(opened(client, "vault", &made.wrapped).await, b"wrapped by the release");
+pub async fn check_stored_data(client: &Client, fixtures: &Fixtures, text: &str) {
+    assert_eq!(unwrap_blob(client, "vault", &fixtures.wrapped).await, b"wrapped by the release");
     let blob = wrap(client, "vault", text.as_bytes()).await.unwrap().blob;
-    assert_eq!(opened(client, "vault", &blob).await, text.as_bytes());
-    for (domain, token) in &made.cards {
+    assert_eq!(unwrap_blob(client, "vault", &blob).await, text.as_bytes());
+    for (domain, token) in &fixtures.cards {
         assert_eq!(reveal(client, domain, token).await.unwrap(), CANARY);
         let again = tokenize(client, domain, CANARY).await.unwrap();
         assert_eq!((&again.token, again.created), (token, false));
@@ -140,34 +140,34 @@ pub async fn keeps(client: &Client, made: &Made, text: &str) {
 }
 
 /// Submits a request at one node and approves it at the other two. All three must then have the signature.
-pub async fn waits_for_persons(cluster: &Cluster, made: &Made, first: usize, text: &str) {
-    let id = asked(&cluster.at(first), minute(text)).await.request_id();
+pub async fn check_approvals(cluster: &Cluster, fixtures: &Fixtures, first: usize, text: &str) {
+    let id = submit_pending(&cluster.at(first), board_message(text)).await.request_id();
     let others = [(first + 1) % 3, (first + 2) % 3];
-    for (said, (i, person)) in others.into_iter().zip(["alice", "bob"]).enumerate() {
-        holds(cluster, i, id, said).await;
-        approves(&cluster.at(i), id, person).await.unwrap();
+    for (reported, (i, approver)) in others.into_iter().zip(["alice", "bob"]).enumerate() {
+        wait_for_verdicts(cluster, i, id, reported).await;
+        submit_approval(&cluster.at(i), id, approver).await.unwrap();
     }
     for i in 0..3 {
-        verified_ed25519(&made.board, text.as_bytes(), &done(cluster, i, id).await.signature);
+        verify_ed25519(&fixtures.board, text.as_bytes(), &wait_for_signature(cluster, i, id).await.signature);
     }
 }
 
 /// A freeze by one node stops all, and a majority lifts it.
-pub async fn freezes(cluster: &Cluster, by: usize) {
+pub async fn check_freezes(cluster: &Cluster, by: usize) {
     let knows = async |i: usize, count: usize| {
         let in_force = async |c: Client| c.freezes().await.ok().filter(|all| all.len() == count);
-        until(cluster, i, &format!("it has {count} freezes in force"), in_force).await;
+        poll_request(cluster, i, &format!("it has {count} freezes in force"), in_force).await;
     };
-    let frozen = freeze(&cluster.at(by), &of_key("fast")).await.unwrap();
+    let frozen = freeze(&cluster.at(by), &key_scope("fast")).await.unwrap();
     for i in 0..3 {
         knows(i, 1).await;
-        assert_eq!(reason(sign(&cluster.at(i), say("frozen")).await), Reason::Frozen, "node {i}");
+        assert_eq!(reason(sign(&cluster.at(i), message_params("frozen")).await), Reason::Frozen, "node {i}");
     }
-    unfreeze(&cluster.at((by + 1) % 3), &of_key("fast"), &[&frozen]).await.unwrap();
+    unfreeze(&cluster.at((by + 1) % 3), &key_scope("fast"), &[&frozen]).await.unwrap();
     for i in 0..3 {
         knows(i, 0).await;
     }
     for i in 0..3 {
-        sign(&cluster.at(i), say("lifted")).await.unwrap();
+        sign(&cluster.at(i), message_params("lifted")).await.unwrap();
     }
 }

@@ -54,11 +54,11 @@ pub async fn prepare(cluster: &Cluster, urls: &[String]) -> Vec<Replica> {
     move_store(&replicas[0].config, "postgres");
     std::os::unix::fs::symlink("replica-0.log", node.dir.join("tallyd.log")).unwrap();
     let listener = TcpListener::bind(("127.0.0.1", node.port)).await.unwrap();
-    tokio::spawn(spread(listener, replicas.iter().map(|replica| replica.port).collect()));
+    tokio::spawn(load_balance(listener, replicas.iter().map(|replica| replica.port).collect()));
     replicas
 }
 
-async fn spread(listener: TcpListener, ports: Arc<[u16]>) {
+async fn load_balance(listener: TcpListener, ports: Arc<[u16]>) {
     let next = AtomicUsize::new(0);
     while let Ok((mut caller, _)) = listener.accept().await {
         let (first, ports) = (next.fetch_add(1, Ordering::Relaxed), ports.clone());
@@ -87,9 +87,9 @@ pub async fn owner(
     not: Option<usize>,
     followers: usize,
 ) -> (usize, ReplicasInfo) {
-    let asked = || replicas.iter().enumerate().filter(|(i, replica)| Some(*i) != not && replica.child.is_some());
+    let requested = || replicas.iter().enumerate().filter(|(i, replica)| Some(*i) != not && replica.child.is_some());
     wait_for("a replica is the owner", async || {
-        for (i, replica) in asked() {
+        for (i, replica) in requested() {
             let Ok(node) = client_at(cluster, "payouts-1", replica.port).node().await else { continue };
             let status = node.replicas.unwrap();
             let level = status.followers.iter().filter(|f| f.silent.as_secs() < 3 && f.behind < 100).count();
@@ -130,8 +130,8 @@ impl Replica {
     }
 
     /// Waits until its log has these words.
-    pub async fn says(&self, words: &str) {
-        wait_until(&format!("a replica logs `{words}`"), async || self.log().contains(words)).await;
+    pub async fn wait_for_log(&self, phrase: &str) {
+        wait_until(&format!("a replica logs `{phrase}`"), async || self.log().contains(phrase)).await;
     }
 
     /// Simulates the loss of the replica's disk.

@@ -12,7 +12,7 @@ pub const WINDOW: usize = 24;
 const PUBLIC: usize = 12;
 
 /// A window with fewer different bytes is padding or a length, not a secret.
-const DIFFERENT_MIN: usize = 14;
+const DISTINCT_BYTES_MIN: usize = 14;
 
 /// The size of the excerpt used to confirm that the search works on given data.
 const SAMPLE_BYTES: usize = 4 * 1024;
@@ -22,34 +22,34 @@ const SAMPLE_BYTES: usize = 4 * 1024;
 pub struct Secrets {
     windows: HashSet<Vec<u8>>,
     /// Whether any window begins with a given pair of bytes. This prefilter rules out most positions.
-    firsts: Vec<bool>,
+    prefixes: Vec<bool>,
     public: HashSet<Vec<u8>>,
     texts: Vec<(&'static str, Vec<Vec<u8>>)>,
     /// As `firsts`, for texts.
-    text_firsts: Vec<bool>,
+    text_prefixes: Vec<bool>,
     /// One of the secrets, used as a positive control.
     sample: Vec<u8>,
 }
 
-fn first(window: &[u8]) -> usize {
+fn prefix_index(window: &[u8]) -> usize {
     usize::from(window[0]) << 8 | usize::from(window[1])
 }
 
 impl Default for Secrets {
     fn default() -> Self {
         let (windows, public, none) = (HashSet::new(), HashSet::new(), vec![false; 1 << 16]);
-        Self { windows, firsts: none.clone(), public, texts: Vec::new(), text_firsts: none, sample: Vec::new() }
+        Self { windows, prefixes: none.clone(), public, texts: Vec::new(), text_prefixes: none, sample: Vec::new() }
     }
 }
 
 impl Secrets {
     /// Registers a secret, which must contain at least one high-entropy window.
-    pub fn plant(&mut self, bytes: &[u8]) {
-        let random = |w: &&[u8]| w.iter().collect::<HashSet<_>>().len() >= DIFFERENT_MIN;
+    pub fn register(&mut self, bytes: &[u8]) {
+        let random = |w: &&[u8]| w.iter().collect::<HashSet<_>>().len() >= DISTINCT_BYTES_MIN;
         let mut windows = bytes.windows(WINDOW).filter(random).peekable();
         assert!(windows.peek().is_some(), "this is no secret: {bytes:?}");
         for window in windows {
-            self.firsts[first(window)] = true;
+            self.prefixes[prefix_index(window)] = true;
             self.windows.insert(window.to_vec());
         }
         if self.sample.is_empty() {
@@ -58,78 +58,78 @@ impl Secrets {
     }
 
     /// Registers a secret number in both byte orders.
-    pub fn plant_number(&mut self, bytes: &[u8]) {
-        self.plant(bytes);
-        self.plant(&bytes.iter().rev().copied().collect::<Vec<_>>());
+    pub fn register_number(&mut self, bytes: &[u8]) {
+        self.register(bytes);
+        self.register(&bytes.iter().rev().copied().collect::<Vec<_>>());
     }
 
     /// Registers a text, which is searched for as a whole.
-    pub fn plant_text(&mut self, name: &'static str, text: &str) {
-        let mut forms = written(text.as_bytes());
+    pub fn register_text(&mut self, name: &'static str, text: &str) {
+        let mut forms = encodings(text.as_bytes());
         // Inside a longer base64 string, the first and last characters depend on the neighbouring bytes.
         for skip in 1..3 {
             let padded = [&vec![0; skip], text.as_bytes()].concat();
             let inner = STANDARD_NO_PAD.encode(padded);
             forms.push(inner.as_bytes()[4..inner.len() - 2].to_vec());
         }
-        forms.iter().for_each(|form| self.text_firsts[first(form)] = true);
+        forms.iter().for_each(|form| self.text_prefixes[prefix_index(form)] = true);
         self.texts.push((name, forms));
     }
 
-    pub fn publish(&mut self, bytes: &[u8]) {
+    pub fn mark_public(&mut self, bytes: &[u8]) {
         self.public.extend(bytes.windows(PUBLIC).map(<[u8]>::to_vec));
     }
 
     /// Whether the bytes contain an unencoded secret.
-    pub fn holds(&self, bytes: &[u8]) -> bool {
+    pub fn contains_secret(&self, bytes: &[u8]) -> bool {
         let is_public = |w: &[u8]| w.windows(PUBLIC).any(|piece| self.public.contains(piece));
-        bytes.windows(WINDOW).any(|w| self.firsts[first(w)] && self.windows.contains(w) && !is_public(w))
+        bytes.windows(WINDOW).any(|w| self.prefixes[prefix_index(w)] && self.windows.contains(w) && !is_public(w))
     }
 
-    fn text_in(&self, place: &[u8]) -> Option<&'static str> {
-        let likely = place.windows(2).enumerate().filter(|(_, two)| self.text_firsts[first(two)]);
+    fn text_in(&self, haystack: &[u8]) -> Option<&'static str> {
+        let likely = haystack.windows(2).enumerate().filter(|(_, two)| self.text_prefixes[prefix_index(two)]);
         let begins = |at: usize| {
-            let here = |(_, forms): &&(_, Vec<Vec<u8>>)| forms.iter().any(|form| place[at..].starts_with(form));
+            let here = |(_, forms): &&(_, Vec<Vec<u8>>)| forms.iter().any(|form| haystack[at..].starts_with(form));
             self.texts.iter().find(here).map(|(name, _)| *name)
         };
         likely.map(|(at, _)| at).find_map(begins)
     }
 
-    /// Returns the name of a secret found in `place`, raw or encoded as text.
-    pub fn found_in(&self, place: &[u8]) -> Option<&'static str> {
-        if let Some(name) = self.text_in(place) {
+    /// Returns the name of a secret found in `haystack`, raw or encoded as text.
+    pub fn find_in(&self, haystack: &[u8]) -> Option<&'static str> {
+        if let Some(name) = self.text_in(haystack) {
             return Some(name);
         }
-        let hex = runs(place, WINDOW * 2, |b| b.is_ascii_hexdigit());
+        let hex = runs(haystack, WINDOW * 2, |b| b.is_ascii_hexdigit());
         let hex = hex.flat_map(|run| [run, &run[1..]]).filter_map(|run| hex::decode(&run[..run.len() / 2 * 2]).ok());
         let base64 = |engine: &'static base64::engine::GeneralPurpose, more: [u8; 2]| {
-            let runs = runs(place, WINDOW * 4 / 3, move |b| b.is_ascii_alphanumeric() || more.contains(&b));
+            let runs = runs(haystack, WINDOW * 4 / 3, move |b| b.is_ascii_alphanumeric() || more.contains(&b));
             let runs = runs.flat_map(|run| (0..4).map(move |skip| &run[skip..]));
             runs.filter_map(|run| engine.decode(&run[..run.len() / 4 * 4]).ok())
         };
         let letters = hex.chain(base64(&STANDARD_NO_PAD, *b"+/")).chain(base64(&URL_SAFE_NO_PAD, *b"-_"));
-        let found = self.holds(place)
-            || letters.chain(numbers(place)).any(|bytes| self.holds(&bytes))
-            || self.holds(&unescaped(place));
+        let found = self.contains_secret(haystack)
+            || letters.chain(numbers(haystack)).any(|bytes| self.contains_secret(&bytes))
+            || self.contains_secret(&unescaped(haystack));
         found.then_some("a secret")
     }
 
-    /// A positive control: inserts secrets into the middle of `place` in every encoding, and asserts that they are
+    /// A positive control: inserts secrets into the middle of `haystack` in every encoding, and asserts that they are
     /// found.
-    pub fn would_be_found_in(&self, what: &str, place: &[u8]) {
-        let middle = place.len() / 2;
+    pub fn assert_detectable_in(&self, description: &str, haystack: &[u8]) {
+        let middle = haystack.len() / 2;
         let half = SAMPLE_BYTES / 2;
         let (before, behind) =
-            (&place[middle.saturating_sub(half)..middle], &place[middle..place.len().min(middle + half)]);
-        for form in written(&self.sample) {
+            (&haystack[middle.saturating_sub(half)..middle], &haystack[middle..haystack.len().min(middle + half)]);
+        for form in encodings(&self.sample) {
             let planted = [before, b" ", form.as_slice(), b" ", behind].concat();
-            assert!(self.found_in(&planted).is_some(), "a secret in {what} would not be found");
+            assert!(self.find_in(&planted).is_some(), "a secret in {description} would not be found");
         }
         for (name, forms) in &self.texts {
             let planted = |form: &Vec<u8>| [before, form.as_slice(), behind].concat();
             assert!(
                 forms.iter().all(|form| self.text_in(&planted(form)) == Some(name)),
-                "{name} in {what} is not found"
+                "{name} in {description} is not found"
             );
         }
     }
@@ -142,7 +142,7 @@ impl Secrets {
 
 /// Bytes as programs write them: as they are, in hex of either case, in base64 of either alphabet, as lists of numbers (Rust's
 /// `Debug` and JSON), and escaped.
-pub fn written(bytes: &[u8]) -> Vec<Vec<u8>> {
+pub fn encodings(bytes: &[u8]) -> Vec<Vec<u8>> {
     let json = bytes.iter().map(u8::to_string).collect::<Vec<_>>().join(",");
     vec![
         bytes.to_vec(),
@@ -163,16 +163,16 @@ fn runs(bytes: &[u8], min: usize, of: impl Fn(u8) -> bool + 'static) -> impl Ite
 }
 
 /// Decodes lists of decimal byte values.
-fn numbers(place: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let lists = runs(place, WINDOW * 2, |b| b.is_ascii_digit() || b", \n".contains(&b));
+fn numbers(haystack: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let lists = runs(haystack, WINDOW * 2, |b| b.is_ascii_digit() || b", \n".contains(&b));
     lists.map(|list| {
-        let words = list.split(|b| !b.is_ascii_digit()).filter(|word| !word.is_empty());
-        words.filter_map(|word| std::str::from_utf8(word).ok()?.parse().ok()).collect()
+        let args = list.split(|b| !b.is_ascii_digit()).filter(|word| !word.is_empty());
+        args.filter_map(|word| std::str::from_utf8(word).ok()?.parse().ok()).collect()
     })
 }
 
-fn unescaped(place: &[u8]) -> Vec<u8> {
-    let (mut out, mut rest) = (Vec::with_capacity(place.len()), place);
+fn unescaped(haystack: &[u8]) -> Vec<u8> {
+    let (mut out, mut rest) = (Vec::with_capacity(haystack.len()), haystack);
     while let Some((byte, behind)) = rest.split_first() {
         let (byte, behind) = match (byte, behind) {
             (b'\\', [b'x', high, low, behind @ ..]) => match hex::decode([*high, *low]).as_deref() {
@@ -199,18 +199,18 @@ fn secret_scanner_finds_every_encoding_without_false_positives() {
     let secret: Vec<u8> = (0..40_u8).map(|i| i.wrapping_mul(89) ^ 0x5c).collect();
     let other: Vec<u8> = (0..40_u8).map(|i| i.wrapping_mul(61) ^ 0xa3).collect();
     let mut secrets = Secrets::default();
-    secrets.plant(&secret);
-    secrets.plant_text("the word", "tally-throw-away");
-    for form in written(&secret) {
-        assert_eq!(secrets.found_in(&[b"before ", form.as_slice(), b" behind"].concat()), Some("a secret"), "{form:?}");
-        assert_eq!(secrets.found_in(&[b"f", form.as_slice()].concat()), Some("a secret"), "at an odd place: {form:?}");
+    secrets.register(&secret);
+    secrets.register_text("the word", "tally-throw-away");
+    for form in encodings(&secret) {
+        assert_eq!(secrets.find_in(&[b"before ", form.as_slice(), b" behind"].concat()), Some("a secret"), "{form:?}");
+        assert_eq!(secrets.find_in(&[b"f", form.as_slice()].concat()), Some("a secret"), "at an odd place: {form:?}");
     }
-    assert!(written(&other).iter().chain(&written(b"tally-throw-awry")).all(|form| secrets.found_in(form).is_none()));
-    for place in [&b"plain text of no interest, 1, 2, 3"[..], &other.repeat(3)] {
-        secrets.would_be_found_in("a place", place);
-        assert_eq!(secrets.found_in(place), None);
+    assert!(encodings(&other).iter().chain(&encodings(b"tally-throw-awry")).all(|form| secrets.find_in(form).is_none()));
+    for haystack in [&b"plain text of no interest, 1, 2, 3"[..], &other.repeat(3)] {
+        secrets.assert_detectable_in("a place", haystack);
+        assert_eq!(secrets.find_in(haystack), None);
     }
     // Bytes registered as public are ignored.
-    secrets.publish(&secret);
-    assert_eq!(secrets.found_in(&secret), None);
+    secrets.mark_public(&secret);
+    assert_eq!(secrets.find_in(&secret), None);
 }

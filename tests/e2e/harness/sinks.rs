@@ -1,6 +1,6 @@
 //! Event sinks for tests: a webhook receiver with scripted responses, and a real `nats-server`.
 
-use super::certs::{Issued, write_secret};
+use super::certs::{IssuedCert, write_secret};
 use super::cluster::Cluster;
 use super::wait::wait_for;
 use super::{ports, stock};
@@ -60,7 +60,7 @@ pub fn from_the_beginning(types: &[&str]) -> EventQuery {
 
 /// Asserts that a node has emitted these event types, and that all its events validate against the schema and the
 /// CloudEvents SDK.
-pub async fn assert_told(cluster: &Cluster, i: usize, words: &[&str]) {
+pub async fn assert_emitted(cluster: &Cluster, i: usize, event_types: &[&str]) {
     let events = read(cluster, i, from_the_beginning(&["*", "kek.used", "domain.used"])).await;
     let file = cluster.dir.path().join("events.jsonl");
     std::fs::write(&file, events.join("\n")).unwrap();
@@ -68,10 +68,10 @@ pub async fn assert_told(cluster: &Cluster, i: usize, words: &[&str]) {
     python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/events/check.py"));
     python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/events.schema.json"));
     let output = python.stdin(std::fs::File::open(file).unwrap()).output().unwrap();
-    assert!(output.status.success(), "{}", stock::said(&output));
-    let told = String::from_utf8(output.stdout).unwrap();
-    let told: BTreeSet<_> = told.lines().collect();
-    words.iter().for_each(|word| assert!(told.contains(&*format!("tally.{word}.v1")), "no {word} among {told:?}"));
+    assert!(output.status.success(), "{}", stock::output_text(&output));
+    let output_text = String::from_utf8(output.stdout).unwrap();
+    let output_text: BTreeSet<_> = output_text.lines().collect();
+    event_types.iter().for_each(|word| assert!(output_text.contains(&*format!("tally.{word}.v1")), "no {word} among {output_text:?}"));
 }
 
 /// One request that a receiver got.
@@ -97,17 +97,17 @@ impl Delivery {
 }
 
 #[derive(Clone)]
-pub enum Answer {
+pub enum ScriptedResponse {
     Status(u16),
     WithHeader(u16, &'static str, String),
     /// Responds with 200 after this delay.
-    Late(Duration),
+    Delayed(Duration),
 }
 
 #[derive(Default)]
 struct Paths {
-    got: BTreeMap<String, Vec<Delivery>>,
-    answers: BTreeMap<String, Answer>,
+    deliveries: BTreeMap<String, Vec<Delivery>>,
+    responses: BTreeMap<String, ScriptedResponse>,
 }
 
 /// A loopback server that records the requests to each path. It responds with 200 by default.
@@ -119,7 +119,7 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    pub async fn start(tls: Option<&Issued>) -> Self {
+    pub async fn start(tls: Option<&IssuedCert>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (port, scheme) = (listener.local_addr().unwrap().port(), if tls.is_some() { "https" } else { "http" });
         let acceptor = tls.map(|tls| {
@@ -134,7 +134,7 @@ impl Receiver {
             while let Ok((tcp, _)) = listener.accept().await {
                 let (this, acceptor) = (served.clone(), acceptor.clone());
                 tokio::spawn(async move {
-                    let service = hyper::service::service_fn(|request| this.clone().take(request));
+                    let service = hyper::service::service_fn(|request| this.clone().handle(request));
                     let http = hyper::server::conn::http1::Builder::new();
                     match acceptor {
                         Some(tls) => {
@@ -148,22 +148,22 @@ impl Receiver {
         this
     }
 
-    async fn take(self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
+    async fn handle(self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, hyper::Error> {
         let (head, body) = request.into_parts();
         let body = String::from_utf8(body.collect().await?.to_bytes().to_vec()).unwrap();
         let answer = {
             let (mut paths, path) = (self.paths.lock().unwrap(), head.uri.path().trim_start_matches('/'));
-            paths.got.entry(path.into()).or_default().push(Delivery {
+            paths.deliveries.entry(path.into()).or_default().push(Delivery {
                 headers: head.headers,
                 body,
                 at: Instant::now(),
             });
-            paths.answers.get(path).cloned()
+            paths.responses.get(path).cloned()
         };
-        let response = match answer.unwrap_or(Answer::Status(200)) {
-            Answer::Status(status) => Response::builder().status(status),
-            Answer::WithHeader(status, name, value) => Response::builder().status(status).header(name, value),
-            Answer::Late(by) => {
+        let response = match answer.unwrap_or(ScriptedResponse::Status(200)) {
+            ScriptedResponse::Status(status) => Response::builder().status(status),
+            ScriptedResponse::WithHeader(status, name, value) => Response::builder().status(status).header(name, value),
+            ScriptedResponse::Delayed(by) => {
                 tokio::time::sleep(by).await;
                 Response::builder()
             }
@@ -185,24 +185,24 @@ impl Receiver {
         )
     }
 
-    pub fn answer(&self, path: &str, answer: Answer) {
-        self.paths.lock().unwrap().answers.insert(path.into(), answer);
+    pub fn set_response(&self, path: &str, answer: ScriptedResponse) {
+        self.paths.lock().unwrap().responses.insert(path.into(), answer);
     }
 
-    pub fn got(&self, path: &str) -> Vec<Delivery> {
-        self.paths.lock().unwrap().got.get(path).cloned().unwrap_or_default()
+    pub fn deliveries(&self, path: &str) -> Vec<Delivery> {
+        self.paths.lock().unwrap().deliveries.get(path).cloned().unwrap_or_default()
     }
 
-    pub async fn at_least(&self, path: &str, count: usize) -> Vec<Delivery> {
+    pub async fn wait_for_count(&self, path: &str, count: usize) -> Vec<Delivery> {
         wait_for(&format!("{count} deliveries reach /{path}"), async || {
-            Some(self.got(path)).filter(|got| got.len() >= count)
+            Some(self.deliveries(path)).filter(|deliveries| deliveries.len() >= count)
         })
         .await
     }
 
     /// Waits until a path has received `last`, and returns all bodies received there.
-    pub async fn up_to(&self, path: &str, last: &str) -> Vec<String> {
-        let bodies = || self.got(path).into_iter().map(|one| one.body).collect::<Vec<_>>();
+    pub async fn receive_until(&self, path: &str, last: &str) -> Vec<String> {
+        let bodies = || self.deliveries(path).into_iter().map(|one| one.body).collect::<Vec<_>>();
         wait_for(&format!("{last} reaches /{path}"), async || {
             Some(bodies()).filter(|all| all.iter().any(|one| one == last))
         })
@@ -276,7 +276,7 @@ impl Nats {
     }
 
     /// Subject and body of the stream's messages, up to this one.
-    pub async fn up_to(&self, last: &str) -> Vec<(String, String)> {
+    pub async fn receive_until(&self, last: &str) -> Vec<(String, String)> {
         let stream = self.connect().await.unwrap().get_stream("TALLY").await.unwrap();
         let mut messages = stream.create_consumer(OrderedConfig::default()).await.unwrap().messages().await.unwrap();
         let mut all: Vec<(String, String)> = Vec::new();

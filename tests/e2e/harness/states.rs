@@ -3,7 +3,7 @@
 use super::admins::now;
 use super::cluster::Cluster;
 use super::orders::key;
-use super::people::until;
+use super::people::poll_request;
 use super::wait::wait_until;
 use super::watch;
 use tally_client::{Client, KeyInfo};
@@ -16,19 +16,19 @@ pub const LONG_S: u64 = 150;
 pub const AHEAD_MS: u64 = 160_000;
 
 /// Waits until every node reaches all of its peers.
-pub async fn all_meet(cluster: &Cluster) {
+pub async fn wait_all_connected(cluster: &Cluster) {
     for i in 0..cluster.nodes.len() {
         let reaches_all = async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|peer| peer.reachable));
-        until(cluster, i, "it must reach its peers", reaches_all).await;
+        poll_request(cluster, i, "it must reach its peers", reaches_all).await;
     }
 }
 
 /// Waits until these nodes have no active sessions or requests. A client gets its error before every member has left
 /// the failed session, and a member that has not left rejects the next attempt.
-pub async fn sessions_end(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) {
+pub async fn wait_sessions_idle(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) {
     for i in nodes {
         wait_until(&format!("the sessions of node {i} end"), async || {
-            let metrics = watch::shown(cluster, i);
+            let metrics = watch::node_metrics(cluster, i);
             ["tally_sessions", "tally_requests_inflight"].iter().all(|series| watch::value(&metrics, series) == 0.0)
         })
         .await;
@@ -36,13 +36,13 @@ pub async fn sessions_end(cluster: &Cluster, nodes: impl IntoIterator<Item = usi
 }
 
 /// Waits until node `i` knows a key as active.
-pub async fn active_key(cluster: &Cluster, i: usize, name: &str) -> KeyInfo {
+pub async fn wait_key_active(cluster: &Cluster, i: usize, name: &str) -> KeyInfo {
     let active = async |c: Client| c.key(&key(name)).await.ok().filter(|key| key.state == "active");
-    until(cluster, i, &format!("key {name} must be active"), active).await
+    poll_request(cluster, i, &format!("key {name} must be active"), active).await
 }
 
 /// Waits until this machine's clock has passed an instant that the product has set, such as an expiry.
-pub async fn clock_passes(instant: UnixMillis) {
+pub async fn wait_for_clock(instant: UnixMillis) {
     wait_until(&format!("the clock passes {instant}"), async || now() > instant).await;
 }
 
@@ -51,6 +51,6 @@ pub async fn restart_ahead(cluster: &mut Cluster, ms: u64) {
     let nodes = 0..cluster.nodes.len();
     nodes.clone().for_each(|i| cluster.stop(i));
     nodes.for_each(|i| cluster.launch(i, &[("TALLY_TEST_CLOCK_OFFSET_MS", &ms.to_string())]));
-    cluster.all_serving().await;
-    all_meet(cluster).await;
+    cluster.wait_all_serving().await;
+    wait_all_connected(cluster).await;
 }

@@ -30,10 +30,10 @@ pub fn proto() -> PathBuf {
 
 /// A Python environment with the client generated from the proto files.
 pub fn python() -> PathBuf {
-    needs("python3");
+    require_program("python3");
     let mut sources = vec![example("python/requirements.txt"), example("python/setup.sh"), example("errors.proto")];
     sources.extend(files(&proto().join("tally/v1")));
-    let dir = prepared("python", &sources, |dir| done(Command::new(example("python/setup.sh")).arg(dir)));
+    let dir = cached_dir("python", &sources, |dir| run_ok(Command::new(example("python/setup.sh")).arg(dir)));
     dir.join("bin/python")
 }
 
@@ -44,9 +44,9 @@ pub fn sign_py() -> PathBuf {
 
 /// A Python with web3.py.
 pub fn web3py() -> PathBuf {
-    needs("python3");
+    require_program("python3");
     let sources = [example("web3py/requirements.txt"), example("web3py/setup.sh")];
-    prepared("web3py", &sources, |dir| done(Command::new(example("web3py/setup.sh")).arg(dir))).join("bin/python")
+    cached_dir("web3py", &sources, |dir| run_ok(Command::new(example("web3py/setup.sh")).arg(dir))).join("bin/python")
 }
 
 /// A Python with the wallet library BDK, and with Solana's library and runtime.
@@ -65,12 +65,12 @@ pub fn for_packages() -> PathBuf {
 }
 
 fn venv(name: &str, requirements: PathBuf) -> PathBuf {
-    needs("python3");
-    let dir = prepared(name, std::slice::from_ref(&requirements), |dir| {
-        done(Command::new("python3").args(["-m", "venv"]).arg(dir));
+    require_program("python3");
+    let dir = cached_dir(name, std::slice::from_ref(&requirements), |dir| {
+        run_ok(Command::new("python3").args(["-m", "venv"]).arg(dir));
         let exactly =
             ["install", "--quiet", "--require-hashes", "--no-deps", "--only-binary", ":all:", "--requirement"];
-        done(Command::new(dir.join("bin/pip")).args(exactly).arg(&requirements));
+        run_ok(Command::new(dir.join("bin/pip")).args(exactly).arg(&requirements));
     });
     dir.join("bin/python")
 }
@@ -82,7 +82,7 @@ pub fn pay_py() -> PathBuf {
 
 /// Compiles `clients/examples/typescript` and returns the path of `sign.js`.
 pub fn sign_js() -> PathBuf {
-    let build = |dir: &Path| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
+    let build = |dir: &Path| run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir));
     npm(
         "typescript",
         &example("typescript"),
@@ -104,7 +104,7 @@ pub fn console() -> PathBuf {
     let below: Vec<_> = below.map(|file| file.strip_prefix(&from).unwrap().to_str().unwrap().to_owned()).collect();
     let top = ["package.json", "package-lock.json", "tsconfig.json", "biome.json"];
     let sources: Vec<_> = top.into_iter().chain(below.iter().map(String::as_str)).collect();
-    npm("console", &from, &sources, |dir| done(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir)))
+    npm("console", &from, &sources, |dir| run_ok(Command::new("npm").args(["run", "--silent", "build"]).current_dir(dir)))
 }
 
 /// The anvil binary: from its npm package on x86-64, otherwise from the PATH.
@@ -119,20 +119,20 @@ pub fn anvil() -> PathBuf {
 }
 
 fn npm(name: &str, from: &Path, sources: &[&str], build: impl Fn(&Path)) -> PathBuf {
-    needs("npm");
+    require_program("npm");
     let paths: Vec<_> = sources.iter().map(|source| from.join(source)).collect();
-    prepared(name, &paths, |dir| {
+    cached_dir(name, &paths, |dir| {
         for source in sources {
             std::fs::create_dir_all(dir.join(source).parent().unwrap()).unwrap();
             std::fs::copy(from.join(source), dir.join(source)).unwrap();
         }
-        done(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(dir));
+        run_ok(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(dir));
         build(dir);
     })
 }
 
 /// Returns a cached directory that is rebuilt when these sources change. Concurrent tests wait on a lock.
-fn prepared(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
+fn cached_dir(name: &str, sources: &[PathBuf], make: impl Fn(&Path)) -> PathBuf {
     let content: Vec<u8> = sources.iter().flat_map(|source| std::fs::read(source).unwrap()).collect();
     let cache = std::env::var_os("TALLY_CACHE").filter(|path| !path.is_empty());
     let stock =
@@ -156,7 +156,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn needs(program: &str) {
+fn require_program(program: &str) {
     let found = Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success());
     assert!(
         found,
@@ -164,12 +164,12 @@ fn needs(program: &str) {
     );
 }
 
-fn done(command: &mut Command) {
+fn run_ok(command: &mut Command) {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}; `xtask/scripts/setup` installs what is missing", said(&output));
+    assert!(output.status.success(), "{command:?}: {}; `xtask/scripts/setup` installs what is missing", output_text(&output));
 }
 
 /// Everything that a program has printed.
-pub fn said(output: &Output) -> String {
+pub fn output_text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }

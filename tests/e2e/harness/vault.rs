@@ -2,9 +2,9 @@
 
 use super::cluster::Cluster;
 use super::orders::key;
-use crate::main_job::logs_of;
+use crate::main_job::export_logs;
 use tally_audit::verify::{Report, verify_together};
-use tally_client::{ChangedKek, Client, ClientError, DataKey, KekInfo, Order, Plain, Unwrapped, Wrapped};
+use tally_client::{ChangedKek, Client, ClientError, DataKey, KekInfo, RequestParams, BoundPlaintext, Unwrapped, Wrapped};
 use tally_domain::{EncryptionContext, KekChange, KekNumber, NodeName, RequestId, SecretBytes};
 
 pub fn home(node: usize) -> NodeName {
@@ -21,47 +21,47 @@ pub fn ledger() -> EncryptionContext {
 
 /// Makes a KEK in the HSM of a node, by asking `client`.
 pub async fn create_kek(client: &Client, name: &str, node: usize) -> Result<KekInfo, ClientError> {
-    let intent = client.seal(Order::create_kek(key(name), home(node))).unwrap();
+    let intent = client.seal(RequestParams::create_kek(key(name), home(node))).unwrap();
     Ok(client.create_kek(&intent).await?.kek)
 }
 
 pub async fn change(client: &Client, name: &str, change: KekChange) -> Result<ChangedKek, ClientError> {
-    client.change_kek(&client.seal(Order::change_kek(key(name), change)).unwrap()).await
+    client.change_kek(&client.seal(RequestParams::change_kek(key(name), change)).unwrap()).await
 }
 
 /// Returns a wrap request and the plaintext bound to it.
-pub fn plain(client: &Client, name: &str, id: RequestId, bytes: &[u8]) -> (Order, Plain) {
-    let plain = Plain::new(client.profile(), id, SecretBytes::new(bytes.to_vec())).unwrap();
-    (Order::wrap(key(name), ledger(), &plain).request_id(id), plain)
+pub fn wrap_request(client: &Client, name: &str, id: RequestId, bytes: &[u8]) -> (RequestParams, BoundPlaintext) {
+    let plain = BoundPlaintext::new(client.profile(), id, SecretBytes::new(bytes.to_vec())).unwrap();
+    (RequestParams::wrap(key(name), ledger(), &plain).request_id(id), plain)
 }
 
 pub async fn wrap(client: &Client, name: &str, bytes: &[u8]) -> Result<Wrapped, ClientError> {
-    let (order, plain) = plain(client, name, client.draw_request_id().unwrap(), bytes);
-    client.wrap(&client.seal(order).unwrap(), &plain).await
+    let (params, plain) = wrap_request(client, name, client.draw_request_id().unwrap(), bytes);
+    client.wrap(&client.seal(params).unwrap(), &plain).await
 }
 
-pub async fn draw(client: &Client, name: &str, bytes: usize, plaintext: bool) -> Result<DataKey, ClientError> {
-    let order = Order::generate_data_key(key(name), ledger(), bytes, plaintext);
-    client.generate_data_key(&client.seal(order).unwrap()).await
+pub async fn generate_data_key(client: &Client, name: &str, bytes: usize, plaintext: bool) -> Result<DataKey, ClientError> {
+    let params = RequestParams::generate_data_key(key(name), ledger(), bytes, plaintext);
+    client.generate_data_key(&client.seal(params).unwrap()).await
 }
 
-pub async fn open_with(
+pub async fn unwrap_with(
     client: &Client,
     name: &str,
     context: EncryptionContext,
     blob: &[u8],
 ) -> Result<Unwrapped, ClientError> {
-    client.unwrap(&client.seal(Order::unwrap(key(name), context, blob)).unwrap(), blob).await
+    client.unwrap(&client.seal(RequestParams::unwrap(key(name), context, blob)).unwrap(), blob).await
 }
 
 /// Unwraps a blob and returns the plaintext.
-pub async fn opened(client: &Client, name: &str, blob: &[u8]) -> Vec<u8> {
-    open_with(client, name, ledger(), blob).await.unwrap().plaintext.expose().to_vec()
+pub async fn unwrap_blob(client: &Client, name: &str, blob: &[u8]) -> Vec<u8> {
+    unwrap_with(client, name, ledger(), blob).await.unwrap().plaintext.expose().to_vec()
 }
 
 pub async fn rewrap(client: &Client, name: &str, blob: &[u8], to: Option<u32>) -> Result<Wrapped, ClientError> {
-    let order = Order::rewrap(key(name), ledger(), blob, to.map(KekNumber));
-    client.rewrap(&client.seal(order).unwrap(), blob).await
+    let params = RequestParams::rewrap(key(name), ledger(), blob, to.map(KekNumber));
+    client.rewrap(&client.seal(params).unwrap(), blob).await
 }
 
 /// Reduces an unwrap result to an error or plain bytes, which tests can compare.
@@ -77,12 +77,12 @@ pub async fn state(client: &Client, name: &str, number: u32) -> String {
 
 /// Verifies all audit logs against each other. Also checks that no node had to scrub a card number from its diagnostic
 /// log.
-pub async fn verified(cluster: &Cluster) -> Vec<Report> {
+pub async fn verify_audit_logs(cluster: &Cluster) -> Vec<Report> {
     for i in 0..cluster.nodes.len() {
         assert!(!cluster.log_of(i).contains("were about to be logged"), "node {i}");
     }
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    verify_together(bundle.roster(), &logs_of(cluster).await).unwrap()
+    verify_together(bundle.roster(), &export_logs(cluster).await).unwrap()
 }
 
 /// Returns the nodes' files that contain these bytes, raw or in hex, base64 or `Debug` form.

@@ -12,9 +12,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause between two polls, so that long waits leave the processors to the nodes.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// Polls `probe` until it returns a value. `what` completes the sentence "timed out waiting until ...".
-pub async fn wait_for<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    let mut pauses = pauses(what);
+/// Polls `probe` until it returns a value. `description` completes the sentence "timed out waiting until ...".
+pub async fn wait_for<T>(description: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+    let mut pauses = pauses(description);
     loop {
         match probe().await {
             Some(found) => return found,
@@ -24,13 +24,13 @@ pub async fn wait_for<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) 
 }
 
 /// [`wait_for`] for a condition without a value.
-pub async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    wait_for(what, async || holds().await.then_some(())).await;
+pub async fn wait_until(description: &str, mut holds: impl AsyncFnMut() -> bool) {
+    wait_for(description, async || holds().await.then_some(())).await;
 }
 
 /// [`wait_for`] outside an asynchronous function.
-pub fn wait_blocking<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let mut pauses = pauses(what);
+pub fn wait_blocking<T>(description: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    let mut pauses = pauses(description);
     loop {
         match probe() {
             Some(found) => return found,
@@ -40,10 +40,10 @@ pub fn wait_blocking<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Each call returns the next pause, or fails the test when the time is up.
-fn pauses(what: &str) -> impl FnMut() -> Duration {
+fn pauses(description: &str) -> impl FnMut() -> Duration {
     let start = Instant::now();
     move || {
-        assert!(start.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?} waiting until {what}");
+        assert!(start.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?} waiting until {description}");
         (start.elapsed() / 10).clamp(PAUSE_MIN, PAUSE_MAX)
     }
 }

@@ -15,12 +15,12 @@ use tonic::{Request, Response, Status};
 
 /// A span and the node that emitted it.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct NodeSpan {
     pub node: String,
     pub span: Span,
 }
 
-impl Seen {
+impl NodeSpan {
     pub fn text(&self, key: &str) -> Option<&str> {
         let attribute = self.span.attributes.iter().find(|a| a.key == key)?;
         match attribute.value.as_ref()?.value.as_ref()? {
@@ -32,7 +32,7 @@ impl Seen {
 
 #[derive(Default)]
 struct State {
-    seen: Vec<Seen>,
+    spans: Vec<NodeSpan>,
     /// The encoded bytes of all received exports.
     bytes: Vec<u8>,
 }
@@ -54,7 +54,7 @@ impl TraceService for Collector {
             let id = attributes.into_iter().find(|a| a.key == "service.instance.id").unwrap();
             let Some(Value::StringValue(node)) = id.value.unwrap().value else { panic!("no name") };
             let spans = of_node.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            state.seen.extend(spans.map(|span| Seen { node: node.clone(), span }));
+            state.spans.extend(spans.map(|span| NodeSpan { node: node.clone(), span }));
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -71,12 +71,12 @@ impl Collector {
         (collector, endpoint)
     }
 
-    pub fn seen(&self) -> Vec<Seen> {
-        self.0.lock().unwrap().seen.clone()
+    pub fn spans(&self) -> Vec<NodeSpan> {
+        self.0.lock().unwrap().spans.clone()
     }
 
     /// Injects a span as if a node had sent it.
-    pub async fn take(&self, span: Span) {
+    pub async fn inject(&self, span: Span) {
         let attribute = |key: &str, value: &str| KeyValue {
             key: key.into(),
             value: Some(AnyValue { value: Some(Value::StringValue(value.into())) }),
@@ -94,7 +94,7 @@ impl Collector {
 }
 
 /// Adds `[traces]` to a node's configuration.
-pub fn watch(cluster: &Cluster, i: usize, endpoint: &str) {
+pub fn enable_traces(cluster: &Cluster, i: usize, endpoint: &str) {
     let file = cluster.nodes[i].dir.join("node.toml");
     let mut text = std::fs::read_to_string(&file).unwrap();
     write!(text, "[traces]\nendpoint = \"{endpoint}\"\n").unwrap();
@@ -112,9 +112,9 @@ pub fn port(cluster: &Cluster, i: usize) -> u16 {
 pub fn http(port: u16, request: &str) -> String {
     let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 pub fn metrics(port: u16) -> String {
@@ -122,13 +122,13 @@ pub fn metrics(port: u16) -> String {
 }
 
 /// A node's current metrics.
-pub fn shown(cluster: &Cluster, i: usize) -> String {
+pub fn node_metrics(cluster: &Cluster, i: usize) -> String {
     metrics(port(cluster, i))
 }
 
 /// The value of one series of a node now.
-pub fn number(cluster: &Cluster, i: usize, series: &str) -> f64 {
-    value(&shown(cluster, i), series)
+pub fn metric_value(cluster: &Cluster, i: usize, series: &str) -> f64 {
+    value(&node_metrics(cluster, i), series)
 }
 
 /// The value of a series.

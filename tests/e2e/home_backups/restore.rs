@@ -1,9 +1,9 @@
 //! Custodians and the new machine's operator verify and restore the lost home node's backup directory.
 
-use super::{says, start};
+use super::{wait_for_backup_state, start};
 use crate::harness::cards::CANARY;
 use crate::harness::cluster::Cluster;
-use crate::harness::custody::{medium, parts};
+use crate::harness::custody::{backup_dir, recovery_share_args};
 use crate::harness::orders::reason;
 use crate::harness::vault::change;
 use std::os::unix::process::ExitStatusExt as _;
@@ -18,23 +18,23 @@ fn with_bad_file(cluster: &Cluster, start: &str, forged: bool, check: impl FnOnc
     let good = std::fs::read(&path).unwrap();
     std::fs::remove_file(&path).unwrap();
     if forged {
-        let Backup { label, mut fields, wrapped, made, .. } = Backup::parse(&good).unwrap();
+        let Backup { label, mut fields, wrapped, created_at: created, .. } = Backup::parse(&good).unwrap();
         if let Some(manifest) = fields.get_mut("manifest") {
             *manifest = manifest.replace(&hex::encode("twice"), &hex::encode("trice"));
         }
         let key = tally_medium::read_key(&cluster.file("node-1.pem")).unwrap();
         let draft = Draft { label, fields, wrapped, secret: SecretBytes::new(Vec::new()) };
-        std::fs::write(&path, Backup::seal(draft, &key, made, &mut rand::rng()).unwrap().to_text()).unwrap();
+        std::fs::write(&path, Backup::seal(draft, &key, created, &mut rand::rng()).unwrap().to_text()).unwrap();
     }
     check();
     std::fs::write(path, good).unwrap();
 }
 
-pub fn the_medium_proves_itself_offline(cluster: &Cluster) {
+pub fn backup_dir_verifies_offline(cluster: &Cluster) {
     let verify = |code, start: &str, wanted: &str| {
-        let line = format!("tally backup verify {} {}", cluster.backup_files(0, start)[0], parts(0));
-        let said = cluster.printed(code, &line);
-        assert!(said.contains(wanted) && !said.contains(CANARY), "{said}");
+        let line = format!("tally backup verify {} {}", cluster.backup_files(0, start)[0], recovery_share_args(0));
+        let output_text = cluster.run_text(code, &line);
+        assert!(output_text.contains(wanted) && !output_text.contains(CANARY), "{output_text}");
     };
     for domain in ["domain.twice.", "cards.by-subject."] {
         verify(0, domain, "rows: 1, with a card number that decrypts and matches its fingerprints: 1");
@@ -50,15 +50,15 @@ pub fn the_medium_proves_itself_offline(cluster: &Cluster) {
 /// Creates a restore request at the stopped node, and has its custodians grant it.
 pub fn grant(cluster: &Cluster) {
     ["request", "grant"].iter().for_each(|earlier| drop(std::fs::remove_file(cluster.file(earlier))));
-    let asked = cluster.nodes[0].tallyd().arg("--restore-request").arg(cluster.file("request")).output().unwrap();
-    assert!(asked.status.success(), "{asked:?}");
+    let requested = cluster.nodes[0].tallyd().arg("--restore-request").arg(cluster.file("request")).output().unwrap();
+    assert!(requested.status.success(), "{requested:?}");
     let id = tally_medium::read_key(&cluster.file("request")).unwrap().id();
-    cluster.answer(
+    cluster.run_json(
         0,
         &format!(
             "tally-recover grant {} --request request --request-id {id} --out grant --recovery-key node-1.pem {}",
-            medium(0),
-            parts(0)
+            backup_dir(0),
+            recovery_share_args(0)
         ),
     );
 }
@@ -70,20 +70,20 @@ pub fn run(cluster: &Cluster, succeeds: bool) -> String {
     String::from_utf8([done.stdout, done.stderr].concat()).unwrap()
 }
 
-pub async fn goes_through_bad_files_and_crashes(cluster: &mut Cluster) {
+pub async fn survives_bad_files_and_crashes(cluster: &mut Cluster) {
     // A new machine that starts before its restore leaves the files alone.
     let files = cluster.backup_files(0, "");
     start(cluster).await;
-    says(cluster, "cards", "missing", "tallyd --restore").await;
+    wait_for_backup_state(cluster, "cards", "missing", "tallyd --restore").await;
     assert_eq!(reason(change(&cluster.at(0), "vault", KekChange::Rotate).await), Reason::KekVersionUnknown);
-    cluster.rounds(0, Task::HomeBackup, 1).await;
+    cluster.wait_rounds(0, Task::HsmBackup, 1).await;
     cluster.stop(0);
     assert_eq!(cluster.backup_files(0, ""), files);
 
     grant(cluster);
     with_bad_file(cluster, "home.", true, || assert!(run(cluster, false).contains("forged")));
     with_bad_file(cluster, "home.", false, || assert!(run(cluster, false).contains("no signed manifest")));
-    let stale = cluster.printed(1, "tallyd --config node-1/node.toml --restore grant --restore-from away");
+    let stale = cluster.run_text(1, "tallyd --config node-1/node.toml --restore grant --restore-from away");
     assert!(stale.contains("has a newer backup"), "{stale}");
     for place in ["restore-key.before", "restore-key.after", "restore-page.after"] {
         let mut restore = cluster.nodes[0].tallyd();
@@ -93,31 +93,31 @@ pub async fn goes_through_bad_files_and_crashes(cluster: &mut Cluster) {
     }
     assert!(cluster.refuses_to_start(0).contains("stopped half-way"));
     with_bad_file(cluster, "cards.twice.", true, || {
-        let said = run(cluster, false);
-        assert!(said.contains("page 0 of `twice`") && said.contains("LOST, without a copy: KEK version 1"), "{said}");
+        let reported = run(cluster, false);
+        assert!(reported.contains("page 0 of `twice`") && reported.contains("LOST, without a copy: KEK version 1"), "{reported}");
     });
     assert!(run(cluster, true).contains("restored as of"));
 }
 
 pub async fn copies_move_to_a_new_recovery_key(cluster: &mut Cluster) {
-    says(cluster, "cards", "backed-up", "").await;
+    wait_for_backup_state(cluster, "cards", "backed-up", "").await;
     cluster.stop(0);
     let custodians = "--part new-1 --part new-2";
     cluster
-        .answer(0, &format!("tally-recover keygen --development --node node-1 --out new.pem --needed 2 {custodians}"));
+        .run_json(0, &format!("tally-recover keygen --development --node node-1 --out new.pem --needed 2 {custodians}"));
     let config = cluster.nodes[0].dir.join("node.toml");
     std::fs::write(&config, std::fs::read_to_string(&config).unwrap().replace("../node-1.pem", "../new.pem")).unwrap();
     start(cluster).await;
-    says(cluster, "cards", "missing", "former recovery key").await;
-    cluster.backups_are(0, |backups| backups.old_count > 0 && backups.old.iter().all(|old| old.keep.is_some())).await;
+    wait_for_backup_state(cluster, "cards", "missing", "former recovery key").await;
+    cluster.wait_for_backups(0, |backups| backups.old_count > 0 && backups.old.iter().all(|old| old.keep.is_some())).await;
     cluster.stop(0);
-    let drill = format!("tally recovery drill {} {custodians}", medium(0));
-    assert!(cluster.printed(1, &drill).contains("former recovery key"));
+    let drill = format!("tally recovery drill {} {custodians}", backup_dir(0));
+    assert!(cluster.run_text(1, &drill).contains("former recovery key"));
 
     grant(cluster);
     run(cluster, true);
     start(cluster).await;
-    says(cluster, "cards", "backed-up", "").await;
+    wait_for_backup_state(cluster, "cards", "backed-up", "").await;
     cluster.stop(0);
-    assert!(cluster.printed(0, &drill).contains("signs for the recorded public key"));
+    assert!(cluster.run_text(0, &drill).contains("signs for the recorded public key"));
 }

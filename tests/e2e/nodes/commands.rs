@@ -1,21 +1,21 @@
 //! A membership change made through the command line.
 
 use crate::harness::admins;
-use crate::harness::released::todays;
+use crate::harness::released::current_program;
 use crate::harness::wait::wait_blocking;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-fn tally(dir: &Path, words: &str) -> Command {
-    let mut command = Command::new(todays("tally"));
-    command.args(words.split(' ')).current_dir(dir).env("TALLY_PROFILE", "d/client/profile.toml");
+fn tally(dir: &Path, args: &str) -> Command {
+    let mut command = Command::new(current_program("tally"));
+    command.args(args.split(' ')).current_dir(dir).env("TALLY_PROFILE", "d/client/profile.toml");
     command
 }
 
 /// A running `tally dev up`, which stops its nodes on SIGTERM.
-struct Up(Child);
+struct DevCluster(Child);
 
-impl Drop for Up {
+impl Drop for DevCluster {
     fn drop(&mut self) {
         use rustix::process::{Pid, Signal, kill_process};
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
@@ -26,17 +26,17 @@ impl Drop for Up {
 #[test]
 fn the_commands_replace_a_node_of_a_development_cluster() {
     let dir = tempfile::tempdir().unwrap();
-    let gives = |words: &str, code: i32, says: &str| {
-        let done = tally(dir.path(), words).output().unwrap();
+    let gives = |args: &str, code: i32, expected_text: &str| {
+        let done = tally(dir.path(), args).output().unwrap();
         let text = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
-        println!("$ tally {words}\n{text}{}", done.status);
-        done.status.code() == Some(code) && text.contains(says)
+        println!("$ tally {args}\n{text}{}", done.status);
+        done.status.code() == Some(code) && text.contains(expected_text)
     };
-    let run = |words: &str, code: i32, says: &str| assert!(gives(words, code, says), "{words}");
-    let until = |words: &str, code: i32, says: &str| wait_blocking(words, || gives(words, code, says).then_some(()));
+    let run = |args: &str, code: i32, expected_text: &str| assert!(gives(args, code, expected_text), "{args}");
+    let until = |args: &str, code: i32, expected_text: &str| wait_blocking(args, || gives(args, code, expected_text).then_some(()));
     run("dev init --dir d --base-port 0 --witnesses 0", 0, "");
     run("dev replace node-3 --dir d", 5, "all other nodes must run");
-    let up = Up(tally(dir.path(), "dev up --dir d").stdout(Stdio::null()).spawn().unwrap());
+    let up = DevCluster(tally(dir.path(), "dev up --dir d").stdout(Stdio::null()).spawn().unwrap());
     until("node status", 0, "");
     run("key create fast --scheme ed25519 --threshold 2", 0, "");
     run("audit export --out before", 0, "");
@@ -65,7 +65,7 @@ fn the_commands_replace_a_node_of_a_development_cluster() {
     run(&format!("{sign} d/policy.bundle"), 1, "no node would accept");
     run(&format!("{sign} d/node-3/first.bundle"), 0, "2 of node-1, node-3");
     until("policy propose 3.bundle", 5, "node-1: NODE_NOT_ACCEPTED");
-    let end = admins::Signed::read(&dir.path().join("3.bundle")).bundle.header().validity.unwrap().not_after;
+    let end = admins::TestBundle::read(&dir.path().join("3.bundle")).bundle.header().validity.unwrap().not_after;
     run("policy propose 3.bundle", 5, ", when this bundle expires");
     run("--json policy propose 3.bundle", 5, &end.0.to_string());
     drop(up);

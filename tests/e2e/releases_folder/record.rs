@@ -1,13 +1,13 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
 use super::later::{self, RESHARED};
-use super::{PAID, PORT, host, name_places, replace};
-use crate::freezes::{freeze, of_key};
-use crate::harness::admins::{self, ALICE, BOB, SAME, Signed, decides_by, now};
+use super::{PAID_USDC, PORT, host, substitute_paths, replace};
+use crate::freezes::{freeze, key_scope};
+use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, wait_active, now};
 use crate::harness::cluster::{CLUSTER, Cluster};
-use crate::harness::custody::medium;
+use crate::harness::custody::backup_dir;
 use crate::harness::orders::*;
-use crate::harness::people::{asked, minute, until};
+use crate::harness::people::{submit_pending, board_message, poll_request};
 use crate::harness::ports;
 use crate::harness::released::{self, program};
 use crate::harness::sinks::{self, Receiver};
@@ -15,7 +15,7 @@ use rcgen::SanType;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::process::Command;
-use tally_client::{Client, Order};
+use tally_client::{Client, RequestParams};
 use tally_domain::roster::RosterNode;
 use tally_domain::{Purpose, Scheme};
 use tally_replica::testing::Postgres;
@@ -31,7 +31,7 @@ pub async fn run() {
         replace(&cluster.file("policy/roster.toml"), &address);
         replace(&cluster.file("payouts-1/profile.toml"), &address);
         make_recovery_key(&cluster, i);
-        cluster.back_up(i);
+        cluster.enable_backups(i);
     }
     let first = admins::sign_first(&cluster, 24 * 3_600_000);
     let (reshared, delivered) = sign_with_a_sink(&mut cluster).await;
@@ -41,25 +41,25 @@ pub async fn run() {
     repair_and_reshare(&cluster);
 
     let client = cluster.client("payouts-1");
-    let made = released::make(&client).await;
-    released::pays(&client, &made, 0, PAID).await;
-    later::approve_with_passkey(&cluster, &made, "approved with a passkey").await;
-    let mut renewal = third.next_within(4, SAME, &[BOB], VALID_MS).envelope;
+    let fixtures = released::create_fixtures(&client).await;
+    released::check_payment(&client, &fixtures, 0, PAID_USDC).await;
+    later::approve_with_passkey(&cluster, &fixtures, "approved with a passkey").await;
+    let mut renewal = third.next_within(4, NO_CHANGE, &[BOB], VALID_MS).envelope;
     renewal.attach(later::passkey_signature(renewal.digest()));
-    activate(&cluster, &Signed::of(renewal)).await;
-    let waiting = asked(&client, minute("waits")).await.request_id();
-    freeze(&cluster.at(0), &of_key("tap")).await.unwrap();
-    cluster.shares_are_backed_up().await;
-    cluster.backups_are(0, |backups| backups.missing_count == 0).await;
+    activate(&cluster, &TestBundle::of(renewal)).await;
+    let waiting = submit_pending(&client, board_message("waits")).await.request_id();
+    freeze(&cluster.at(0), &key_scope("tap")).await.unwrap();
+    cluster.wait_for_share_backups().await;
+    cluster.wait_for_backups(0, |backups| backups.missing_count == 0).await;
     (0..3).for_each(|i| cluster.stop(i));
 
     later::dump_journal(&cluster, &server);
     let facts = json!({
         "time": now().0, "waiting": waiting.to_string(),
-        "hot": hex::encode(made.hot), "fast": hex::encode(made.fast), "tap": hex::encode(made.tap),
-        "board": hex::encode(made.board), "jwt": hex::encode(made.jwt.to_spki()), "wrapped": hex::encode(made.wrapped),
-        "cards": made.cards.iter().map(|(domain, token)| json!([domain, token.as_str()])).collect::<Vec<_>>(),
-        "request": made.request, "reshared": hex::encode(reshared), "delivered": delivered,
+        "hot": hex::encode(fixtures.hot), "fast": hex::encode(fixtures.fast), "tap": hex::encode(fixtures.tap),
+        "board": hex::encode(fixtures.board), "jwt": hex::encode(fixtures.jwt.to_spki()), "wrapped": hex::encode(fixtures.wrapped),
+        "cards": fixtures.cards.iter().map(|(domain, token)| json!([domain, token.as_str()])).collect::<Vec<_>>(),
+        "request": fixtures.request, "reshared": hex::encode(reshared), "delivered": delivered,
     });
     pack(&cluster, &facts);
 }
@@ -67,9 +67,9 @@ pub async fn run() {
 /// Runs a line that begins with a program of the release, in the cluster's directory.
 #[track_caller]
 fn command(cluster: &Cluster, line: &str) {
-    let mut words = line.split(' ');
-    let mut command = Command::new(program(words.next().unwrap()));
-    command.args(words).current_dir(cluster.dir.path()).env("TALLY_PROFILE", "payouts-1/profile.toml");
+    let mut args = line.split(' ');
+    let mut command = Command::new(program(args.next().unwrap()));
+    command.args(args).current_dir(cluster.dir.path()).env("TALLY_PROFILE", "payouts-1/profile.toml");
     let done = command.output().unwrap();
     assert!(done.status.success(), "{line}: {done:?}");
 }
@@ -88,7 +88,7 @@ fn fix_address(cluster: &Cluster, i: usize) -> (String, String) {
 
 fn make_recovery_key(cluster: &Cluster, i: usize) {
     let name = &cluster.nodes[i].name;
-    std::fs::create_dir(cluster.file(&medium(i))).unwrap();
+    std::fs::create_dir(cluster.file(&backup_dir(i))).unwrap();
     let parts = [1, 2, 3].map(|part| format!("--part {name}.part-{part}")).join(" ");
     command(cluster, &format!("tally-recover keygen --development --node {name} --out {name}.pem --needed 2 {parts}"));
 }
@@ -98,13 +98,13 @@ async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
     let receiver = Receiver::start(None).await;
     sinks::configure(cluster, 0, &later::sink(&receiver));
     (0..3).for_each(|i| cluster.launch(i, &[]));
-    cluster.all_serving().await;
+    cluster.wait_all_serving().await;
     let client = cluster.at(0);
     let public_key = create(&client, RESHARED, Scheme::Ed25519, Purpose::Message).await;
-    sign(&client, Order::sign_message(key(RESHARED), b"delivered".to_vec())).await.unwrap();
-    let delivered = receiver.at_least(later::SINK, 1).await.remove(0).body;
+    sign(&client, RequestParams::sign_message(key(RESHARED), b"delivered".to_vec())).await.unwrap();
+    let delivered = receiver.wait_for_count(later::SINK, 1).await.remove(0).body;
     let is_level = async |c: Client| c.node().await.ok().filter(|node| node.sinks[0].behind_leaves == 0);
-    until(cluster, 0, "its sink is at the end of the log", is_level).await;
+    poll_request(cluster, 0, "its sink is at the end of the log", is_level).await;
     (public_key, delivered)
 }
 
@@ -116,49 +116,49 @@ async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
     sinks::configure(cluster, 0, &later::store_section(cluster, &server));
     command(cluster, "tallyd --config node-1/node.toml --store-to postgres");
     cluster.launch(0, &[]);
-    cluster.serving(0).await;
+    cluster.wait_serving(0).await;
     server
 }
 
-async fn enrol_passkey(cluster: &Cluster, mut first: Signed) -> Signed {
+async fn enrol_passkey(cluster: &Cluster, mut first: TestBundle) -> TestBundle {
     first.files.insert("console.toml".into(), later::console_toml().into());
-    let second = first.next(2, SAME, &[ALICE, BOB]);
+    let second = first.next(2, NO_CHANGE, &[ALICE, BOB]);
     activate(cluster, &second).await;
     second
 }
 
-async fn activate(cluster: &Cluster, bundle: &Signed) {
+async fn activate(cluster: &Cluster, bundle: &TestBundle) {
     admins::propose(&cluster.at(0), bundle).await.unwrap();
     for i in 0..3 {
-        decides_by(cluster, i, bundle).await;
+        wait_active(cluster, i, bundle).await;
     }
-    keep(cluster, bundle);
+    save_bundle(cluster, bundle);
 }
 
-fn keep(cluster: &Cluster, bundle: &Signed) {
+fn save_bundle(cluster: &Cluster, bundle: &TestBundle) {
     std::fs::write(cluster.file(&format!("{}.bundle", bundle.bundle.version())), bundle.bytes()).unwrap();
 }
 
 /// Replaces the third node's machine. The former machine's log stays in the archive, as an auditor would keep it.
-async fn replace_third_node(cluster: &mut Cluster, active: &Signed) -> Signed {
+async fn replace_third_node(cluster: &mut Cluster, active: &TestBundle) -> TestBundle {
     command(cluster, "tally audit export --out exported");
     std::fs::rename(cluster.file("exported/node-3"), cluster.file(later::FORMER_LOG)).unwrap();
     std::fs::remove_dir_all(cluster.file("exported")).unwrap();
     let machine = RosterNode { address: format!("{}:{PORT}", host(2)), ..cluster.new_machine(2, "signer") };
     fix_address(cluster, 2);
-    cluster.back_up(2);
+    cluster.enable_backups(2);
     let next = active.with_nodes(3, &active.nodes_with(&machine), &[]);
     cluster.change_nodes(active, &next).await;
-    keep(cluster, &next);
+    save_bundle(cluster, &next);
     cluster.pin(2, &next);
     cluster.launch(2, &[]);
-    cluster.has_learnt(2).await;
+    cluster.wait_synced(2).await;
     // The release reports the end of state sync shortly before it accepts calls.
-    until(cluster, 2, "it takes calls", async |c: Client| c.keys().await.ok()).await;
+    poll_request(cluster, 2, "it takes calls", async |c: Client| c.keys().await.ok()).await;
     for i in 0..2 {
         let reaches_all =
             async |c: Client| c.node().await.ok().filter(|n| n.peers.iter().all(|p| p.reachable && !p.learning));
-        until(cluster, i, "it works with the new machine", reaches_all).await;
+        poll_request(cluster, i, "it works with the new machine", reaches_all).await;
     }
     next
 }
@@ -175,11 +175,11 @@ fn repair_and_reshare(cluster: &Cluster) {
 /// Removes all that belongs to this machine or this run, and writes the archive.
 fn pack(cluster: &Cluster, facts: &Value) {
     sinks::configure(cluster, 0, "");
-    name_places(cluster, |here, there| (here, there.into()));
+    substitute_paths(cluster, |here, there| (here, there.into()));
     std::fs::write(cluster.file("facts.json"), facts.to_string()).unwrap();
     let mut tar = Command::new("tar");
     tar.args(["tallyd.log", "intents", "database.url"].map(|name| format!("--exclude={name}")));
     tar.args(["--sort=name", "--owner=0", "--group=0", "-I", "gzip -9n", "-cf"]);
-    tar.arg(released::recorded(released::newest(), "folder.tar.gz")).arg("-C").arg(cluster.dir.path()).arg(".");
+    tar.arg(released::recorded_path(released::newest(), "folder.tar.gz")).arg("-C").arg(cluster.dir.path()).arg(".");
     assert!(tar.status().unwrap().success());
 }

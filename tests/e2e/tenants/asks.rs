@@ -5,15 +5,15 @@ use crate::freezes::freeze;
 use crate::harness::cards::*;
 use crate::harness::cluster::CLUSTER;
 use crate::harness::orders::*;
-use crate::harness::people::{self, asked};
+use crate::harness::people::{self, submit_pending};
 use crate::harness::raw;
 use crate::harness::vault::{self, ledger};
 use prost::Message as _;
-use tally_client::{Client, Order, PendingInfo, SealedIntent};
+use tally_client::{Client, RequestParams, PendingInfo, SignedIntent};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_domain::wrap::WrapCall;
 use tally_domain::{
     Action, ClusterId, Digest, FreezeId, FreezeName, HsmScheme, KekChange, KeySpec, Purpose, RequestId, Scheme, Scope,
@@ -24,90 +24,90 @@ use tally_tokenization::pan::Form;
 use tally_tokenization::{Call, DomainChange};
 
 /// The failure message for a new method that the test does not cover.
-const NOT_PLACED: &str = "say in the table who may call it, and here what it asks";
+const UNLISTED_METHOD: &str = "say in the table who may call it, and here what it asks";
 
 /// The names and IDs of the objects that requests refer to.
-pub struct Of {
-    signs: [&'static str; 2],
+pub struct Objects {
+    signing_keys: [&'static str; 2],
     frozen: &'static str,
     kek: &'static str,
     domain: &'static str,
     pub request: RequestId,
-    waits: RequestId,
-    shown: PendingInfo,
+    pending_request: RequestId,
+    pending_info: PendingInfo,
     freeze: FreezeName,
-    token: Token,
+    token: CardToken,
     wrapped: Vec<u8>,
 }
 
-impl Of {
+impl Objects {
     /// An equivalent set that refers to nonexistent objects.
-    pub fn nothing(&self) -> Self {
+    pub fn nonexistent(&self) -> Self {
         Self {
-            signs: ["none-a", "none-b"],
+            signing_keys: ["none-a", "none-b"],
             frozen: "none-c",
             kek: "none-d",
             domain: "none-e",
             request: RequestId([1; 16]),
-            waits: RequestId([2; 16]),
-            shown: self.shown.clone(),
+            pending_request: RequestId([2; 16]),
+            pending_info: self.pending_info.clone(),
             freeze: FreezeName { id: FreezeId([3; 16]), ..self.freeze.clone() },
-            token: Token::parse("tok_nobody").unwrap(),
+            token: CardToken::parse("tok_nobody").unwrap(),
             wrapped: self.wrapped.clone(),
         }
     }
 }
 
 /// Creates acme's objects.
-pub async fn things(client: &Client) -> Of {
+pub async fn create_objects(client: &Client) -> Objects {
     let shares =
         KeySpec { scheme: Scheme::Ed25519, threshold: Threshold::new(2, 2).unwrap(), purpose: Purpose::Message };
-    client.create_key(&client.seal(Order::create_key(key("acme-fast"), shares)).unwrap()).await.unwrap();
+    client.create_key(&client.seal(RequestParams::create_key(key("acme-fast"), shares)).unwrap()).await.unwrap();
     let message = in_hsm_of(0, HsmScheme::Ed25519, Purpose::Message);
     for name in ["acme-jwt", "acme-ice", "board"] {
         create_hsm(client, name, &message).await.unwrap();
     }
     create_hsm(client, "acme-pay", &in_hsm_of(0, HsmScheme::EcdsaSecp256k1, Purpose::Transaction)).await.unwrap();
     vault::create_kek(client, "acme-vault", 0).await.unwrap();
-    make_domain(client, &spec("acme-cards", hybrid())).await.unwrap();
+    create_domain(client, &spec("acme-cards", hybrid())).await.unwrap();
     let token = tokenize(client, "acme-cards", CANARY).await.unwrap().token;
     reveal(client, "acme-cards", &token).await.unwrap();
-    let signed = client.seal(Order::sign_message(key("acme-jwt"), b"login".to_vec())).unwrap();
+    let signed = client.seal(RequestParams::sign_message(key("acme-jwt"), b"login".to_vec())).unwrap();
     client.sign(&signed).await.unwrap();
-    let waits = asked(client, people::minute("waits")).await.request_id();
-    Of {
-        signs: ["acme-jwt", "acme-fast"],
+    let waits = submit_pending(client, people::board_message("waits")).await.request_id();
+    Objects {
+        signing_keys: ["acme-jwt", "acme-fast"],
         frozen: "acme-ice",
         kek: "acme-vault",
         domain: "acme-cards",
         request: signed.request_id(),
-        waits,
-        shown: client.summary(waits).await.unwrap(),
+        pending_request: waits,
+        pending_info: client.summary(waits).await.unwrap(),
         freeze: freeze(client, &Scope::Key(key("acme-ice"))).await.unwrap().freeze.name,
         token,
-        wrapped: vault::draw(client, "acme-vault", 32, false).await.unwrap().wrapped.blob,
+        wrapped: vault::generate_data_key(client, "acme-vault", 32, false).await.unwrap().wrapped.blob,
     }
 }
 
 impl Caller {
-    fn seal(&self, order: Order) -> SealedIntent {
-        self.client.seal(order).unwrap()
+    fn sign_intent(&self, params: RequestParams) -> SignedIntent {
+        self.client.seal(params).unwrap()
     }
 
     /// Encodes a request that holds only an intent, which is the first field of all such messages.
-    fn sealed(&self, order: Order) -> Vec<u8> {
-        v1::SignRequest { intent: Some(raw::envelope_of(&self.seal(order))) }.encode_to_vec()
+    fn intent_request(&self, params: RequestParams) -> Vec<u8> {
+        v1::SignRequest { intent: Some(raw::envelope_of(&self.sign_intent(params))) }.encode_to_vec()
     }
 
     /// Builds one or more requests of a method about these objects.
-    pub fn asks(&self, method: &str, of: &Of) -> Vec<Vec<u8>> {
+    pub fn requests_for(&self, method: &str, objects: &Objects) -> Vec<Vec<u8>> {
         let (service, call) = method.split_once('/').unwrap();
         match (service, call) {
-            ("SigningService" | "ApprovalService" | "ActivityService", _) => self.about_requests(call, of),
-            ("KeyService" | "FreezeService", _) => self.about_keys(call, of),
-            ("KeyWrapService", _) => self.about_keks(call, of),
-            ("TokenService", _) => self.about_cards(call, of),
-            ("PolicyService", _) => self.about_policy(call, of),
+            ("SigningService" | "ApprovalService" | "ActivityService", _) => self.request_calls(call, objects),
+            ("KeyService" | "FreezeService", _) => self.key_calls(call, objects),
+            ("KeyWrapService", _) => self.kek_calls(call, objects),
+            ("TokenService", _) => self.card_calls(call, objects),
+            ("PolicyService", _) => self.policy_calls(call, objects),
             // Edition 1 does not accept detached content. `payments` tests that an upload is private to its client.
             ("ContentService", "PutContent") => {
                 vec![v1::PutContentRequest { sha256: vec![1; 32], size: 1, ..Default::default() }.encode_to_vec()]
@@ -119,7 +119,7 @@ impl Caller {
             | ("AuditService", "ReadEntries" | "GetCheckpoint")
             | ("NodeService", "GetStatus" | "ListPeers" | "GetBackups")
             | ("PeerService" | "ReplicaService", _) => vec![Vec::new()],
-            _ => panic!("{method}: {NOT_PLACED}"),
+            _ => panic!("{method}: {UNLISTED_METHOD}"),
         }
     }
 
@@ -127,15 +127,15 @@ impl Caller {
         v1::GetRequestRequest { tenant: self.tenant(), request_id: id.0.to_vec() }.encode_to_vec()
     }
 
-    fn about_requests(&self, call: &str, of: &Of) -> Vec<Vec<u8>> {
+    fn request_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
         let tenant = self.tenant();
         let one = match call {
             "Sign" | "BatchSign" => {
-                return of.signs.map(|name| self.sealed(Order::sign_message(key(name), b"x".to_vec()))).into();
+                return objects.signing_keys.map(|name| self.intent_request(RequestParams::sign_message(key(name), b"x".to_vec()))).into();
             }
-            "CancelRequest" => return of.signs.map(|name| self.cancels(name)).into(),
-            "GetRequest" => self.named(of.request),
-            "GetSummary" => self.named(of.waits),
+            "CancelRequest" => return objects.signing_keys.map(|name| self.cancel_request(name)).into(),
+            "GetRequest" => self.named(objects.request),
+            "GetSummary" => self.named(objects.pending_request),
             "ListRequests" | "ListPending" => v1::ListRequestsRequest { tenant, ..Default::default() }.encode_to_vec(),
             "WatchRequests" => v1::WatchRequestsRequest { tenant, cursor: "node-1/0".into() }.encode_to_vec(),
             "SearchRequests" => {
@@ -150,57 +150,57 @@ impl Caller {
                     cluster: profile.cluster.clone(),
                     tenant: profile.tenant.clone(),
                     client: profile.client.clone(),
-                    request_id: of.request,
+                    request_id: objects.request,
                     intent_digest: tally_domain::Digest([0; 32]),
                     progress: tally_domain::outcome::Progress::Sent,
                     transaction: String::new(),
                     at: tally_domain::UnixMillis(1),
                 };
-                v1::ReportOutcomeRequest { outcome: Some(raw::wire(outcome.sign(&self.intent_key))) }.encode_to_vec()
+                v1::ReportOutcomeRequest { outcome: Some(raw::to_proto(outcome.sign(&self.intent_key))) }.encode_to_vec()
             }
             "SubmitApproval" => {
                 let tenant = self.client.profile().tenant.clone();
-                let shown = PendingInfo { tenant, request_id: of.waits, ..of.shown.clone() };
-                let approval = Some(raw::wire(people::signed_by(&shown, "alice", Verdict::Approve)));
+                let shown = PendingInfo { tenant, request_id: objects.pending_request, ..objects.pending_info.clone() };
+                let approval = Some(raw::to_proto(people::signed_by(&shown, "alice", Verdict::Approve)));
                 v1::SubmitApprovalRequest { approval }.encode_to_vec()
             }
-            _ => panic!("{call}: {NOT_PLACED}"),
+            _ => panic!("{call}: {UNLISTED_METHOD}"),
         };
         vec![one]
     }
 
-    fn about_keys(&self, call: &str, of: &Of) -> Vec<Vec<u8>> {
+    fn key_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
         let scope = |name| Scope::Key(key(name));
         let one = match call {
             "CreateKey" => {
                 let (scheme, purpose) = (Scheme::Ed25519, Purpose::Message);
                 let shares = KeySpec { scheme, threshold: Threshold::new(2, 2).unwrap(), purpose };
-                let resident = in_hsm_of(0, HsmScheme::Ed25519, purpose);
-                let both = |name| [Order::create_key(key(name), shares), Order::create_hsm_key(key(name), &resident)];
-                let orders = [of.signs[0], of.signs[1], of.frozen].map(both).into_iter().flatten();
-                return orders.map(|order| self.sealed(order)).collect();
+                let hsm_key = in_hsm_of(0, HsmScheme::Ed25519, purpose);
+                let both = |name| [RequestParams::create_key(key(name), shares), RequestParams::create_hsm_key(key(name), &hsm_key)];
+                let requests = [objects.signing_keys[0], objects.signing_keys[1], objects.frozen].map(both).into_iter().flatten();
+                return requests.map(|params| self.intent_request(params)).collect();
             }
             // The name is the first field of both.
             "GetKey" | "DeriveKey" => {
-                return of.signs.map(|name| v1::GetKeyRequest { name: name.into() }.encode_to_vec()).into();
+                return objects.signing_keys.map(|name| v1::GetKeyRequest { name: name.into() }.encode_to_vec()).into();
             }
-            "ChangeShares" => self.sealed(crate::new_shares::first_refresh(of.signs[1])),
-            "RetireKey" => return of.signs.map(|name| self.sealed(Order::retire_key(key(name)))).into(),
-            "DestroyKey" => return of.signs.map(|name| self.sealed(Order::destroy_key(key(name)))).into(),
+            "ChangeShares" => self.intent_request(crate::new_shares::first_refresh(objects.signing_keys[1])),
+            "RetireKey" => return objects.signing_keys.map(|name| self.intent_request(RequestParams::retire_key(key(name)))).into(),
+            "DestroyKey" => return objects.signing_keys.map(|name| self.intent_request(RequestParams::destroy_key(key(name)))).into(),
             "ListKeys" | "ListFreezes" => Vec::new(),
-            "Freeze" => self.sealed(Order::freeze(&scope(of.signs[0])).unwrap()),
-            "Unfreeze" => self.sealed(Order::unfreeze(&scope(of.frozen), [of.freeze.clone()].into()).unwrap()),
-            _ => panic!("{call}: {NOT_PLACED}"),
+            "Freeze" => self.intent_request(RequestParams::freeze(&scope(objects.signing_keys[0])).unwrap()),
+            "Unfreeze" => self.intent_request(RequestParams::unfreeze(&scope(objects.frozen), [objects.freeze.clone()].into()).unwrap()),
+            _ => panic!("{call}: {UNLISTED_METHOD}"),
         };
         vec![one]
     }
 
-    fn about_keks(&self, call: &str, of: &Of) -> Vec<Vec<u8>> {
-        let blob = Digest::of(&of.wrapped);
-        let intent = |call| Some(raw::envelope_of(&self.seal(Order::wrapping(key(of.kek), ledger(), call))));
-        let opens = |call| v1::UnwrapRequest { intent: intent(call), wrapped: of.wrapped.clone() }.encode_to_vec();
+    fn kek_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
+        let blob = Digest::of(&objects.wrapped);
+        let intent = |call| Some(raw::envelope_of(&self.sign_intent(RequestParams::wrapping(key(objects.kek), ledger(), call))));
+        let opens = |call| v1::UnwrapRequest { intent: intent(call), wrapped: objects.wrapped.clone() }.encode_to_vec();
         vec![match call {
-            "GenerateDataKey" => self.sealed(Order::generate_data_key(key(of.kek), ledger(), 32, true)),
+            "GenerateDataKey" => self.intent_request(RequestParams::generate_data_key(key(objects.kek), ledger(), 32, true)),
             "Wrap" => {
                 let commitment = tally_domain::wrap::commitment(&[7; 32], b"plain");
                 let intent = intent(WrapCall::Wrap { commitment, version: None });
@@ -208,32 +208,32 @@ impl Caller {
             }
             "Unwrap" => opens(WrapCall::Unwrap { blob }),
             "Rewrap" => opens(WrapCall::Rewrap { blob, version: None }),
-            "CreateKek" => self.sealed(Order::create_kek(key(of.kek), vault::home(0))),
-            "ChangeKek" => self.sealed(Order::change_kek(key(of.kek), KekChange::Rotate)),
-            "GetKek" => v1::GetKekRequest { name: of.kek.into() }.encode_to_vec(),
+            "CreateKek" => self.intent_request(RequestParams::create_kek(key(objects.kek), vault::home(0))),
+            "ChangeKek" => self.intent_request(RequestParams::change_kek(key(objects.kek), KekChange::Rotate)),
+            "GetKek" => v1::GetKekRequest { name: objects.kek.into() }.encode_to_vec(),
             "ListKeks" => Vec::new(),
-            _ => panic!("{call}: {NOT_PLACED}"),
+            _ => panic!("{call}: {UNLISTED_METHOD}"),
         }]
     }
 
-    fn about_cards(&self, call: &str, of: &Of) -> Vec<Vec<u8>> {
-        let order = |call| Order::tokens(key(of.domain), "refund", call);
-        let tokens = |call| self.sealed(order(call));
-        let token = of.token.clone();
+    fn card_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
+        let params = |call| RequestParams::tokens(key(objects.domain), "refund", call);
+        let tokens = |call| self.intent_request(params(call));
+        let token = objects.token.clone();
         let card = tally_tokenization::call::commitment(&[7; 32], CANARY.as_bytes(), None);
         let beside = |call| {
-            let intent = Some(raw::envelope_of(&self.seal(order(call))));
+            let intent = Some(raw::envelope_of(&self.sign_intent(params(call))));
             v1::TokenizeRequest { intent, salt: vec![7; 32], card: CANARY.into(), subject: String::new() }
                 .encode_to_vec()
         };
         vec![match call {
             "CreateDomain" => {
-                let mut wanted = spec(of.domain, hybrid());
+                let mut wanted = spec(objects.domain, hybrid());
                 wanted.domain.tenant = self.client.profile().tenant.clone();
-                self.sealed(Order::create_domain(&wanted).unwrap())
+                self.intent_request(RequestParams::create_domain(&wanted).unwrap())
             }
-            "ChangeDomain" => self.sealed(Order::change_domain(key(of.domain), DomainChange::Suspend)),
-            "GetDomain" => v1::GetDomainRequest { name: of.domain.into() }.encode_to_vec(),
+            "ChangeDomain" => self.intent_request(RequestParams::change_domain(key(objects.domain), DomainChange::Suspend)),
+            "GetDomain" => v1::GetDomainRequest { name: objects.domain.into() }.encode_to_vec(),
             "ListDomains" => Vec::new(),
             "Tokenize" => beside(Call::Tokenize { card }),
             "Search" => beside(Call::Search { card }),
@@ -244,28 +244,28 @@ impl Caller {
             "DeleteToken" => tokens(Call::Delete { token }),
             "BatchTokenize" => tokens(Call::TokenizeMany { rows_max: 9, import: None }),
             "BatchReveal" => tokens(Call::RevealMany { rows_max: 9, form: Form::Full }),
-            _ => panic!("{call}: {NOT_PLACED}"),
+            _ => panic!("{call}: {UNLISTED_METHOD}"),
         }]
     }
 
-    fn about_policy(&self, call: &str, of: &Of) -> Vec<Vec<u8>> {
+    fn policy_calls(&self, call: &str, objects: &Objects) -> Vec<Vec<u8>> {
         let one = match call {
             "GetActive" | "History" => Vec::new(),
             "Propose" => v1::ProposeRequest { bundle: b"none".to_vec() }.encode_to_vec(),
             "Replay" => v1::ReplayRequest { draft: b"none".to_vec(), since_ms: 0 }.encode_to_vec(),
             "Activate" => v1::ActivateRequest { version: 99 }.encode_to_vec(),
-            "Veto" => self.sealed(Order::veto_policy(BundleName { version: 99, digest: Digest([9; 32]) }).unwrap()),
-            "Explain" => self.named(of.request),
+            "Veto" => self.intent_request(RequestParams::veto_policy(BundleName { version: 99, digest: Digest([9; 32]) }).unwrap()),
+            "Explain" => self.named(objects.request),
             "Simulate" => {
-                let says = |name| Order::sign_message(key(name), b"x".to_vec());
-                let freezes = Order::freeze(&Scope::Key(key(of.frozen))).unwrap();
-                let simulated = |order| {
-                    let intent = self.seal(order).envelope().payload.clone();
+                let expected_text = |name| RequestParams::sign_message(key(name), b"x".to_vec());
+                let freezes = RequestParams::freeze(&Scope::Key(key(objects.frozen))).unwrap();
+                let simulated = |params| {
+                    let intent = self.sign_intent(params).envelope().payload.clone();
                     v1::SimulateRequest { intent, draft: Vec::new() }.encode_to_vec()
                 };
-                return [says(of.signs[0]), says(of.signs[1]), freezes].map(simulated).into();
+                return [expected_text(objects.signing_keys[0]), expected_text(objects.signing_keys[1]), freezes].map(simulated).into();
             }
-            _ => panic!("{call}: {NOT_PLACED}"),
+            _ => panic!("{call}: {UNLISTED_METHOD}"),
         };
         vec![one]
     }
@@ -275,7 +275,7 @@ impl Caller {
     }
 
     /// Builds a cancellation of a nonexistent request for this key.
-    fn cancels(&self, name: &str) -> Vec<u8> {
+    fn cancel_request(&self, name: &str) -> Vec<u8> {
         let profile = self.client.profile();
         let cancellation = Cancellation {
             cluster: ClusterId::parse(CLUSTER).unwrap(),
@@ -286,7 +286,7 @@ impl Caller {
             key: key(name),
             action: Action::Sign,
         };
-        let cancellation = Some(raw::wire(cancellation.sign(&self.intent_key)));
+        let cancellation = Some(raw::to_proto(cancellation.sign(&self.intent_key)));
         v1::CancelRequestRequest { cancellation }.encode_to_vec()
     }
 }

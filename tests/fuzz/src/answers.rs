@@ -4,50 +4,50 @@ use crate::sessions;
 use crate::target::Verdict;
 use crate::world::{self, NOW};
 use prost::Message;
-use tally_client::testing::{ANSWERS, Answered, comes_back, status, status_details};
+use tally_client::testing::{DECODERS, DecodedResponse, retry_delay, status, status_details};
 use tally_client::{ClientError, Exit};
 use tally_domain::Reason;
 use tally_proto::v1;
 
-pub const WORDS: &[&str] =
+pub const DICTIONARY: &[&str] =
     &["node-1", "acme", "hot", "all", "key", "signer", "threshold", "hsm", "aes-256", "tok_a", "tally"];
 
 /// Maximum displayed bytes per response byte. Field names add some, and anything more is an amplification attack.
-const SHOWN_PER_BYTE: usize = 400;
+const OUTPUT_PER_BYTE: usize = 400;
 
 /// Maximum retry delay of a client: the longest that a node may request, plus half.
 const PAUSE_MAX_MS: u128 = 15_000;
 
 /// The first byte says which answer the rest is.
-pub fn answer(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some((name, read)) = ANSWERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
+pub fn response(bytes: &[u8]) -> Verdict {
+    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = DECODERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
     match read(bytes) {
-        Answered::NoMessage => Verdict::said("not protobuf"),
-        Answered::BadField(field) => Verdict::Refused(format!("{name} {field}")),
-        Answered::Read(shown) => {
-            let Answered::Read(again) = read(bytes) else { panic!("read once") };
-            assert_eq!(shown, again, "decoding is not deterministic");
-            assert!(shown.len() <= (bytes.len() + 16) * SHOWN_PER_BYTE, "{} bytes of {}", shown.len(), bytes.len());
-            Verdict::Read((*name).into())
+        DecodedResponse::NotProtobuf => Verdict::from_message("not protobuf"),
+        DecodedResponse::BadField(field) => Verdict::Refused(format!("{name} {field}")),
+        DecodedResponse::Valid(text) => {
+            let DecodedResponse::Valid(again) = read(bytes) else { panic!("read once") };
+            assert_eq!(text, again, "decoding is not deterministic");
+            assert!(text.len() <= (bytes.len() + 16) * OUTPUT_PER_BYTE, "{} bytes of {}", text.len(), bytes.len());
+            Verdict::Accepted((*name).into())
         }
     }
 }
 
 /// The first byte is a status code, the rest its details. A denial is not tried again, and no pause is endless.
 pub fn refusal(bytes: &[u8]) -> Verdict {
-    let Some((code, details)) = bytes.split_first() else { return Verdict::said("nothing") };
+    let Some((code, details)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let error = status((*code % 17).into(), details);
     assert!(!error.to_string().is_empty());
-    let pause = comes_back(&error);
+    let pause = retry_delay(&error);
     assert!(pause.is_none_or(|pause| pause.as_millis() <= PAUSE_MAX_MS), "{pause:?}");
     assert!(error.exit() != Exit::Denied || !error.is_transient(), "a denial is tried again");
     match &error {
         ClientError::Refused(refused) => {
             assert!(Reason::parse(refused.reason.as_str()) == Some(refused.reason));
-            Verdict::Read(format!("{:?} {}", refused.reason, pause.is_some()))
+            Verdict::Accepted(format!("{:?} {}", refused.reason, pause.is_some()))
         }
-        ClientError::UnknownReason { .. } => Verdict::Read("unknown".into()),
+        ClientError::UnknownReason { .. } => Verdict::Accepted("unknown".into()),
         other => Verdict::Refused(format!("{}", other.exit().code())),
     }
 }
@@ -94,7 +94,7 @@ fn request() -> v1::Request {
 
 fn pending() -> v1::PendingRequest {
     let key = world::client().verifying_key().to_string();
-    let said =
+    let approval =
         v1::PersonSaid { person: "alice".into(), verdict: "approved".into(), at_ms: NOW.0, key, ..Default::default() };
     v1::PendingRequest {
         node: "node-1".into(),
@@ -106,12 +106,12 @@ fn pending() -> v1::PendingRequest {
         bundle_digest: digest(),
         summary_digest: digest(),
         owner: "node-2".into(),
-        said: vec![said],
+        said: vec![approval],
         ..Default::default()
     }
 }
 
-fn told() -> Option<v1::Told> {
+fn acknowledgements() -> Option<v1::Told> {
     Some(v1::Told { acknowledged: vec!["node-1".into()], waiting: vec!["node-2".into()] })
 }
 
@@ -128,7 +128,7 @@ fn proposal() -> v1::Proposal {
 fn frozen() -> v1::FreezeResponse {
     let name = Some(v1::FreezeName { node: "node-1".into(), id: vec![5; 16] });
     let freeze = v1::Freeze { scope: "all".into(), name, intent_digest: digest(), ..Default::default() };
-    v1::FreezeResponse { freeze: Some(freeze), told: told(), ..Default::default() }
+    v1::FreezeResponse { freeze: Some(freeze), told: acknowledgements(), ..Default::default() }
 }
 
 fn charge() -> v1::LimitCharge {
@@ -142,7 +142,7 @@ fn charge() -> v1::LimitCharge {
     }
 }
 
-fn judgement() -> v1::Judgement {
+fn evaluation() -> v1::Judgement {
     v1::Judgement { version: 2, bundle: digest(), approvers: vec!["alice".into()], ..Default::default() }
 }
 
@@ -181,10 +181,10 @@ fn kek() -> v1::Kek {
 }
 
 /// One example per response type, prefixed with its parser's index.
-pub fn answers() -> Vec<Vec<u8>> {
+pub fn responses() -> Vec<Vec<u8>> {
     let home = || "node-1".to_owned();
     let decided =
-        v1::Decided { bundle: digest(), again: Some(judgement()), limits: vec![charge()], ..Default::default() };
+        v1::Decided { bundle: digest(), again: Some(evaluation()), limits: vec![charge()], ..Default::default() };
     let token = v1::TokenInfo { token: "tok_a".into(), ..Default::default() };
     let all: Vec<(&str, Vec<u8>)> = vec![
         ("signed", sessions::results().remove(0)),
@@ -194,13 +194,13 @@ pub fn answers() -> Vec<Vec<u8>> {
         ("pending", pending().encode_to_vec()),
         (
             "proposed",
-            v1::ProposeResponse { proposal: Some(proposal()), told: told(), ..Default::default() }.encode_to_vec(),
+            v1::ProposeResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }.encode_to_vec(),
         ),
-        ("vetoed", v1::VetoResponse { proposal: Some(proposal()), told: told(), ..Default::default() }.encode_to_vec()),
+        ("vetoed", v1::VetoResponse { proposal: Some(proposal()), told: acknowledgements(), ..Default::default() }.encode_to_vec()),
         ("history", v1::HistoryResponse { proposals: vec![proposal()] }.encode_to_vec()),
         ("frozen", frozen().encode_to_vec()),
-        ("unfrozen", v1::UnfreezeResponse { told: told(), ..Default::default() }.encode_to_vec()),
-        ("judgement", judgement().encode_to_vec()),
+        ("unfrozen", v1::UnfreezeResponse { told: acknowledgements(), ..Default::default() }.encode_to_vec()),
+        ("judgement", evaluation().encode_to_vec()),
         ("explained", v1::ExplainResponse { decisions: vec![decided], ..Default::default() }.encode_to_vec()),
         (
             "replayed",
@@ -230,16 +230,16 @@ pub fn answers() -> Vec<Vec<u8>> {
                 .encode_to_vec(),
         ),
         ("kek", kek().encode_to_vec()),
-        ("ended", ended().encode_to_vec()),
+        ("ended", retirement().encode_to_vec()),
     ];
     let numbered = |(name, bytes): (&str, Vec<u8>)| {
-        let which = ANSWERS.iter().position(|(known, _)| *known == name).unwrap();
+        let which = DECODERS.iter().position(|(known, _)| *known == name).unwrap();
         [&[which as u8], bytes.as_slice()].concat()
     };
     all.into_iter().map(numbered).collect()
 }
 
-fn ended() -> v1::KeyEnd {
+fn retirement() -> v1::KeyEnd {
     let nodes = vec![v1::KeyEndAtNode { node: "node-1".into(), state: "destroying".into(), reason: "FROZEN".into() }];
     v1::KeyEnd { request_id: vec![7; 16], nodes, ..Default::default() }
 }

@@ -9,18 +9,18 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEndCertificate;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::ports::store::home_backup::{
     CardImage, DomainImage, DomainKeyImage, KeyCopy, KeyImage, PageImage, PageRef, VersionImage,
 };
 use tally_domain::{Digest, KekState, SecretBytes};
 use tally_recovery::drill::Receipt;
 use tally_recovery::home::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Backup, Draft, Grant, Kind, Label, Opener, Part, RecoveryError, RecoveryKey, share};
+use tally_recovery::{Backup, Draft, Grant, Kind, Label, Decryptor, RecoveryShare, RecoveryError, RecoveryKey, share};
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "\n",
     "\r\n",
     ": ",
@@ -36,7 +36,7 @@ pub const WORDS: &[&str] = &[
 
 const SHARE: &[u8] = include_bytes!("../../../apps/recover/tests/format-1/share.tap.1.node-1.b43213abd9b99ccc.backup");
 const PEM: &str = include_str!("../../../apps/recover/tests/format-1/recovery-key.4cfcd951.pem");
-const PART: &[u8] = include_bytes!("../../../apps/recover/tests/format-1/node-1.part-1");
+const RECOVERY_SHARE: &[u8] = include_bytes!("../../../apps/recover/tests/format-1/node-1.part-1");
 
 const MANIFEST_TYPE: &str = "application/vnd.tally.home-manifest.v1+protobuf";
 
@@ -47,7 +47,7 @@ fn machine() -> Machine {
 }
 
 fn manifest() -> Manifest {
-    Manifest { generation: 3, made: world::NOW, keys: [(world::key_name(), Digest([1; 32]))].into() }
+    Manifest { generation: 3, created_at: world::NOW, keys: [(world::key_name(), Digest([1; 32]))].into() }
 }
 
 fn manifest_file() -> Backup {
@@ -65,19 +65,19 @@ fn with_header(Draft { label, fields, wrapped, .. }: Draft) -> Backup {
 /// Parses a backup, with a recomputed checksum if necessary, and then everything in it that needs no key.
 pub fn file(bytes: &[u8]) -> Verdict {
     let body = &bytes[..bytes.windows(9).rposition(|word| word == b"checksum:").unwrap_or(bytes.len())];
-    let mended = [body, format!("checksum: {}\n", Digest::of(body)).as_bytes()].concat();
-    Verdict::of(Backup::parse(bytes).or_else(|_| Backup::parse(&mended)), |backup| {
+    let repaired = [body, format!("checksum: {}\n", Digest::of(body)).as_bytes()].concat();
+    Verdict::of(Backup::parse(bytes).or_else(|_| Backup::parse(&repaired)), |backup| {
         assert_eq!(Backup::parse(backup.to_text().as_bytes()).as_ref(), Ok(backup), "the round trip fails");
         assert!(!backup.file_name().contains(['/', '\0']), "a name that leaves the folder");
         let record = share::record(backup);
         if let Ok(record) = &record {
             assert_eq!(Digest::of(&record.to_bytes()), backup.label.id, "another record than the label's");
         }
-        let opened = Manifest::open(backup);
+        let opened = Manifest::verify(backup);
         assert!(opened.iter().all(|opened| *opened == (machine(), manifest())), "a manifest that nobody signed");
         let certificates = (
             share::certificate::<KeyCertificate>(backup).is_ok(),
-            share::certificate::<KeyEndCertificate>(backup).is_ok(),
+            share::certificate::<RetirementCertificate>(backup).is_ok(),
         );
         let complete = home::is_complete(backup, &BTreeSet::from([Digest([1; 32])]));
         format!("{:?} {} {} {certificates:?} {complete}", backup.label.kind, record.is_ok(), opened.is_ok())
@@ -87,7 +87,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
 /// A share, a certificate, a manifest, and a domain's file.
 pub fn files() -> Vec<Vec<u8>> {
     let (record, (key, cert)) = (share::record(&Backup::parse(SHARE).unwrap()).unwrap(), world::boot_of(1));
-    let certificate = KeyCertificate { statements: vec![Statement::sign("record", record.to_bytes(), &key, &cert)] };
+    let certificate = KeyCertificate { signed_records: vec![SignedMessage::sign("record", record.to_bytes(), &key, &cert)] };
     let certificate =
         share::certificate_draft(Kind::Certificate, &record, &world::node(1), &certificate.encode_to_vec());
     let fields = [("pages".to_owned(), "01".repeat(8))].into();
@@ -106,9 +106,9 @@ fn sealed(kind: Kind, secret: &[u8]) -> Result<Backup, RecoveryError> {
 }
 
 /// Decrypts the output of [`sealed`] without RSA, by regenerating the same file key.
-struct SameDraw;
+struct FixedKeyOpener;
 
-impl Opener for SameDraw {
+impl Decryptor for FixedKeyOpener {
     fn id(&self) -> Digest {
         KEY.id()
     }
@@ -123,10 +123,10 @@ impl Opener for SameDraw {
 type Read = fn(&[u8]) -> Result<String, RecoveryError>;
 
 /// The readers, by an input's first byte.
-const READERS: [Read; 9] = [key, lock, part, part_value, receipt, grant, manifest_body, key_image, page_image];
+const READERS: [Read; 9] = [key, lock, recovery_share, recovery_share_bytes, receipt, grant, manifest_body, key_image, page_image];
 
 /// Parses a recovery key, a recovery share, a receipt, or the decrypted contents of a backup.
-pub fn piece(bytes: &[u8]) -> Verdict {
+pub fn recovery_input(bytes: &[u8]) -> Verdict {
     let Some((which, bytes)) = bytes.split_first() else { return Verdict::Refused("empty".into()) };
     let which = usize::from(*which) % READERS.len();
     Verdict::of(READERS[which](bytes), |word| format!("{which} {word}"))
@@ -135,7 +135,7 @@ pub fn piece(bytes: &[u8]) -> Verdict {
 fn key(bytes: &[u8]) -> Result<String, RecoveryError> {
     let key = RecoveryKey::parse(bytes)?;
     assert_eq!(RecoveryKey::parse(key.to_pem().as_bytes()).as_ref(), Ok(&key), "the round trip fails");
-    Ok(format!("{:?} {}", key.parts_needed(), key.check_part(&Part::parse(PART).unwrap(), &[]).is_ok()))
+    Ok(format!("{:?} {}", key.shares_needed(), key.check_recovery_share(&RecoveryShare::parse(RECOVERY_SHARE).unwrap(), &[]).is_ok()))
 }
 
 /// The locked private half, without its checksum.
@@ -146,29 +146,29 @@ fn lock(bytes: &[u8]) -> Result<String, RecoveryError> {
         .as_bytes())
 }
 
-fn part(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let part = Part::parse(bytes)?;
-    let text = part.to_text().unwrap();
-    assert_eq!(Part::parse(text.expose()).unwrap().to_text().unwrap().expose(), text.expose(), "the round trip fails");
-    KEY.check_part(&part, &[])?;
-    assert_eq!(text.expose(), PART.trim_ascii(), "a part that nobody was given");
+fn recovery_share(bytes: &[u8]) -> Result<String, RecoveryError> {
+    let recovery_share = RecoveryShare::parse(bytes)?;
+    let text = recovery_share.to_text().unwrap();
+    assert_eq!(RecoveryShare::parse(text.expose()).unwrap().to_text().unwrap().expose(), text.expose(), "the round trip fails");
+    KEY.check_recovery_share(&recovery_share, &[])?;
+    assert_eq!(text.expose(), RECOVERY_SHARE.trim_ascii(), "a part that nobody was given");
     Ok(String::new())
 }
 
 /// Parses the bytes of a recovery share, after adding a valid checksum.
-fn part_value(bytes: &[u8]) -> Result<String, RecoveryError> {
+fn recovery_share_bytes(bytes: &[u8]) -> Result<String, RecoveryError> {
     let text = bech32::encode::<bech32::Bech32m>(bech32::Hrp::parse_unchecked("tallypart"), bytes);
-    part(text.unwrap_or_default().as_bytes())
+    recovery_share(text.unwrap_or_default().as_bytes())
 }
 
 fn receipt(bytes: &[u8]) -> Result<String, RecoveryError> {
     let receipt = Receipt::parse(bytes)?;
     assert_eq!(Receipt::parse(&serde_json::to_vec(&receipt).unwrap()).as_ref(), Ok(&receipt), "the round trip fails");
-    Ok(format!("{:?} {}", receipt.outcome, receipt.vouches_for_shares()))
+    Ok(format!("{:?} {}", receipt.outcome, receipt.confirms_shares()))
 }
 
 fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
-    let grant = Grant::open(&sealed(Kind::Grant, bytes)?, &SameDraw)?;
+    let grant = Grant::open(&sealed(Kind::Grant, bytes)?, &FixedKeyOpener)?;
     let again = grant.to_draft(world::cluster(), world::node(1)).secret;
     assert!(again.len() <= bytes.len(), "it grants more than it was given");
     Ok(grant.decrypt(b"granted").is_ok().to_string())
@@ -177,18 +177,18 @@ fn grant(bytes: &[u8]) -> Result<String, RecoveryError> {
 /// Parses arbitrary bytes as a manifest that the machine has validly signed.
 fn manifest_body(bytes: &[u8]) -> Result<String, RecoveryError> {
     let (mut file, (key, cert)) = (manifest_file(), world::boot_of(1));
-    let signed = Statement::sign(MANIFEST_TYPE, bytes.to_vec(), &key, &cert);
+    let signed = SignedMessage::sign(MANIFEST_TYPE, bytes.to_vec(), &key, &cert);
     file.fields.insert("manifest".into(), hex::encode(signed.encode_to_vec()));
-    Ok(Manifest::open(&file)?.1.keys.len().to_string())
+    Ok(Manifest::verify(&file)?.1.keys.len().to_string())
 }
 
 fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(Kind::Kek, bytes)?;
-    let key = Reader { find: &|_| Some(file.clone()), opener: &SameDraw }.key(&world::key_name(), file.digest())?;
+    let key = Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
     let (lacking, copies) =
-        (home::without_copy(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
+        (home::keys_without_backup(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
     assert_eq!(lacking.len() + copies.count(), key.live.len(), "a key is neither copied nor named as lacking");
-    Ok(format!("{} {} {}", key.live.len(), lacking.len(), home::check_all_under(&key.image, KEY.id()).is_ok()))
+    Ok(format!("{} {} {}", key.live.len(), lacking.len(), home::check_recovery_key(&key.image, KEY.id()).is_ok()))
 }
 
 fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
@@ -196,17 +196,17 @@ fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let image =
         KeyImage { pages: vec![PageRef { number: 0, digest: file.digest().0.to_vec() }], ..KeyImage::default() };
     let key = KeyFile { record: bodies::hsm_record(), image, live: Vec::new() };
-    let page = Reader { find: &|_| Some(file.clone()), opener: &SameDraw }.pages(&key).next().unwrap()?;
+    let page = Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.pages(&key).next().unwrap()?;
     assert_eq!(PageImage::decode(page.encode_to_vec().as_slice()).unwrap(), page, "the round trip fails");
     Ok(page.cards.len().min(2).to_string())
 }
 
 /// One example per parser, prefixed with its index.
-pub fn pieces() -> Vec<Vec<u8>> {
+pub fn recovery_inputs() -> Vec<Vec<u8>> {
     let lock = BASE64_STANDARD.decode(PEM.split("-----").nth(6).unwrap().replace('\n', "")).unwrap();
-    let (_, value) = bech32::decode(&String::from_utf8_lossy(PART).replace([' ', '\n'], "")).unwrap();
+    let (_, value) = bech32::decode(&String::from_utf8_lossy(RECOVERY_SHARE).replace([' ', '\n'], "")).unwrap();
     let receipt = Receipt { proven: [Digest([1; 32]).to_string()].into(), ..Receipt::default() };
-    let manifest = Statement::decode(manifest_file().hex_field("manifest").unwrap().as_slice()).unwrap();
+    let manifest = SignedMessage::decode(manifest_file().hex_field("manifest").unwrap().as_slice()).unwrap();
     let (object, state) = (vec![1; 16], KekState::Enabled.as_str().into());
     let of_domain = vec![DomainKeyImage { number: 1, object: vec![2; 16], state: 1, ..DomainKeyImage::default() }];
     let image = KeyImage {
@@ -227,7 +227,7 @@ pub fn pieces() -> Vec<Vec<u8>> {
     let all: [Vec<u8>; READERS.len()] = [
         PEM.into(),
         lock[..lock.len() - 32].to_vec(),
-        PART.into(),
+        RECOVERY_SHARE.into(),
         value,
         serde_json::to_vec(&receipt).unwrap(),
         [&Digest::of(b"granted").0[..], &[0, 32], &[7; 32]].concat(),

@@ -9,25 +9,25 @@ use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, VerifyingKey};
 use tally_domain::freeze::{Freeze, Unfreeze};
 use tally_domain::key::KeyRecord;
-use tally_domain::key::end::{KeyEnd, KeyEndVote};
-use tally_domain::limit::{Charge, LineId};
+use tally_domain::key::end::{KeyRetirement, RetirementVote};
+use tally_domain::limit::{Charge, BucketId};
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::vote::VoteBody;
 use tally_domain::{
-    Action, Attempt, Claims, ClientId, Digest, Epoch, FreezeId, FreezeName, HsmKeyRecord, HsmScheme, Incarnation,
-    Interval, LimitId, LineClaim, Material, PersonName, PublicKey, Purpose, RequestId, Scheme, Scope, Threshold,
+    Action, Attempt, Reservations, ClientId, Digest, Epoch, FreezeId, FreezeName, HsmKeyRecord, HsmScheme, Incarnation,
+    Interval, LimitId, BucketReservation, Material, ApproverName, PublicKey, Purpose, RequestId, Scheme, Scope, Threshold,
 };
 
-pub const WORDS: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0}\u{0}\u{0}"];
+pub const DICTIONARY: &[&str] = &["node-1", "node-2", "acme", "test", "*", "\u{0}\u{0}\u{0}\u{0}"];
 
 type Reader = fn(&[u8]) -> Option<Vec<u8>>;
 
 /// Append new parsers at the end, because the last release's examples refer to them by index.
 const READERS: [(&str, Reader); 9] = [
     ("vote", |b| VoteBody::from_bytes(b).ok().map(|vote| vote.to_bytes())),
-    ("claims", |b| Claims::from_bytes(b).ok().map(|claims| checked(&claims))),
+    ("claims", |b| Reservations::from_bytes(b).ok().map(|claims| checked(&claims))),
     ("record", |b| KeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
     ("hsm-record", |b| HsmKeyRecord::from_bytes(b).ok().map(|record| record.to_bytes())),
     ("freeze", |b| Freeze::from_bytes(b).ok().map(|freeze| freeze.to_bytes())),
@@ -47,38 +47,38 @@ const READERS: [(&str, Reader); 9] = [
 ];
 
 /// Checks that parsed reservations have disjoint ranges within their limit buckets, and sums that do not overflow.
-fn checked(claims: &Claims) -> Vec<u8> {
-    for line in claims.lines() {
-        assert!(line.amount() <= line.max(), "the reservation exceeds the bucket's maximum");
-        let pieces = line.intervals();
-        assert!(pieces.iter().all(|i| i.from() < i.to() && i.to() <= line.max()));
-        assert!(pieces.windows(2).all(|w| !w[0].overlaps(w[1])), "reserved ranges overlap");
+fn checked(reservations: &Reservations) -> Vec<u8> {
+    for bucket in reservations.buckets() {
+        assert!(bucket.amount() <= bucket.max(), "the reservation exceeds the bucket's maximum");
+        let ranges = bucket.intervals();
+        assert!(ranges.iter().all(|i| i.from() < i.to() && i.to() <= bucket.max()));
+        assert!(ranges.windows(2).all(|w| !w[0].overlaps(w[1])), "reserved ranges overlap");
     }
-    claims.to_bytes()
+    reservations.to_bytes()
 }
 
 /// The first byte selects the parser for the rest.
 pub fn body(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
+    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
     match read(bytes) {
         Some(again) => {
             assert_eq!(again, bytes, "{name}: re-encoding differs");
-            Verdict::Read((*name).into())
+            Verdict::Accepted((*name).into())
         }
         None => Verdict::Refused((*name).into()),
     }
 }
 
-fn claims() -> Claims {
-    let line = |n: u8, pieces: &[(u128, u128)]| {
-        let pieces: Vec<_> = pieces.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
-        let amount = pieces.iter().map(|i| i.units()).sum();
+fn reservations() -> Reservations {
+    let bucket = |n: u8, ranges: &[(u128, u128)]| {
+        let ranges: Vec<_> = ranges.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
+        let amount = ranges.iter().map(|i| i.units()).sum();
         let limit = LimitId::parse("a-day").unwrap();
-        let charge = Charge { limit, line: LineId(Digest([n; 32])), max: 1_000, window_ms: 60_000, amount };
-        LineClaim::new(&charge, pieces).unwrap()
+        let charge = Charge { limit, bucket: BucketId(Digest([n; 32])), max: 1_000, window_ms: 60_000, amount };
+        BucketReservation::new(&charge, ranges).unwrap()
     };
-    Claims::new(NOW, vec![line(1, &[(0, 5), (7, 9)]), line(2, &[(999, 1_000)])]).unwrap()
+    Reservations::new(NOW, vec![bucket(1, &[(0, 5), (7, 9)]), bucket(2, &[(999, 1_000)])]).unwrap()
 }
 
 /// A vote of a session of these nodes.
@@ -94,9 +94,9 @@ pub fn vote(signers: &[u8]) -> VoteBody {
         session: Digest([4; 32]),
         bundle: Digest([5; 32]),
         rule: "payouts".into(),
-        claims: None,
+        reservations: None,
         approvals: vec![Digest([6; 32])],
-        once: None,
+        exclusion_key: None,
     }
 }
 
@@ -115,13 +115,13 @@ pub fn unfreeze() -> Unfreeze {
     Unfreeze { cluster: world::cluster(), intent: Digest([1; 32]), lifts }
 }
 
-pub fn key_end() -> KeyEndVote {
+pub fn retirement_vote() -> RetirementVote {
     let KeyRecord { cluster, name: key, tenant, request_id, .. } = record();
-    KeyEndVote {
+    RetirementVote {
         cluster,
         key,
         record: Digest([2; 32]),
-        end: KeyEnd::Destroy,
+        stage: KeyRetirement::Destroy,
         tenant,
         request_id,
         intent: Digest([1; 32]),
@@ -133,7 +133,7 @@ fn bundle_name() -> BundleName {
 }
 
 pub fn bundle_vote() -> BundleVote {
-    BundleVote { cluster: world::cluster(), previous: Digest([7; 32]), bundle: bundle_name(), without: [].into() }
+    BundleVote { cluster: world::cluster(), previous: Digest([7; 32]), bundle: bundle_name(), excluded: [].into() }
 }
 
 pub fn bundle_veto() -> BundleVeto {
@@ -165,7 +165,7 @@ pub fn hsm_record() -> HsmKeyRecord {
 
 /// A vote with limit reservations.
 pub fn limited_vote() -> VoteBody {
-    VoteBody { claims: Some(claims()), ..vote(&[1, 2]) }
+    VoteBody { reservations: Some(reservations()), ..vote(&[1, 2]) }
 }
 
 fn outcome() -> Outcome {
@@ -212,14 +212,14 @@ fn approval() -> Approval {
         summary_digest: Digest([2; 32]),
         bundle: Digest([3; 32]),
         verdict: approval::Verdict::Approve,
-        person: PersonName::parse("alice").unwrap(),
+        approver: ApproverName::parse("alice").unwrap(),
         expires_at: NOW,
     }
 }
 
 fn acceptance() -> Acceptance {
     let start = |n| Start { incarnation: Incarnation(n), key: Digest([9; 32]) };
-    Acceptance { node: world::node(2), leaves: 7, starts: vec![start(1), start(2)], at: NOW }
+    Acceptance { node: world::node(2), entries_seen: 7, starts: vec![start(1), start(2)], at: NOW }
 }
 
 /// Examples of every body, each prefixed with its parser's index.
@@ -228,8 +228,8 @@ pub fn examples() -> Vec<Vec<u8>> {
     let all = [
         (0, vote(&[1, 2]).to_bytes()),
         (0, limited_vote().to_bytes()),
-        (0, VoteBody { once: Some(Digest([7; 32])), ..limited_vote() }.to_bytes()),
-        (1, claims().to_bytes()),
+        (0, VoteBody { exclusion_key: Some(Digest([7; 32])), ..limited_vote() }.to_bytes()),
+        (1, reservations().to_bytes()),
         (2, record().to_bytes()),
         (3, kek_record().to_bytes()),
         (3, signing.to_bytes()),

@@ -5,16 +5,16 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use tally_domain::dsse::SigningKey;
-use tally_domain::facts::{Amount, Facts, OpaqueFacts, UnreadCall};
+use tally_domain::facts::{Amount, Facts, OpaqueFacts, UndecodedCall};
 use tally_domain::{ClientId, KeyName};
 use tally_policy::{
-    Bundle, Case, Decision, DecisionRequest, EXAMPLE, Files, OpenError, PolicyAction, SignedBundle, Trust, Validity,
+    Bundle, Case, Decision, DecisionRequest, EXAMPLE, Files, BundleVerifyError, PolicyAction, SignedBundle, Trust, Validity,
     decide, summary,
 };
 
 use crate::world::NOW;
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "permit",
     "forbid",
     "when { ",
@@ -59,10 +59,10 @@ pub fn archive(bytes: &[u8]) -> Verdict {
     let read = SignedBundle::from_bytes(bytes);
     if let Ok(signed) = &read {
         assert_eq!(signed.to_bytes(), bytes, "re-encoding differs");
-        let pinned = signed.open(Trust::Pinned(ARCHIVE.digest()), NOW);
+        let pinned = signed.verify(Trust::Pinned(ARCHIVE.digest()), NOW);
         assert!(pinned.is_err(), "nobody has signed it");
         let same = signed.digest() == ARCHIVE.digest();
-        let other = matches!(pinned, Err(OpenError::OtherDigest { .. }));
+        let other = matches!(pinned, Err(BundleVerifyError::OtherDigest { .. }));
         assert_eq!(other, !same, "{pinned:?}", pinned = pinned.map(|_| ()));
         if let Ok(files) = signed.files() {
             assert_eq!(same, files == example() && signed.header() == ARCHIVE.header(), "one digest, two contents");
@@ -98,19 +98,19 @@ fn few_rules() -> Files {
 pub fn file(bytes: &[u8]) -> Verdict {
     let split = bytes.iter().position(|b| *b == 0);
     let Some((path, text)) = split.map(|at| (&bytes[..at], &bytes[at + 1..])) else {
-        return Verdict::said("no path");
+        return Verdict::from_message("no path");
     };
     let path = String::from_utf8_lossy(path).into_owned();
     let mut files = match path.as_str() {
         RULES => example(),
-        of_vault if VAULT.iter().any(|(known, _)| *known == of_vault) => vault(),
+        vault_path if VAULT.iter().any(|(seen, _)| *seen == vault_path) => vault(),
         SOURCES | CONSOLE => {
             let mut files = vault();
             files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".into());
             files.insert("groups.toml".into(), include_bytes!("../../../policy/examples/treasury/groups.toml").into());
             files
         }
-        of_tests if of_tests.starts_with("tests/") => example(),
+        test_path if test_path.starts_with("tests/") => example(),
         _ => few_rules(),
     };
     files.insert(path.clone(), text.to_vec());
@@ -128,8 +128,8 @@ pub fn file(bytes: &[u8]) -> Verdict {
         Err(error) => assert!(!error.to_string().is_empty()),
     }
     match read {
-        Ok(bundle) => Verdict::Read(format!("{path} {}", bundle.summary().permits.len().min(9))),
-        Err(error) => Verdict::said(&error.to_string()),
+        Ok(bundle) => Verdict::Accepted(format!("{path} {}", bundle.summary().permits.len().min(9))),
+        Err(error) => Verdict::from_message(&error.to_string()),
     }
 }
 
@@ -139,9 +139,9 @@ fn cases(bundle: &Bundle, files: &Files) -> Verdict {
         Ok(cases) => {
             let run = || cases.iter().map(|case| format!("{:?}", case.run(bundle))).collect::<Vec<_>>();
             assert_eq!(run(), run(), "two verdicts of one case");
-            Verdict::Read(format!("{} cases", cases.len().min(9)))
+            Verdict::Accepted(format!("{} cases", cases.len().min(9)))
         }
-        Err(error) => Verdict::said(&error.to_string()),
+        Err(error) => Verdict::from_message(&error.to_string()),
     }
 }
 
@@ -186,15 +186,15 @@ static WITH_ABI: LazyLock<Bundle> = LazyLock::new(|| {
 });
 
 /// Maximum number of summaries remembered for collision checks.
-const READINGS_MAX: usize = 100_000;
+const SUMMARIES_MAX: usize = 100_000;
 
 thread_local! {
-    static READINGS: RefCell<BTreeMap<String, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
+    static SUMMARIES: RefCell<BTreeMap<String, Vec<u8>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Fuzzes call data for a contract whose ABI is in the bundle. No two decoded calls may have the same summary.
 pub fn contract_call(input: &[u8]) -> Verdict {
-    let call = UnreadCall {
+    let call = UndecodedCall {
         value: Amount::from(0_u128),
         input: input.to_vec(),
         fee_max: Amount::from(1_u128),
@@ -202,26 +202,26 @@ pub fn contract_call(input: &[u8]) -> Verdict {
         attributed: None,
     };
     let why = "contract call with a selector".to_owned();
-    let facts = Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: CONTRACT.into(), why, call: Some(call) });
+    let facts = Facts::Opaque(OpaqueFacts { chain: "eip155:1".into(), to: CONTRACT.into(), description: why, call: Some(call) });
     let (client, key) = (ClientId::parse("payout-service").unwrap(), KeyName::parse("hot").unwrap());
     let request = DecisionRequest {
         client: &client,
         key: &key,
         action: PolicyAction::Sign(&facts),
-        statements: tally_policy::Statements::None,
+        attestations: tally_policy::Attestations::None,
     };
     let decision = decide(&WITH_ABI, &request, NOW);
-    let shown = summary(&WITH_ABI, &facts);
+    let text = summary(&WITH_ABI, &facts);
     match decision {
         Decision::Permit { .. } => {
-            READINGS.with_borrow_mut(|known| {
-                if known.len() >= READINGS_MAX {
-                    known.clear();
+            SUMMARIES.with_borrow_mut(|seen| {
+                if seen.len() >= SUMMARIES_MAX {
+                    seen.clear();
                 }
-                let before = known.insert(shown.clone(), input.to_vec());
-                assert!(before.is_none_or(|before| before == input), "two calls are shown as {shown}");
+                let before = seen.insert(text.clone(), input.to_vec());
+                assert!(before.is_none_or(|before| before == input), "two calls are shown as {text}");
             });
-            Verdict::Read(shown.split(' ').next().unwrap_or_default().into())
+            Verdict::Accepted(text.split(' ').next().unwrap_or_default().into())
         }
         denied => Verdict::refused(&denied),
     }

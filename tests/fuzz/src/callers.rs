@@ -10,7 +10,7 @@ use tally_node::testing::caller;
 use x509_cert::Certificate;
 use x509_cert::der::{Decode as _, Encode as _};
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "spiffe://",
     "spiffe://test/node/node-1",
     "spiffe://test/client/payouts",
@@ -21,20 +21,20 @@ pub const WORDS: &[&str] = &[
 ];
 
 /// A roster with the keys of the two certificates, which are the nodes' and the client's.
-struct Known {
+struct Fixture {
     roster: Roster,
     certificates: Vec<Vec<u8>>,
 }
 
-static KNOWN: LazyLock<Known> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let mut roster = world::roster();
-    let (node, client) = (made("spiffe://test/node/node-1"), made("spiffe://test/client/payouts"));
+    let (node, client) = (self_signed("spiffe://test/node/node-1"), self_signed("spiffe://test/client/payouts"));
     roster.nodes[0].tls_spki_sha256 = spki(&node).unwrap();
     roster.clients[0].tls_spki_sha256 = vec![spki(&client).unwrap()];
-    Known { roster, certificates: vec![node, client] }
+    Fixture { roster, certificates: vec![node, client] }
 });
 
-fn made(name: &str) -> Vec<u8> {
+fn self_signed(name: &str) -> Vec<u8> {
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     params.subject_alt_names.push(SanType::URI(name.try_into().unwrap()));
     let key = KeyPair::generate().unwrap();
@@ -51,7 +51,7 @@ fn spki(certificate: &[u8]) -> Option<String> {
 /// Parses a certificate. An identified caller must have the key in the roster, and a second parser must find the same
 /// key.
 pub fn certificate(bytes: &[u8]) -> Verdict {
-    let Known { roster, .. } = &*KNOWN;
+    let Fixture { roster, .. } = &*FIXTURE;
     let (node, client, key) = caller(bytes, roster);
     assert!(node.is_none() || client.is_none(), "a node and a client");
     if let Some(node) = &node {
@@ -65,10 +65,10 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
     }
     match (node, client) {
         (None, None) => Verdict::Refused(format!("{} {}", key.is_empty(), spki(bytes).is_some())),
-        (node, _) => Verdict::Read(format!("node: {}", node.is_some())),
+        (node, _) => Verdict::Accepted(format!("node: {}", node.is_some())),
     }
 }
 
 pub fn certificates() -> Vec<Vec<u8>> {
-    KNOWN.certificates.clone()
+    FIXTURE.certificates.clone()
 }

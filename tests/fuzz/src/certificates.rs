@@ -7,15 +7,15 @@ use prost::Message;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use tally_domain::activation::BundleCertificate;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::evidence::prove;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEndCertificate;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 use tally_domain::roster::Roster;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Digest, RequestId};
 
 static ROSTER: LazyLock<Roster> = LazyLock::new(world::roster);
@@ -30,7 +30,7 @@ static SIGNED: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
         bodies::hsm_record().to_bytes(),
         bodies::unfreeze().to_bytes(),
         bodies::bundle_vote().to_bytes(),
-        bodies::key_end().to_bytes(),
+        bodies::retirement_vote().to_bytes(),
         epoch().to_bytes(),
     ])
 });
@@ -39,42 +39,42 @@ static SIGNED: LazyLock<BTreeSet<Vec<u8>>> = LazyLock::new(|| {
 type Reader = fn(&[u8]) -> Option<Result<Vec<u8>, String>>;
 
 const READERS: [(&str, Reader); 6] = [
-    ("votes", |b| of(b, |c: Certificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))),
-    ("signers", |b| of(b, |c: Certificate| c.open_signers(&ROSTER).map(|vote| vote.to_bytes()))),
-    ("key", |b| of(b, |c: KeyCertificate| c.open(&ROSTER).map(|record| record.to_bytes()))),
-    ("hsm key", |b| of(b, |c: HsmKeyCertificate| c.open(&ROSTER).map(|record| record.to_bytes()))),
-    ("unfreeze", |b| of(b, |c: UnfreezeCertificate| c.open(&ROSTER).map(|lift| lift.to_bytes()))),
-    ("bundle", |b| of(b, |c: BundleCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))),
+    ("votes", |b| decode_and_verify(b, |c: QuorumCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))),
+    ("signers", |b| decode_and_verify(b, |c: QuorumCertificate| c.open_signers(&ROSTER).map(|vote| vote.to_bytes()))),
+    ("key", |b| decode_and_verify(b, |c: KeyCertificate| c.verify(&ROSTER).map(|record| record.to_bytes()))),
+    ("hsm key", |b| decode_and_verify(b, |c: HsmKeyCertificate| c.verify(&ROSTER).map(|record| record.to_bytes()))),
+    ("unfreeze", |b| decode_and_verify(b, |c: UnfreezeCertificate| c.verify(&ROSTER).map(|lift| lift.to_bytes()))),
+    ("bundle", |b| decode_and_verify(b, |c: BundleCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))),
 ];
 
 /// These selector bytes come after that of the double-vote proof, which released examples already use.
-const KEY_END: (u8, (&str, Reader)) =
-    (7, ("key end", |b| of(b, |c: KeyEndCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))));
+const KEY_RETIREMENT: (u8, (&str, Reader)) =
+    (7, ("key end", |b| decode_and_verify(b, |c: RetirementCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))));
 const EPOCH: (u8, (&str, Reader)) =
-    (8, ("epoch", |b| of(b, |c: EpochCertificate| c.open(&ROSTER).map(|vote| vote.to_bytes()))));
+    (8, ("epoch", |b| decode_and_verify(b, |c: EpochCertificate| c.verify(&ROSTER).map(|vote| vote.to_bytes()))));
 
 fn epoch() -> EpochVote {
     EpochVote { record: bodies::record(), request_id: RequestId([9; 16]), intent: Digest([1; 32]) }
 }
 
-fn of<C: Message + Default, E: ToString>(
+fn decode_and_verify<C: Message + Default, E: ToString>(
     bytes: &[u8],
-    open: impl FnOnce(C) -> Result<Vec<u8>, E>,
+    verify: impl FnOnce(C) -> Result<Vec<u8>, E>,
 ) -> Option<Result<Vec<u8>, String>> {
-    Some(open(C::decode(bytes).ok()?).map_err(|e| e.to_string()))
+    Some(verify(C::decode(bytes).ok()?).map_err(|e| e.to_string()))
 }
 
 /// The first byte selects the certificate type. Any other value selects the proof that a node has voted twice.
 pub fn certificate(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let later = [KEY_END, EPOCH].into_iter().find(|(first, _)| first == which).map(|(_, reader)| reader);
+    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let later = [KEY_RETIREMENT, EPOCH].into_iter().find(|(first, _)| first == which).map(|(_, reader)| reader);
     let reader = later.or(READERS.get(usize::from(*which)).copied());
     let Some((name, read)) = reader else { return evidence(bytes) };
     match read(bytes) {
-        None => Verdict::said("not protobuf"),
+        None => Verdict::from_message("not protobuf"),
         Some(Ok(body)) => {
             assert!(SIGNED.contains(&body), "{name}: not all have signed this");
-            Verdict::Read((*name).into())
+            Verdict::Accepted((*name).into())
         }
         Some(Err(why)) => Verdict::Refused(format!("{name} {why}")),
     }
@@ -82,8 +82,8 @@ pub fn certificate(bytes: &[u8]) -> Verdict {
 
 /// Reads two votes as a proof of double voting. Node 1 has voted twice, but no input may prove that of node 2.
 fn evidence(bytes: &[u8]) -> Verdict {
-    let Ok(Certificate { votes }) = Certificate::decode(bytes) else { return Verdict::said("not protobuf") };
-    let [first, second] = votes.as_slice() else { return Verdict::said("not two") };
+    let Ok(QuorumCertificate { votes }) = QuorumCertificate::decode(bytes) else { return Verdict::from_message("not protobuf") };
+    let [first, second] = votes.as_slice() else { return Verdict::from_message("not two") };
     let proved = prove(first, second, &ROSTER);
     if let Ok((culprit, how)) = &proved {
         assert_eq!(*culprit, world::node(1), "an honest voter is accused of double voting");
@@ -97,15 +97,15 @@ fn evidence(bytes: &[u8]) -> Verdict {
 pub fn certificates() -> Vec<Vec<u8>> {
     let boots = [1, 2].map(world::boot_of);
     let votes = |vote: tally_domain::vote::VoteBody| {
-        Certificate { votes: boots.iter().map(|(key, cert)| vote.sign(key, cert)).collect() }.encode_to_vec()
+        QuorumCertificate { votes: boots.iter().map(|(key, cert)| vote.sign(key, cert)).collect() }.encode_to_vec()
     };
-    let all = |sign: &dyn Fn(usize) -> Statement| (0..2).map(sign).collect::<Vec<_>>();
+    let all = |sign: &dyn Fn(usize) -> SignedMessage| (0..2).map(sign).collect::<Vec<_>>();
     let record = all(&|i| bodies::record().sign(&boots[i].0, &boots[i].1));
     let hsm_record = all(&|i| bodies::hsm_record().sign(&boots[i].0, &boots[i].1));
     let unfreeze = all(&|i| bodies::unfreeze().sign(&boots[i].0, &boots[i].1));
     let bundle = all(&|i| bodies::bundle_vote().sign(&boots[i].0, &boots[i].1));
-    let key_end = all(&|i| bodies::key_end().sign(&boots[i].0, &boots[i].1));
-    let holders = KeyCertificate { statements: record.clone() };
+    let retirement = all(&|i| bodies::retirement_vote().sign(&boots[i].0, &boots[i].1));
+    let holders = KeyCertificate { signed_records: record.clone() };
     let epoch = EpochCertificate { holders, votes: all(&|i| epoch().sign(&boots[i].0, &boots[i].1)) };
     let other = tally_domain::vote::VoteBody { digest: Digest([0x22; 32]), ..bodies::vote(&[1, 2]) };
     let elsewhere = tally_domain::vote::VoteBody { request_id: RequestId([8; 16]), ..bodies::vote(&[1, 2]) };
@@ -117,12 +117,12 @@ pub fn certificates() -> Vec<Vec<u8>> {
         (0, votes(bodies::vote(&[1, 2]))),
         (0, votes(bodies::limited_vote())),
         (1, votes(bodies::vote(&[1, 2]))),
-        (2, KeyCertificate { statements: record }.encode_to_vec()),
-        (3, HsmKeyCertificate { statements: hsm_record }.encode_to_vec()),
-        (4, UnfreezeCertificate { statements: unfreeze }.encode_to_vec()),
+        (2, KeyCertificate { signed_records: record }.encode_to_vec()),
+        (3, HsmKeyCertificate { signed_records: hsm_record }.encode_to_vec()),
+        (4, UnfreezeCertificate { votes: unfreeze }.encode_to_vec()),
         (5, BundleCertificate { votes: bundle }.encode_to_vec()),
-        (6, Certificate { votes: by_one.to_vec() }.encode_to_vec()),
-        (KEY_END.0, KeyEndCertificate { votes: key_end }.encode_to_vec()),
+        (6, QuorumCertificate { votes: by_one.to_vec() }.encode_to_vec()),
+        (KEY_RETIREMENT.0, RetirementCertificate { votes: retirement }.encode_to_vec()),
         (EPOCH.0, epoch.encode_to_vec()),
     ];
     examples.into_iter().map(|(which, bytes)| [&[which], bytes.as_slice()].concat()).collect()

@@ -9,11 +9,11 @@ use tally_client::testing::profile;
 use tally_domain::dsse::SigningKey;
 use tally_events::Since;
 use tally_hsm_adapter::Profile;
-use tally_hsm_adapter::doctor::{Finding, Order, Report, Verdict as Found};
+use tally_hsm_adapter::doctor::{Finding, DoctorParams, Report, Verdict as Found};
 use tally_node::config::Config;
 use tally_node::testing::cursor;
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "[hsm]\n",
     "[tls]\n",
     "[policy]\n",
@@ -40,8 +40,8 @@ pub const WORDS: &[&str] = &[
 /// The first byte selects the parser: node configuration, HSM capabilities, a cursor for node-1 with 1,000 log entries,
 /// client profile, key file, HSM doctor messages, or the start position for events.
 pub fn file(bytes: &[u8]) -> Verdict {
-    let Some((which, text)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Ok(text) = std::str::from_utf8(text) else { return Verdict::said("no text") };
+    let Some((which, text)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Ok(text) = std::str::from_utf8(text) else { return Verdict::from_message("no text") };
     match which {
         0 => {
             let read = Config::parse(text, Path::new("/etc/tally/node.toml"));
@@ -53,18 +53,18 @@ pub fn file(bytes: &[u8]) -> Verdict {
                 );
                 assert!(config.hsm.pin().is_ok(), "no PIN, or two");
             }
-            let said = read.as_ref().err().map(|e| format!("{e:#}"));
-            assert!(said.as_ref().is_none_or(|said| said.contains("node.toml")), "{said:?} names no file");
-            match (read, said) {
-                (Ok(config), _) => Verdict::Read(format!("config {:?}", config.mode)),
-                (Err(_), said) => Verdict::said(said.unwrap_or_default().lines().last().unwrap_or_default()),
+            let message = read.as_ref().err().map(|e| format!("{e:#}"));
+            assert!(message.as_ref().is_none_or(|message| message.contains("node.toml")), "{message:?} names no file");
+            match (read, message) {
+                (Ok(config), _) => Verdict::Accepted(format!("config {:?}", config.mode)),
+                (Err(_), message) => Verdict::from_message(message.unwrap_or_default().lines().last().unwrap_or_default()),
             }
         }
         1 => {
             let read = Profile::parse(text);
             match read {
-                Ok(profile) => Verdict::Read(format!("profile {}", profile.restart)),
-                Err(error) => Verdict::said(error.to_string().lines().last().unwrap_or_default()),
+                Ok(profile) => Verdict::Accepted(format!("profile {}", profile.restart)),
+                Err(error) => Verdict::from_message(error.to_string().lines().last().unwrap_or_default()),
             }
         }
         3 => {
@@ -76,11 +76,11 @@ pub fn file(bytes: &[u8]) -> Verdict {
                     "a path that depends on the place"
                 );
             }
-            let said = read.as_ref().err().map(ToString::to_string);
-            assert!(said.as_ref().is_none_or(|said| said.contains("profile.toml")), "{said:?} names no file");
-            match said {
-                None => Verdict::Read("profile of a client".into()),
-                Some(said) => Verdict::said(said.lines().last().unwrap_or_default()),
+            let message = read.as_ref().err().map(ToString::to_string);
+            assert!(message.as_ref().is_none_or(|message| message.contains("profile.toml")), "{message:?} names no file");
+            match message {
+                None => Verdict::Accepted("profile of a client".into()),
+                Some(message) => Verdict::from_message(message.lines().last().unwrap_or_default()),
             }
         }
         4 => {
@@ -89,15 +89,15 @@ pub fn file(bytes: &[u8]) -> Verdict {
                 Some(key) => {
                     assert_eq!(text.trim_end().split_once(':').map(|(_, digits)| digits.len()), Some(64), "{text}");
                     assert_eq!(read(&text.to_lowercase()), Some(key), "another key in other letters");
-                    Verdict::Read("key".into())
+                    Verdict::Accepted("key".into())
                 }
-                None => Verdict::said("no key"),
+                None => Verdict::from_message("no key"),
             }
         }
-        5 => json::<Order>("order", text),
+        5 => json::<DoctorParams>("order", text),
         6 => json::<Report>("report", text),
         7 => Verdict::of(text.parse::<Since>(), |since| match since {
-            Since::Moment(at) => {
+            Since::Time(at) => {
                 assert_eq!(at.to_string().parse().as_ref(), Ok(since), "another moment");
                 "moment".into()
             }
@@ -109,9 +109,9 @@ pub fn file(bytes: &[u8]) -> Verdict {
         _ => match cursor("node-1", text, 1_000) {
             Some(at) => {
                 assert!(at <= 1_000 && (text.is_empty() || text.starts_with("node-1/")), "{text}");
-                Verdict::Read("cursor".into())
+                Verdict::Accepted("cursor".into())
             }
-            None => Verdict::said("no cursor"),
+            None => Verdict::from_message("no cursor"),
         },
     }
 }
@@ -123,7 +123,7 @@ fn json<T: Serialize + DeserializeOwned>(what: &str, text: &str) -> Verdict {
             let written = serde_json::to_string(&read).unwrap();
             let again = serde_json::from_str::<T>(&written).unwrap();
             assert_eq!(serde_json::to_string(&again).unwrap(), written, "another {what}");
-            Verdict::Read(what.into())
+            Verdict::Accepted(what.into())
         }
         Err(error) => Verdict::Refused(format!("{what} {:?}", error.classify())),
     }
@@ -138,7 +138,7 @@ pub fn files() -> Vec<Vec<u8>> {
     let client = "tenant = \"acme\"\nclient = \"payouts\"\ncluster = \"c\"\nendpoints = [\"https://127.0.0.1:1\"]\n\
                   ca = \"a\"\ncert = \"b\"\nkey = \"c\"\nintent_key = \"d\"\n";
     let (ed25519, p256) = (format!("ed25519:{}\n", "0b".repeat(32)), format!("p256:{}", "0c".repeat(32)));
-    let order = Order {
+    let params = DoctorParams {
         module: "/m.so".into(),
         label: "a".into(),
         serial: None,
@@ -155,9 +155,9 @@ pub fn files() -> Vec<Vec<u8>> {
         todo: Some("go".into()),
     };
     let report = Report { findings: vec![finding], capability: None, usable: Some(false) };
-    let (order, report) = (serde_json::to_string(&order).unwrap(), serde_json::to_string(&report).unwrap());
+    let (params, report) = (serde_json::to_string(&params).unwrap(), serde_json::to_string(&report).unwrap());
     let all = [
-        (5, order.as_str()),
+        (5, params.as_str()),
         (6, report.as_str()),
         (0, config),
         (1, profile),

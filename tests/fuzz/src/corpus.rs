@@ -27,7 +27,7 @@ pub fn examples(target: &Target) -> (Vec<Vec<u8>>, usize) {
 ///
 /// # Errors
 /// Any file system error.
-pub fn keep(target: &Target, into: &std::path::Path) -> io::Result<()> {
+pub fn write_examples(target: &Target, into: &std::path::Path) -> io::Result<()> {
     std::fs::create_dir_all(into)?;
     examples(target)
         .0

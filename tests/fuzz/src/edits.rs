@@ -11,7 +11,7 @@ const EDITS_MAX: usize = 6;
 const FIELD_BYTES: usize = 32;
 
 /// Replacement values for a field: boundary values of scalars and points.
-const ENDS: [&str; 8] = [
+const BOUNDARY_VALUES: [&str; 8] = [
     "0000000000000000000000000000000000000000000000000000000000000000",
     "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff",
     // The order of secp256k1, and one less; its prime.
@@ -29,7 +29,7 @@ pub struct Edits<'a>(pub &'a [u8]);
 
 impl Edits<'_> {
     /// Applies the edits for the message that follows those in `before`, and returns it as it arrives.
-    pub fn of(&self, before: &[Vec<u8>], sent: &[u8]) -> Vec<u8> {
+    pub fn apply(&self, before: &[Vec<u8>], sent: &[u8]) -> Vec<u8> {
         let mut bytes = sent.to_vec();
         for edit in self.0.chunks_exact(EDIT_BYTES).take(EDITS_MAX) {
             if usize::from(edit[0]) == before.len() && !bytes.is_empty() {
@@ -51,7 +51,7 @@ fn change(bytes: &mut Vec<u8>, kind: u8, at: usize, value: u8, before: &[Vec<u8>
         3 => bytes.insert(at, value),
         4 => drop(bytes.remove(at)),
         5 => {
-            let field = hex::decode(ENDS[usize::from(value) % ENDS.len()]).unwrap();
+            let field = hex::decode(BOUNDARY_VALUES[usize::from(value) % BOUNDARY_VALUES.len()]).unwrap();
             bytes[at..end].copy_from_slice(&field[..end - at]);
         }
         6 => {

@@ -14,7 +14,7 @@ const LEGACY: &str = include_str!("../../../libs/chains/tests/vectors/ethers/tra
 const TYPED: &str = include_str!("../../../libs/chains/tests/vectors/ethers/typed-transactions.json");
 
 /// Decodes content as a node does, and checks that the result is deterministic.
-pub fn understood(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
+pub fn decode_checked(kind: PayloadKind, content: &[u8]) -> Result<Decoded, tally_chains::ChainError> {
     let chain = chain_of(kind, content)?;
     let decoded = decode(kind, Scheme::EcdsaSecp256k1, &chain, content)?;
     assert_eq!(decode(kind, Scheme::EcdsaSecp256k1, &chain, content).as_ref(), Ok(&decoded), "decoding is not deterministic");
@@ -33,19 +33,19 @@ pub fn digest(decoded: &Decoded) -> [u8; 32] {
 }
 
 /// The fields that alloy decodes from a signed transaction of any type.
-struct Reread {
+struct AlloyFields {
     chain_id: Option<u64>,
     to: Option<[u8; 20]>,
     value: [u8; 32],
     input: Vec<u8>,
 }
 
-fn reread(signed: &[u8]) -> Reread {
-    fn parts<T: RlpEcdsaDecodableTx + Transaction>(mut list: &[u8]) -> Reread {
+fn decode_with_alloy(signed: &[u8]) -> AlloyFields {
+    fn parts<T: RlpEcdsaDecodableTx + Transaction>(mut list: &[u8]) -> AlloyFields {
         let (tx, _) = T::rlp_decode_with_signature(&mut list).unwrap();
         assert!(list.is_empty());
         let (to, value) = (tx.to().map(|to| to.into_array()), tx.value().to_be_bytes());
-        Reread { chain_id: tx.chain_id(), to, value, input: tx.input().to_vec() }
+        AlloyFields { chain_id: tx.chain_id(), to, value, input: tx.input().to_vec() }
     }
     match signed[0] {
         1 => parts::<TxEip2930>(&signed[1..]),
@@ -56,14 +56,14 @@ fn reread(signed: &[u8]) -> Reread {
 
 /// Decodes an unsigned transaction. If it is accepted, the facts must match what alloy reads from its signed form.
 pub fn transaction(content: &[u8]) -> Verdict {
-    let read = understood(PayloadKind::EvmTransaction, content);
+    let read = decode_checked(PayloadKind::EvmTransaction, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     // The encoding is canonical: the signed digest is the hash of exactly these bytes.
     assert_eq!(digest(&decoded), alloy_primitives::keccak256(content).0);
     assert!(chain_of(PayloadKind::EvmTransaction, &[content, &[0]].concat()).is_err(), "trailing bytes are accepted");
     let signed = signed_transaction(content, [1; 32], [2; 32], 1).unwrap();
     assert!(chain_of(PayloadKind::EvmTransaction, &signed).is_err(), "a signed transaction is signed again");
-    let seen = reread(&signed);
+    let seen = decode_with_alloy(&signed);
     match decoded.facts {
         Facts::Transaction(tx) => {
             assert_eq!(tx.chain, format!("eip155:{}", seen.chain_id.unwrap()));
@@ -75,12 +75,12 @@ pub fn transaction(content: &[u8]) -> Verdict {
             assert!(!tx.movements.is_empty() || !tx.allowances.is_empty());
             let native = tx.allowances.is_empty() && tx.movements.iter().all(|m| m.asset == AssetRef::Native);
             assert_eq!(seen.input.is_empty(), native);
-            Verdict::Read(format!("{} {}", tx.method, tx.movements.len().min(4)))
+            Verdict::Accepted(format!("{} {}", tx.method, tx.movements.len().min(4)))
         }
         Facts::Opaque(opaque) => {
-            assert!(!opaque.why.is_empty() && (seen.to.is_none() || !seen.input.is_empty()));
-            let word = opaque.why.split_whitespace().filter(|word| !word.contains("0x")).collect::<Vec<_>>().join(" ");
-            Verdict::Read(format!("opaque {word}"))
+            assert!(!opaque.description.is_empty() && (seen.to.is_none() || !seen.input.is_empty()));
+            let word = opaque.description.split_whitespace().filter(|word| !word.contains("0x")).collect::<Vec<_>>().join(" ");
+            Verdict::Accepted(format!("opaque {word}"))
         }
         other => panic!("{other:?}"),
     }
@@ -122,11 +122,11 @@ fn calls() -> Vec<Vec<u8>> {
 }
 
 /// Checks that a transaction built from a JSON request decodes to the requested fields.
-pub fn consistent(request: &TransactionRequest) {
+pub fn assert_consistent(request: &TransactionRequest) {
     let unsigned = evm_unsigned(&request.fields);
-    let read = understood(PayloadKind::EvmTransaction, &unsigned).unwrap();
+    let read = decode_checked(PayloadKind::EvmTransaction, &unsigned).unwrap();
     assert_eq!(digest(&read), alloy_primitives::keccak256(&unsigned).0);
-    let seen = reread(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());
+    let seen = decode_with_alloy(&signed_transaction(&unsigned, [1; 32], [2; 32], 0).unwrap());
     let fields = &request.fields;
     assert_eq!((seen.chain_id, seen.to, seen.value), (Some(fields.chain_id), fields.to, fields.value.0));
     assert_eq!(seen.input, fields.input);
@@ -134,12 +134,12 @@ pub fn consistent(request: &TransactionRequest) {
 
 /// Reads a transaction in JSON.
 pub fn request(bytes: &[u8]) -> Verdict {
-    let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::said("no text") };
+    let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
     let read = TransactionRequest::from_json(text, Some(1));
     if let Ok(request) = &read
         && request.fields.chain_id != 0
     {
-        consistent(request);
+        assert_consistent(request);
     }
     Verdict::of(read, |request| {
         format!("{:?} {}", std::mem::discriminant(&request.fields.fees), request.from.is_some())

@@ -6,27 +6,27 @@ use tally_hsm_adapter::testing::frames;
 /// Reads frames until the end of the input or the first invalid frame.
 pub fn stream(bytes: &[u8]) -> Verdict {
     let (read, whole) = frames::read_all(bytes);
-    let written: Vec<u8> = read.iter().flat_map(|(id, body)| frames::written(*id, body)).collect();
+    let written: Vec<u8> = read.iter().flat_map(|(id, body)| frames::encode_frame(*id, body)).collect();
     assert!(bytes.starts_with(&written), "re-encoding differs");
     assert_eq!(whole, written.len() == bytes.len(), "bytes that are no frame were passed over");
-    if whole { Verdict::Read(format!("{} frames", read.len().min(4))) } else { Verdict::refused(&read.len().min(4)) }
+    if whole { Verdict::Accepted(format!("{} frames", read.len().min(4))) } else { Verdict::refused(&read.len().min(4)) }
 }
 
 /// Two frames, and none.
 pub fn streams() -> Vec<Vec<u8>> {
-    let all = bodies().into_iter().take(2).flat_map(|body| frames::written(7, &body[1..])).collect();
+    let all = bodies().into_iter().take(2).flat_map(|body| frames::encode_frame(7, &body[1..])).collect();
     vec![all, Vec::new()]
 }
 
 /// The first byte selects the message type. A decoded message must re-encode to no more bytes, and that encoding must
 /// be stable.
 pub fn body(bytes: &[u8]) -> Verdict {
-    let Some((which, body)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some(again) = frames::reread(*which, body) else { return Verdict::Refused(format!("not a {which}")) };
+    let Some((which, body)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some(again) = frames::round_trip(*which, body) else { return Verdict::Refused(format!("not a {which}")) };
     assert!(again.len() <= body.len(), "{which} grows");
-    assert_eq!(frames::reread(*which, &again).as_ref(), Some(&again), "{which} has two readings");
+    assert_eq!(frames::round_trip(*which, &again).as_ref(), Some(&again), "{which} has two readings");
     // The first byte is the variant number of the request or response.
-    Verdict::Read(format!("{which} {:?}", again.first()))
+    Verdict::Accepted(format!("{which} {:?}", again.first()))
 }
 
 /// Example requests of a node, and responses of its HSM process.

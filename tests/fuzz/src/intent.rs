@@ -9,20 +9,20 @@ use tally_domain::detached::ContentRef;
 use tally_domain::dsse::content_digest;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::{Action, BadIntent, ContentKind, PAYLOAD_TYPE};
-use tally_domain::key::change::{ShareChange, ShareOrder};
+use tally_domain::key::change::{ShareChange, ShareChangeParams};
 use tally_domain::signatures::RawDigest;
-use tally_domain::source::SourceStatement;
-use tally_domain::token::{Brand, Reuse, Token, TokenDomain};
+use tally_domain::source::Attestation;
+use tally_domain::token::{Brand, Reuse, CardToken, TokenDomain};
 use tally_domain::{
     DerivationPath, Digest, DomainName, EncryptionContext, Epoch, FreezeId, FreezeName, HsmKeySpec, HsmScheme, Intent,
     KekChange, KekNumber, KekSpec, KeySpec, Purpose, RequestId, Scheme, Scope, Threshold, WrapCall, WrapSpec,
 };
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Keeping, Mode};
+use tally_tokenization::spec::{Reversibility, Mode};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey, TokenCall};
 
-pub const WORDS: &[&str] = &["eip155:1", "acme", "node-1", "hot", "\u{8}\u{1}", "\u{a}\u{0}", "\u{7f}", "a b"];
+pub const DICTIONARY: &[&str] = &["eip155:1", "acme", "node-1", "hot", "\u{8}\u{1}", "\u{a}\u{0}", "\u{7f}", "a b"];
 
 /// Reads bytes that the client has signed as the body of an intent.
 pub fn intent(bytes: &[u8]) -> Verdict {
@@ -60,7 +60,7 @@ pub fn intents() -> Vec<Vec<u8>> {
     let detached = Intent { detached: ContentRef::of(b"<Document/>"), ..payroll };
     let message = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
     let (source, model, verdict) = ("risk".parse().unwrap(), "m1".parse().unwrap(), "low".parse().ok());
-    let said = SourceStatement {
+    let attestation = Attestation {
         source,
         subject: message.digest(),
         model,
@@ -68,7 +68,7 @@ pub fn intents() -> Vec<Vec<u8>> {
         verdict,
         expires_at: message.expires_at,
     };
-    let scored = Intent { statements: vec![said.sign(&world::identity(1))], ..message };
+    let scored = Intent { statements: vec![attestation.sign(&world::identity(1))], ..message };
     whole.chain([detached, scored]).map(|intent| intent.to_bytes()).collect()
 }
 
@@ -100,19 +100,19 @@ fn domain(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn shares(action: Action, bytes: &[u8]) -> Result<Vec<u8>, BadIntent> {
-    ShareOrder::from_bytes(action, bytes).map(|order| order.to_bytes()).map_err(|_| BadIntent::NotCanonical)
+    ShareChangeParams::from_bytes(action, bytes).map(|order| order.to_bytes()).map_err(|_| BadIntent::NotCanonical)
 }
 
 /// The first byte selects the decoder for the rest.
 pub fn spec(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::said("none of them") };
+    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some((name, read)) = READERS.get(usize::from(*which)) else { return Verdict::from_message("none of them") };
     let again = read(bytes);
     if let Ok(again) = &again {
         assert_eq!(again, bytes, "{name}: re-encoding differs");
     }
     match again {
-        Ok(_) => Verdict::Read((*name).into()),
+        Ok(_) => Verdict::Accepted((*name).into()),
         Err(error) => Verdict::refused(&format_args!("{name} {error:?}")),
     }
 }
@@ -126,14 +126,14 @@ pub fn specs() -> Vec<Vec<u8>> {
     let wrap = |call| WrapSpec { context: context.clone(), call }.to_bytes();
     let lift = FreezeName { by: world::node(1), id: FreezeId([5; 16]) };
     let purpose = || "refund".to_owned();
-    let (card, token) = (Digest([7; 32]), Token::parse("tok_a").unwrap());
+    let (card, token) = (Digest([7; 32]), CardToken::parse("tok_a").unwrap());
     let import = Some(Import { id: RequestId([1; 16]), source: card });
     let domain = DomainSpec {
         domain: TokenDomain { tenant: world::tenant(), name: DomainName::parse("cards").unwrap() },
         home: world::node(1),
         format: Format::Opaque,
         reuse: Reuse::Random,
-        keeping: Keeping::Reversible { mode: Mode::Hybrid, uses: NonZeroU32::new(3) },
+        keeping: Reversibility::Reversible { mode: Mode::Hybrid, uses: NonZeroU32::new(3) },
         life_s: NonZeroU32::new(86_400),
         brands: BTreeSet::from([Brand::Visa, Brand::Mastercard]),
     };
@@ -156,10 +156,10 @@ pub fn specs() -> Vec<Vec<u8>> {
         (8, DomainChange::Shred.to_bytes()),
         (9, domain.to_bytes()),
         (10, RawDigest::encode_list(&[None, Some(card)].map(raw))),
-        (11, ShareOrder { from: Epoch(1), change: ShareChange::Repair([world::node(2)].into()) }.to_bytes()),
+        (11, ShareChangeParams { from: Epoch(1), change: ShareChange::Repair([world::node(2)].into()) }.to_bytes()),
         (
             12,
-            ShareOrder { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: [1, 2].map(world::node).into() } }
+            ShareChangeParams { from: Epoch(1), change: ShareChange::Reshare { t: 2, nodes: [1, 2].map(world::node).into() } }
                 .to_bytes(),
         ),
     ];

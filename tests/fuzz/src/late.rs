@@ -2,7 +2,7 @@
 //! run's randomness, so they cannot be replayed from a recording.
 
 use crate::edits::Edits;
-use crate::rounds::{Key, Made, Run, SCHEMES, keys, me, other, run};
+use crate::rounds::{Key, PartyOutput, Run, SCHEMES, keys, me, other, run};
 use crate::target::Verdict;
 use secp256k1::{Message, XOnlyPublicKey, ecdsa, schnorr};
 use tally_domain::dsse::VerifyingKey;
@@ -15,35 +15,35 @@ use tally_mpc::{Combiner, Fault, KeyShare, Presignature, SignInput, Signature, d
 /// The honest party may blame only the other party. Its output must be consistent, and a signature must verify
 /// independently.
 pub fn round(bytes: &[u8]) -> Verdict {
-    let Some((which, edits)) = bytes.split_first() else { return Verdict::said("nothing") };
+    let Some((which, edits)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let (which, edits) = (usize::from(*which), Edits(edits));
     if which >= 3 * SCHEMES.len() {
-        return Verdict::said("no protocol");
+        return Verdict::from_message("no protocol");
     }
     let signs = which >= 2 * SCHEMES.len();
     let offline = if signs { which - SCHEMES.len() } else { which };
-    let mut run = match run(offline, |before, sent| edits.of(before, sent)) {
+    let mut run = match run(offline, |before, sent| edits.apply(before, sent)) {
         Ok(run) => run,
-        Err(fault) => return blamed(which, &fault),
+        Err(fault) => return check_blame(which, &fault),
     };
-    match (run.made.remove(&me()), run.made.remove(&other())) {
+    match (run.outputs.remove(&me()), run.outputs.remove(&other())) {
         (None, _) => Verdict::Refused(format!("{} waits", name(which))),
-        (Some(Made::Key(key)), theirs) => {
+        (Some(PartyOutput::Key(key)), theirs) => {
             let share = KeyShare::from_bytes(&key.share.to_bytes().unwrap()).unwrap();
             assert_eq!((share.party(), share.public_key()), (me(), key.public_key.as_slice()));
             // The same transcript must imply the same key. This is why the key record is signed.
-            if let Some(Made::Key(theirs)) = theirs {
+            if let Some(PartyOutput::Key(theirs)) = theirs {
                 let same = theirs.transcript == key.transcript;
                 let public =
                     |key: &tally_mpc::KeygenOutput| (key.public_key.clone(), key.public_shares.clone(), key.chain_code);
                 assert!(!same || public(&key) == public(&theirs), "one transcript, two keys");
             }
-            Verdict::Read(format!("{} made", name(which)))
+            Verdict::Accepted(format!("{} made", name(which)))
         }
-        (Some(Made::Presignature(mine)), Some(Made::Presignature(theirs))) if signs => {
+        (Some(PartyOutput::Presignature(mine)), Some(PartyOutput::Presignature(theirs))) if signs => {
             signed(which, *mine, *theirs, &run, &edits)
         }
-        (Some(Made::Presignature(_)), _) => Verdict::Read(format!("{} prepared", name(which))),
+        (Some(PartyOutput::Presignature(_)), _) => Verdict::Accepted(format!("{} prepared", name(which))),
     }
 }
 
@@ -53,13 +53,13 @@ fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edi
         return Verdict::Refused(format!("{} prepared apart", name(which)));
     }
     let key = keys().find(|key| key.scheme == SCHEMES[which % SCHEMES.len()]).unwrap();
-    let (mut combiner, _) = half(key, me(), mine);
-    let (_, sent) = half(key, other(), theirs);
-    let arrived = edits.of(&run.sent, &sent);
+    let (mut combiner, _) = partial_signature(key, me(), mine);
+    let (_, sent) = partial_signature(key, other(), theirs);
+    let arrived = edits.apply(&run.sent, &sent);
     match combiner.add(other(), &arrived) {
         Ok(Some(signature)) => {
-            verified(key, &signature);
-            Verdict::Read(format!("{} signed", name(which)))
+            assert_verifies(key, &signature);
+            Verdict::Accepted(format!("{} signed", name(which)))
         }
         Ok(None) => panic!("two of two have signed, and there is no signature"),
         Err(fault) => {
@@ -67,12 +67,12 @@ fn signed(which: usize, mine: Presignature, theirs: Presignature, run: &Run, edi
             // No culprit can be identified for a bad DKLs23 partial signature, or for mismatched inputs.
             let unnamed = matches!(fault, Fault::Mismatch { what: Disagreement::Signature | Disagreement::Input, .. });
             assert!(unnamed || fault.culprit() == Some(other()), "{fault:?}");
-            blamed(which, &fault)
+            check_blame(which, &fault)
         }
     }
 }
 
-fn half(key: &Key, at: PartyIndex, presignature: Presignature) -> (Combiner, Vec<u8>) {
+fn partial_signature(key: &Key, at: PartyIndex, presignature: Presignature) -> (Combiner, Vec<u8>) {
     partial(presignature, &key.share_of(at), &key.chain_code, &input()).unwrap()
 }
 
@@ -82,11 +82,11 @@ fn input() -> SignInput {
 }
 
 /// Verifies the signature with libsecp256k1, which the protocols do not use, or with ed25519-dalek.
-fn verified(key: &Key, signature: &Signature) {
+fn assert_verifies(key: &Key, signature: &Signature) {
     let (share, input) = (key.share(), input());
     let child = derive_output(key.scheme, share.public_key(), &key.chain_code, &input.path, None).unwrap().public_key;
     let (bytes, digest) = (signature.to_bytes(), <[u8; 32]>::try_from(input.message).unwrap());
-    let holds = match key.scheme {
+    let is_valid = match key.scheme {
         Scheme::Ed25519 => VerifyingKey::ed25519(&child).unwrap().verify(&digest, &bytes).is_ok(),
         Scheme::EcdsaSecp256k1 => {
             let signature = ecdsa::Signature::from_compact(&bytes).unwrap();
@@ -101,10 +101,10 @@ fn verified(key: &Key, signature: &Signature) {
             schnorr::Signature::from_byte_array(bytes).verify(&digest, &public).is_ok()
         }
     };
-    assert!(holds, "a signature that does not verify");
+    assert!(is_valid, "a signature that does not verify");
 }
 
-fn blamed(which: usize, fault: &Fault) -> Verdict {
+fn check_blame(which: usize, fault: &Fault) -> Verdict {
     assert!(!matches!(fault, Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. }), "{fault:?}");
     assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
     Verdict::refused(&format_args!("{} {fault:?}", name(which)))

@@ -47,6 +47,6 @@ mod wallets;
 mod words;
 mod world;
 
-pub use corpus::{examples, keep};
-pub use play::{Budget, Failure, Played, play, smallest};
-pub use target::{TARGETS, Target, Verdict, named};
+pub use corpus::{examples, write_examples};
+pub use play::{Budget, Failure, RunStats, run_target, shrink};
+pub use target::{TARGETS, Target, Verdict, find_target};

@@ -2,43 +2,43 @@
 
 use crate::target::Verdict;
 use crate::{bodies, world};
-use tally_audit::event::{Event, LoggedSignature, Origin, Verdict as Decided, What};
+use tally_audit::event::{Event, LoggedSignature, Origin, Verdict as Decided, EventBody};
 use tally_audit::export::{encode_entries, parse_entries};
 use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints_of, merkle};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::content_digest;
 use tally_domain::intent::{Action, ContentKind, PAYLOAD_TYPE};
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEndCertificate;
-use tally_domain::vote::Certificate;
+use tally_domain::key::end::RetirementCertificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Attempt, ClientId, DerivationPath, Digest, Epoch, Incarnation, RequestId};
 
 /// Decodes an audit log entry.
-pub fn leaf(bytes: &[u8]) -> Verdict {
-    let read = Event::from_leaf(bytes);
+pub fn entry(bytes: &[u8]) -> Verdict {
+    let read = Event::from_entry(bytes);
     if let Ok(event) = &read {
-        assert_eq!(event.to_leaf(), bytes, "re-encoding differs");
+        assert_eq!(event.to_entry(), bytes, "re-encoding differs");
     }
     Verdict::of(read, |event| event.kind().to_owned())
 }
 
 /// Entries of most kinds. `corpus/leaf` has the others.
-pub fn leaves() -> Vec<Vec<u8>> {
+pub fn entries() -> Vec<Vec<u8>> {
     let (key, cert) = world::boot_of(1);
     let vote = bodies::vote(&[1, 2]).sign(&key, &cert);
-    let certificate = || Certificate { votes: vec![vote.clone()] };
+    let certificate = || QuorumCertificate { votes: vec![vote.clone()] };
     let intent = world::intent(Action::Sign, ContentKind::Message, b"hello".to_vec());
     let envelope = world::client().seal(PAYLOAD_TYPE, intent.to_bytes());
     let (tenant, request_id, digest) = (world::tenant(), RequestId([7; 16]), Digest([1; 32]));
-    let failed: Statement = bodies::freeze().sign(&key, &cert);
+    let failed: SignedMessage = bodies::freeze().sign(&key, &cert);
     let all = [
-        What::Boot { boot_cert: cert.clone(), bundle: digest, version: "0.1.0".into() },
-        What::IntentReceived {
+        EventBody::Boot { boot_cert: cert.clone(), bundle: digest, version: "0.1.0".into() },
+        EventBody::IntentReceived {
             from: Origin::Client(ClientId::parse("payouts").unwrap()),
             digest: content_digest(&envelope),
             envelope,
         },
-        What::Decided {
+        EventBody::Decided {
             tenant: tenant.clone(),
             request_id,
             intent_digest: digest,
@@ -47,16 +47,16 @@ pub fn leaves() -> Vec<Vec<u8>> {
             summary: "1 USDC".into(),
             limits: Vec::new(),
         },
-        What::Voted { vote: vote.clone() },
-        What::Released {
+        EventBody::Voted { vote: vote.clone() },
+        EventBody::Released {
             tenant: tenant.clone(),
             request_id,
             attempt: Attempt(1),
             certificate: certificate(),
             partial_digest: digest,
         },
-        What::Certified { certificate: certificate() },
-        What::Completed {
+        EventBody::Certified { certificate: certificate() },
+        EventBody::Completed {
             tenant,
             request_id,
             intent_digest: digest,
@@ -71,32 +71,32 @@ pub fn leaves() -> Vec<Vec<u8>> {
                 2
             ],
         },
-        What::Content { id: tally_domain::detached::ContentId(digest), piece: b"<Document/>".to_vec() },
-        What::KeyPending { record: bodies::record().to_bytes() },
-        What::KeyActive { certificate: KeyCertificate { statements: vec![bodies::record().sign(&key, &cert)] } },
-        What::KeyEndVoted { vote: bodies::key_end().sign(&key, &cert) },
-        What::KeyEndCertified { certificate: KeyEndCertificate { votes: vec![bodies::key_end().sign(&key, &cert)] } },
-        What::KeyErased { key: world::key_name() },
-        What::BackedUp {
+        EventBody::Content { id: tally_domain::detached::ContentId(digest), chunk: b"<Document/>".to_vec() },
+        EventBody::KeyPending { record: bodies::record().to_bytes() },
+        EventBody::KeyActive { certificate: KeyCertificate { signed_records: vec![bodies::record().sign(&key, &cert)] } },
+        EventBody::RetirementVoted { vote: bodies::retirement_vote().sign(&key, &cert) },
+        EventBody::RetirementCertified { certificate: RetirementCertificate { votes: vec![bodies::retirement_vote().sign(&key, &cert)] } },
+        EventBody::KeyErased { key: world::key_name() },
+        EventBody::BackedUp {
             key: world::key_name(),
             epoch: Epoch(1),
             file: Digest([1; 32]),
             recovery_key: Digest([2; 32]),
         },
-        What::Accepted { statement: failed.clone() },
-        What::Frozen { statement: failed },
-        What::Banned { key: world::key_name(), epoch: Epoch(1), peer: world::node(2), what: "a check failed".into() },
-        What::HandedOver { tellers: vec![world::node(2)] },
-        What::BanLifted { key: world::key_name(), peer: world::node(2) },
-        What::SessionFailed {
+        EventBody::RestoreAccepted { message: failed.clone() },
+        EventBody::Frozen { message: failed },
+        EventBody::Banned { key: world::key_name(), epoch: Epoch(1), peer: world::node(2), check: "a check failed".into() },
+        EventBody::StateSynced { sync_sources: vec![world::node(2)] },
+        EventBody::BanLifted { key: world::key_name(), peer: world::node(2) },
+        EventBody::SessionFailed {
             request_id: Some(request_id),
-            what: "DEADLINE".into(),
+            reason: "DEADLINE".into(),
             culprit: Some(world::node(2)),
             missing: vec![world::node(1)],
         },
     ];
-    let event = |what| Event { node: world::node(1), incarnation: Incarnation(1), time: world::NOW, what };
-    all.into_iter().map(|what| event(what).to_leaf()).collect()
+    let event = |body| Event { node: world::node(1), incarnation: Incarnation(1), time: world::NOW, body };
+    all.into_iter().map(|body| event(body).to_entry()).collect()
 }
 
 /// Decodes the input as a Merkle frontier, or else as a file of entries.
@@ -107,26 +107,26 @@ pub fn export(bytes: &[u8]) -> Verdict {
         let mut grown = frontier.clone();
         grown.append(Digest([1; 32]));
         assert!(grown.size() == frontier.size() + 1 && grown.root() != frontier.root());
-        return Verdict::Read("frontier".into());
+        return Verdict::Accepted("frontier".into());
     }
     let read = parse_entries(bytes);
-    if let Ok(leaves) = &read {
-        assert_eq!(encode_entries(leaves.iter().map(Vec::as_slice)).unwrap(), bytes, "re-encoding differs");
+    if let Ok(entries) = &read {
+        assert_eq!(encode_entries(entries.iter().map(Vec::as_slice)).unwrap(), bytes, "re-encoding differs");
     }
-    Verdict::of(read, |leaves| format!("{} leaves", leaves.len().min(4)))
+    Verdict::of(read, |entries| format!("{} leaves", entries.len().min(4)))
 }
 
 pub fn exports() -> Vec<Vec<u8>> {
     let mut frontier = Frontier::new();
-    leaves().iter().for_each(|leaf| frontier.append(merkle::leaf_hash(leaf)));
-    vec![encode_entries(leaves().iter().map(Vec::as_slice)).unwrap(), frontier.to_bytes(), Vec::new()]
+    entries().iter().for_each(|entry| frontier.append(merkle::leaf_hash(entry)));
+    vec![encode_entries(entries().iter().map(Vec::as_slice)).unwrap(), frontier.to_bytes(), Vec::new()]
 }
 
 /// Verifies a checkpoint. Only the note that the node signed may pass.
 pub fn checkpoint(bytes: &[u8]) -> Verdict {
-    let Ok(note) = std::str::from_utf8(bytes) else { return Verdict::said("no text") };
+    let Ok(note) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
     let name = checkpoints_of::origin(&world::cluster(), &world::node(1));
-    let read = Checkpoint::open(note, &name, &name, &world::identity(1).verifying_key());
+    let read = Checkpoint::verify(note, &name, &name, &world::identity(1).verifying_key());
     if read.is_ok() {
         assert_eq!(bytes, checkpoints()[0], "a note that nobody signed");
     }

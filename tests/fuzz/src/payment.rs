@@ -6,7 +6,7 @@ use tally_chains::{ToSign, decode, decode_hsm};
 use tally_domain::facts::{Amount, Facts};
 use tally_domain::{Digest, HsmScheme, PayloadKind, Scheme};
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "<CdtTrfTxInf>",
     "</CdtTrfTxInf>",
     "<PmtInf>",
@@ -64,7 +64,7 @@ pub fn file(content: &[u8]) -> Verdict {
     // Trailing content that a bank might act on must be refused.
     assert!(payment(&[content, b"<a/>"].concat()).is_err(), "trailing bytes are accepted");
     assert!(decode(PayloadKind::Iso20022, Scheme::Ed25519, "eip155:1", content).is_err(), "for a chain");
-    Verdict::Read(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))
+    Verdict::Accepted(format!("{} blocks, {} transfers", facts.blocks.len().min(4), transfers.len().min(9)))
 }
 
 fn low(amount: &Amount) -> Option<u128> {

@@ -1,7 +1,7 @@
 //! Runs a fuzz target: first on its examples, then on seeded mutations of them.
 
 use crate::corpus;
-use crate::dice::Dice;
+use crate::dice::Mutator;
 use crate::target::{Target, Verdict};
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,10 +12,10 @@ const POOL_MAX: usize = 2_000;
 
 /// The maximum length of an input in the pool, unless an example is longer. Mutations tend to lengthen inputs, and long
 /// inputs are slow.
-const KEPT_MAX_BYTES: usize = 8 * 1024;
+const POOL_INPUT_MAX_BYTES: usize = 8 * 1024;
 
 /// The maximum number of attempts to shrink a failing input.
-const SMALLER_TRIES: usize = 2_000;
+const SHRINK_ATTEMPTS: usize = 2_000;
 
 /// When to stop.
 #[derive(Debug, Clone, Copy)]
@@ -28,13 +28,13 @@ pub enum Budget {
 
 /// The statistics of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Played {
+pub struct RunStats {
     /// The number of inputs tried.
     pub cases: u64,
     /// The number of inputs accepted.
-    pub read: u64,
+    pub accepted: u64,
     /// The number of distinct verdicts.
-    pub words: usize,
+    pub verdicts: usize,
 }
 
 /// An input that violates a property.
@@ -50,44 +50,44 @@ pub struct Failure {
 ///
 /// # Errors
 /// The first [`Failure`]. Its panic message has already been printed.
-pub fn play(target: &Target, seed: u64, budget: Budget) -> Result<Played, Failure> {
+pub fn run_target(target: &Target, seed: u64, budget: Budget) -> Result<RunStats, Failure> {
     let (mut pool, own) = corpus::examples(target);
-    let mut words: HashSet<Verdict> = HashSet::new();
-    let mut played = Played { cases: 0, read: 0, words: 0 };
+    let mut verdicts: HashSet<Verdict> = HashSet::new();
+    let mut stats = RunStats { cases: 0, accepted: 0, verdicts: 0 };
     for (i, example) in pool.iter().enumerate() {
         let verdict = verdict(target, example).ok_or_else(|| Failure { input: example.clone(), case: None })?;
         // An example that is no longer accepted would not exercise the checks on accepted input.
-        assert!(i >= own || verdict.is_read(), "{}: example {i} is not read: {verdict:?}", target.name);
-        words.insert(verdict);
+        assert!(i >= own || verdict.is_accepted(), "{}: example {i} is not read: {verdict:?}", target.name);
+        verdicts.insert(verdict);
     }
     assert!(!pool.is_empty(), "{} has no examples", target.name);
-    let kept_max = pool.iter().map(Vec::len).max().unwrap_or_default().max(KEPT_MAX_BYTES);
+    let input_max = pool.iter().map(Vec::len).max().unwrap_or_default().max(POOL_INPUT_MAX_BYTES);
     let began = Instant::now();
-    let goes_on = |case| match budget {
+    let has_budget = |case| match budget {
         Budget::Cases(cases) => case < cases,
         Budget::Time(time) => began.elapsed() < time,
     };
-    while goes_on(played.cases) {
-        let case = played.cases;
-        let mut dice = Dice(seed.wrapping_add(case.wrapping_mul(0x2545_f491_4f6c_dd1d)));
-        let mut input = pool[dice.below(pool.len())].clone();
-        let other = dice.below(pool.len());
-        dice.change(&mut input, &pool[other], target.words);
+    while has_budget(stats.cases) {
+        let case = stats.cases;
+        let mut mutator = Mutator(seed.wrapping_add(case.wrapping_mul(0x2545_f491_4f6c_dd1d)));
+        let mut input = pool[mutator.below(pool.len())].clone();
+        let other = mutator.below(pool.len());
+        mutator.mutate(&mut input, &pool[other], target.dictionary);
         let Some(verdict) = verdict(target, &input) else { return Err(Failure { input, case: Some(case) }) };
-        played.cases += 1;
-        played.read += u64::from(verdict.is_read());
-        if words.insert(verdict) && input.len() <= kept_max {
+        stats.cases += 1;
+        stats.accepted += u64::from(verdict.is_accepted());
+        if verdicts.insert(verdict) && input.len() <= input_max {
             let full = pool.len() >= POOL_MAX;
             if full {
-                let at = dice.below(pool.len());
+                let at = mutator.below(pool.len());
                 pool[at] = input;
             } else {
                 pool.push(input);
             }
         }
     }
-    played.words = words.len();
-    Ok(played)
+    stats.verdicts = verdicts.len();
+    Ok(stats)
 }
 
 fn verdict(target: &Target, input: &[u8]) -> Option<Verdict> {
@@ -95,26 +95,26 @@ fn verdict(target: &Target, input: &[u8]) -> Option<Verdict> {
 }
 
 /// Shrinking tries every slice length up to this one, because a length prefix and its data must be removed together.
-const FINE: usize = 16;
+const FINE_SHRINK_BYTES: usize = 16;
 
 /// Shrinks a failing input to the smallest one found that still fails. Panic messages are suppressed.
-pub fn smallest(target: &Target, failing: &[u8]) -> Vec<u8> {
+pub fn shrink(target: &Target, failing: &[u8]) -> Vec<u8> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let (mut best, mut tries) = (failing.to_vec(), 0);
-    let mut piece = best.len() / 2;
-    while piece > 0 && tries < SMALLER_TRIES {
+    let mut chunk = best.len() / 2;
+    while chunk > 0 && tries < SHRINK_ATTEMPTS {
         let mut at = 0;
-        while at < best.len() && tries < SMALLER_TRIES {
-            let without = [&best[..at], &best[(at + piece).min(best.len())..]].concat();
+        while at < best.len() && tries < SHRINK_ATTEMPTS {
+            let without = [&best[..at], &best[(at + chunk).min(best.len())..]].concat();
             tries += 1;
             if verdict(target, &without).is_none() {
                 best = without;
             } else {
-                at += piece;
+                at += chunk;
             }
         }
-        piece = if piece > FINE { piece / 2 } else { piece - 1 };
+        chunk = if chunk > FINE_SHRINK_BYTES { chunk / 2 } else { chunk - 1 };
     }
     std::panic::set_hook(hook);
     best
@@ -136,17 +136,17 @@ mod tests {
                 assert!(piece.len() != 9 || piece[0] != 0, "planted");
                 (rest, pieces) = (behind, (pieces + 1).min(9));
             }
-            Verdict::Read(format!("{pieces} pieces"))
+            Verdict::Accepted(format!("{pieces} pieces"))
         }
-        Target { name: "planted", run, examples: || vec![vec![3, 1, 2, 3, 8, 1, 2, 3, 4, 5, 6, 7, 8]], words: &[] }
+        Target { name: "planted", run, examples: || vec![vec![3, 1, 2, 3, 8, 1, 2, 3, 4, 5, 6, 7, 8]], dictionary: &[] }
     }
 
     #[test]
     fn failure_is_reproduced_from_its_seed_and_minimised() {
         let target = planted();
-        let found = play(&target, 7, Budget::Cases(200_000)).unwrap_err();
-        assert_eq!(play(&target, 7, Budget::Cases(200_000)).unwrap_err(), found);
-        let small = smallest(&target, &found.input);
+        let found = run_target(&target, 7, Budget::Cases(200_000)).unwrap_err();
+        assert_eq!(run_target(&target, 7, Budget::Cases(200_000)).unwrap_err(), found);
+        let small = shrink(&target, &found.input);
         assert_eq!((small.len(), small[0], small[1]), (10, 9, 0), "{small:?}");
         assert!(verdict(&target, &small).is_none());
     }
@@ -156,11 +156,11 @@ mod tests {
         fn run(bytes: &[u8]) -> Verdict {
             let right = bytes.iter().zip(b"PLANTED").take_while(|(a, b)| a == b).count();
             assert!(right < 7, "planted");
-            Verdict::Read(right.to_string())
+            Verdict::Accepted(right.to_string())
         }
         let words = &["P", "L", "A", "N", "T", "E", "D"];
-        let target = Target { name: "planted", run, examples: || vec![b"........".to_vec()], words };
-        let found = play(&target, 1, Budget::Cases(500_000)).unwrap_err();
+        let target = Target { name: "planted", run, examples: || vec![b"........".to_vec()], dictionary: words };
+        let found = run_target(&target, 1, Budget::Cases(500_000)).unwrap_err();
         // No single mutation can produce this whole prefix.
         assert!(found.input.starts_with(b"PLANTED"));
     }

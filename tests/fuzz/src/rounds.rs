@@ -86,12 +86,12 @@ pub fn keys() -> impl Iterator<Item = &'static Key> {
 
 /// One party's state machine, for key generation or presigning.
 enum Party {
-    Making(Box<Keygen>),
-    Preparing(Box<Offline>, KeyShare),
+    Keygen(Box<Keygen>),
+    Presign(Box<Offline>, KeyShare),
 }
 
 /// The output of a state machine.
-pub enum Made {
+pub enum PartyOutput {
     /// A key.
     Key(Box<KeygenOutput>),
     /// A presignature, for one signature.
@@ -99,9 +99,9 @@ pub enum Made {
 }
 
 /// The result of processing a message.
-enum After {
+enum Transition {
     Wait(Vec<Outgoing>),
-    Done(Vec<Outgoing>, Made),
+    Done(Vec<Outgoing>, PartyOutput),
 }
 
 impl Party {
@@ -112,23 +112,23 @@ impl Party {
         if which < SCHEMES.len() {
             let session = session(Protocol::Keygen, scheme);
             let (machine, first) = Keygen::start(scheme, threshold(), at, session, &mut rng).unwrap();
-            return (Self::Making(Box::new(machine)), first);
+            return (Self::Keygen(Box::new(machine)), first);
         }
         let share = keys().find(|key| key.scheme == scheme).unwrap().share_of(at);
         let (machine, first) = Offline::start(&share, &signers(), session(Protocol::Sign, scheme), &mut rng).unwrap();
-        (Self::Preparing(Box::new(machine), share), first)
+        (Self::Presign(Box::new(machine), share), first)
     }
 
-    fn message(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<After, Fault> {
+    fn message(&mut self, from: PartyIndex, bytes: &[u8]) -> Result<Transition, Fault> {
         let mut rng = StdRng::seed_from_u64(5);
         match self {
-            Self::Making(machine) => Ok(match machine.message(from, bytes, &mut rng)? {
-                Progress::Wait(out) => After::Wait(out),
-                Progress::Done(out, made) => After::Done(out, Made::Key(Box::new(made))),
+            Self::Keygen(machine) => Ok(match machine.message(from, bytes, &mut rng)? {
+                Progress::Wait(out) => Transition::Wait(out),
+                Progress::Done(out, made) => Transition::Done(out, PartyOutput::Key(Box::new(made))),
             }),
-            Self::Preparing(machine, share) => Ok(match machine.message(share, from, bytes, &mut rng)? {
-                Progress::Wait(out) => After::Wait(out),
-                Progress::Done(out, made) => After::Done(out, Made::Presignature(Box::new(made))),
+            Self::Presign(machine, share) => Ok(match machine.message(share, from, bytes, &mut rng)? {
+                Progress::Wait(out) => Transition::Wait(out),
+                Progress::Done(out, made) => Transition::Done(out, PartyOutput::Presignature(Box::new(made))),
             }),
         }
     }
@@ -144,24 +144,24 @@ pub struct Run {
     /// The messages that the second party sent.
     pub sent: Vec<Vec<u8>>,
     /// The output of each party.
-    pub made: BTreeMap<PartyIndex, Made>,
+    pub outputs: BTreeMap<PartyIndex, PartyOutput>,
 }
 
-/// Runs both parties to completion. `arrives` transforms each message of the second party, given its earlier messages.
+/// Runs both parties to completion. `transform` transforms each message of the second party, given its earlier messages.
 ///
 /// # Errors
 /// A fault that the first party detects. Faults at the second party are ignored, because it may reject replies to
 /// messages that it never sent.
-pub fn run(which: usize, arrives: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
-    let (mut parties, mut letters, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
+pub fn run(which: usize, transform: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Result<Run, Fault> {
+    let (mut parties, mut queue, mut run) = (BTreeMap::new(), VecDeque::new(), Run::default());
     for at in [me(), other()] {
         let (party, first) = Party::start(which, at);
         parties.insert(at, party);
-        letters.extend(first.into_iter().map(|out| (at, out)));
+        queue.extend(first.into_iter().map(|out| (at, out)));
     }
-    while let Some((from, Outgoing { to, bytes })) = letters.pop_front() {
+    while let Some((from, Outgoing { to, bytes })) = queue.pop_front() {
         let bytes = if from == other() {
-            let arrived = arrives(&run.sent, &bytes);
+            let arrived = transform(&run.sent, &bytes);
             run.sent.push(bytes);
             arrived
         } else {
@@ -169,10 +169,10 @@ pub fn run(which: usize, arrives: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Resu
         };
         let Some(party) = parties.get_mut(&to) else { continue };
         let more = match party.message(from, &bytes) {
-            Ok(After::Wait(out)) => out,
-            Ok(After::Done(out, made)) => {
+            Ok(Transition::Wait(out)) => out,
+            Ok(Transition::Done(out, made)) => {
                 parties.remove(&to);
-                run.made.insert(to, made);
+                run.outputs.insert(to, made);
                 out
             }
             Err(fault) if to == me() => return Err(fault),
@@ -181,7 +181,7 @@ pub fn run(which: usize, arrives: impl Fn(&[Vec<u8>], &[u8]) -> Vec<u8>) -> Resu
                 continue;
             }
         };
-        letters.extend(more.into_iter().map(|out| (to, out)));
+        queue.extend(more.into_iter().map(|out| (to, out)));
     }
     Ok(run)
 }
@@ -192,10 +192,10 @@ fn honest(which: usize) -> Run {
 
 fn made(scheme: Scheme) -> Key {
     let which = SCHEMES.iter().position(|s| *s == scheme).unwrap();
-    let Run { sent, made } = honest(which);
+    let Run { sent, outputs: made } = honest(which);
     let mut chain_code = None;
     let share = |(at, made)| {
-        let Made::Key(key) = made else { panic!("a key") };
+        let PartyOutput::Key(key) = made else { panic!("a key") };
         chain_code = Some(key.chain_code);
         (at, key.share.to_bytes().unwrap())
     };
@@ -206,23 +206,23 @@ fn made(scheme: Scheme) -> Key {
 /// The first byte selects the protocol. Messages follow, each with a three-byte length prefix. The honest party reads
 /// them until it finishes, runs out of input or rejects one. It may blame the sender, but never itself.
 pub fn round(bytes: &[u8]) -> Verdict {
-    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::said("nothing") };
+    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let which = usize::from(*which);
     if which >= 2 * SCHEMES.len() {
-        return Verdict::said("none of them");
+        return Verdict::from_message("none of them");
     }
     let (mut party, _) = Party::start(which, me());
     for taken in 0..MESSAGES_MAX {
-        let Some(([high, middle, low], behind)) = rest.split_first_chunk::<3>() else {
-            return Verdict::Read(format!("{which} waits after {taken}"));
+        let Some(([high, middle, low], tail)) = rest.split_first_chunk::<3>() else {
+            return Verdict::Accepted(format!("{which} waits after {taken}"));
         };
         let length = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
-        let length = length.min(behind.len());
-        let (message, behind) = behind.split_at(length);
-        rest = behind;
+        let length = length.min(tail.len());
+        let (message, tail) = tail.split_at(length);
+        rest = tail;
         match party.message(other(), message) {
-            Ok(After::Wait(_)) => {}
-            Ok(After::Done(..)) => return Verdict::Read(format!("{which} done")),
+            Ok(Transition::Wait(_)) => {}
+            Ok(Transition::Done(..)) => return Verdict::Accepted(format!("{which} done")),
             Err(fault) => {
                 assert!(!matches!(fault, Fault::Bug { .. } | Fault::Crashed { .. }), "{fault:?}");
                 assert!(fault.culprit().is_none_or(|culprit| culprit == other()), "{fault:?}");
@@ -240,8 +240,8 @@ fn letter(n: usize) -> char {
 
 /// The messages that an honest peer sends in each protocol.
 pub fn messages() -> Vec<Vec<u8>> {
-    let making = keys().map(|key| key.sent.clone());
-    let preparing = (SCHEMES.len()..2 * SCHEMES.len()).map(|which| honest(which).sent);
+    let keygen = keys().map(|key| key.sent.clone());
+    let presign = (SCHEMES.len()..2 * SCHEMES.len()).map(|which| honest(which).sent);
     let framed = |(which, sent): (usize, Vec<Vec<u8>>)| {
         let mut bytes = vec![which as u8];
         for message in sent {
@@ -250,7 +250,7 @@ pub fn messages() -> Vec<Vec<u8>> {
         }
         bytes
     };
-    let all = making.chain(preparing).enumerate().map(|(which, mut sent)| {
+    let all = keygen.chain(presign).enumerate().map(|(which, mut sent)| {
         // Later DKLs23 rounds depend on the randomness of the recorded run. The `late-round` target covers them.
         if SCHEMES[which % SCHEMES.len()] == Scheme::EcdsaSecp256k1 {
             sent.truncate(1);

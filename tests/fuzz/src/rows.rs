@@ -1,14 +1,14 @@
 //! Fuzzes a node's stored data after tampering: database rows and encrypted card numbers.
 
-use crate::state::{domain, names, next, steps};
+use crate::state::{domain, names, next_batch, batches};
 use crate::target::Verdict;
 use std::cell::RefCell;
 use std::sync::LazyLock;
 use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::tokens::Sealed;
-use tally_domain::token::{DataKeyNumber, Token};
+use tally_domain::ports::store::tokens::SealedCard;
+use tally_domain::token::{DataKeyNumber, CardToken};
 use tally_node::testing::{open_vault_row, vault_row};
-use tally_store::testing::{Cell, Change, Rows, Seen};
+use tally_store::testing::{Cell, Change, TamperableDb, TamperOutcome};
 use tally_tokenization::Pan;
 
 /// The maximum number of changes per input. With more, one change would mask another.
@@ -17,36 +17,36 @@ const CHANGES_MAX: usize = 4;
 /// The header size of a change: table, column, row, kind of change, and the length of the value that follows.
 const CHANGE_HEAD: usize = 5;
 
-pub const WORDS: &[&str] =
+pub const DICTIONARY: &[&str] =
     &["node-1", "node-2,node-3", "acme", "active", "tok_", "4111", "\u{0}\u{0}\u{0}\u{1}", "all"];
 
 thread_local! {
-    static ROWS: RefCell<Rows> = RefCell::new(Rows::after(&steps()).unwrap());
+    static ROWS: RefCell<TamperableDb> = RefCell::new(TamperableDb::from_batches(&batches()).unwrap());
 }
 
 static HONEST: LazyLock<String> = LazyLock::new(|| seen(&[]).unwrap().read.unwrap());
 
-fn seen(changes: &[Change]) -> Option<Seen> {
-    ROWS.with_borrow_mut(|rows| rows.seen(changes, &names(), &next()).unwrap())
+fn seen(changes: &[Change]) -> Option<TamperOutcome> {
+    ROWS.with_borrow_mut(|rows| rows.tamper(changes, &names(), &next_batch()).unwrap())
 }
 
 /// Changes database cells. Reads must then succeed or report corruption, and never report the disk as unavailable.
 pub fn rows(bytes: &[u8]) -> Verdict {
     let changes = changes(bytes);
-    let Some(Seen { changed, read, followed }) = seen(&changes) else { return Verdict::said("no such value") };
+    let Some(TamperOutcome { changed, read, next_write: followed }) = seen(&changes) else { return Verdict::from_message("no such value") };
     if let Err(error) = &followed {
         assert!(!error.to_string().is_empty());
     }
-    let word = changed.first().cloned().unwrap_or_default();
+    let label = changed.first().cloned().unwrap_or_default();
     match read {
         Ok(read) => {
             assert!(!changes.is_empty() || read == *HONEST, "nothing was changed");
             let after = matches!(followed, Err(StoreError::Damaged { .. }));
-            Verdict::Read(format!("{word} {after}"))
+            Verdict::Accepted(format!("{label} {after}"))
         }
-        Err(StoreError::Damaged { what }) => {
+        Err(StoreError::Damaged { detail: what }) => {
             assert!(!changes.is_empty(), "{what}");
-            Verdict::Refused(word)
+            Verdict::Refused(label)
         }
         Err(other) => panic!("{changed:?}: {other:?}"),
     }
@@ -54,9 +54,9 @@ pub fn rows(bytes: &[u8]) -> Verdict {
 
 fn changes(mut bytes: &[u8]) -> Vec<Change> {
     let mut all = Vec::new();
-    while let Some(([table, column, row, kind, length], behind)) = bytes.split_first_chunk::<CHANGE_HEAD>() {
-        let (value, behind) = behind.split_at(usize::from(*length).min(behind.len()));
-        bytes = behind;
+    while let Some(([table, column, row, kind, length], tail)) = bytes.split_first_chunk::<CHANGE_HEAD>() {
+        let (value, tail) = tail.split_at(usize::from(*length).min(tail.len()));
+        bytes = tail;
         let number = value.iter().take(8).fold(0_i64, |n, byte| n << 8 | i64::from(*byte));
         let to = match kind % 7 {
             0 => Cell::Same,
@@ -77,7 +77,7 @@ fn changes(mut bytes: &[u8]) -> Vec<Change> {
 
 /// An empty input, and a no-op change for every column.
 pub fn examples() -> Vec<Vec<u8>> {
-    let shape = ROWS.with_borrow(Rows::shape);
+    let shape = ROWS.with_borrow(TamperableDb::shape);
     let places = shape
         .into_iter()
         .enumerate()
@@ -88,42 +88,42 @@ pub fn examples() -> Vec<Vec<u8>> {
 const DATA_KEY: [u8; 32] = [0x5a; 32];
 const PAN: &str = "4111111111111111";
 
-fn holder() -> Token {
-    Token::parse("tok_abcdefghijkl").unwrap()
+fn card_token() -> CardToken {
+    CardToken::parse("tok_abcdefghijkl").unwrap()
 }
 
-static KEPT: LazyLock<Sealed> =
-    LazyLock::new(|| vault_row(DATA_KEY, &domain(), &holder(), &Pan::parse(PAN.as_bytes()).unwrap()).unwrap());
+static STORED: LazyLock<SealedCard> =
+    LazyLock::new(|| vault_row(DATA_KEY, &domain(), &card_token(), &Pan::parse(PAN.as_bytes()).unwrap()).unwrap());
 
 /// Decrypts a row of a hybrid domain from its card token, data key number, IV and ciphertext. Only the original row may
 /// decrypt.
-pub fn kept(bytes: &[u8]) -> Verdict {
-    let Some((iv, rest)) = bytes.split_first_chunk::<12>() else { return Verdict::said("no IV") };
-    let Some((key, rest)) = rest.split_first_chunk::<4>() else { return Verdict::said("no key") };
+pub fn stored_card(bytes: &[u8]) -> Verdict {
+    let Some((iv, rest)) = bytes.split_first_chunk::<12>() else { return Verdict::from_message("no IV") };
+    let Some((key, rest)) = rest.split_first_chunk::<4>() else { return Verdict::from_message("no key") };
     let split = rest.iter().position(|byte| *byte == 0);
     let Some((name, ciphertext)) = split.map(|at| (&rest[..at], &rest[at + 1..])) else {
-        return Verdict::said("no token");
+        return Verdict::from_message("no token");
     };
-    let Some(token) = std::str::from_utf8(name).ok().and_then(|name| Token::parse(name).ok()) else {
-        return Verdict::said("not a token");
+    let Some(token) = std::str::from_utf8(name).ok().and_then(|name| CardToken::parse(name).ok()) else {
+        return Verdict::from_message("not a token");
     };
     let key = DataKeyNumber(u32::from_be_bytes(*key));
-    let sealed = Sealed { key, iv: *iv, ciphertext: ciphertext.to_vec() };
-    let same = sealed == *KEPT && token == holder();
+    let sealed = SealedCard { key, iv: *iv, ciphertext: ciphertext.to_vec() };
+    let same = sealed == *STORED && token == card_token();
     match open_vault_row(DATA_KEY, &domain(), &token, &sealed) {
         Some(pan) => {
             assert!(same, "a modified row decrypts");
             assert_eq!(pan.expose(), PAN.as_bytes());
-            Verdict::Read("kept".into())
+            Verdict::Accepted("kept".into())
         }
         None => {
             assert!(!same, "the stored row does not decrypt");
-            Verdict::Refused(format!("{} {}", key == KEPT.key, token == holder()))
+            Verdict::Refused(format!("{} {}", key == STORED.key, token == card_token()))
         }
     }
 }
 
-pub fn kept_rows() -> Vec<Vec<u8>> {
-    let Sealed { key, iv, ciphertext } = &*KEPT;
-    vec![[iv.as_slice(), &key.0.to_be_bytes(), holder().as_str().as_bytes(), &[0], ciphertext].concat()]
+pub fn stored_cards() -> Vec<Vec<u8>> {
+    let SealedCard { key, iv, ciphertext } = &*STORED;
+    vec![[iv.as_slice(), &key.0.to_be_bytes(), card_token().as_str().as_bytes(), &[0], ciphertext].concat()]
 }

@@ -3,9 +3,9 @@
 use crate::evm;
 use crate::target::Verdict;
 use serde_json::{Value, json};
-use tally_node::testing::{Spoken, rpc};
+use tally_node::testing::{ParsedCall, rpc};
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "\"jsonrpc\":\"2.0\"",
     "\"id\":1",
     "\"method\":\"eth_signTransaction\"",
@@ -33,32 +33,32 @@ const A: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 /// Parses a request body. Every call must get a response, and an accepted transaction must match what the nodes then
 /// decode.
 pub fn call(bytes: &[u8]) -> Verdict {
-    let mut words = Vec::new();
-    for spoken in rpc(bytes, &[1, 5]) {
-        match spoken {
-            Spoken::Transaction(request) => {
+    let mut labels = Vec::new();
+    for parsed in rpc(bytes, &[1, 5]) {
+        match parsed {
+            ParsedCall::Transaction(request) => {
                 assert!([1, 5].contains(&request.fields.chain_id), "for another chain");
-                evm::consistent(&request);
-                words.push("transaction".to_owned());
+                evm::assert_consistent(&request);
+                labels.push("transaction".to_owned());
             }
-            Spoken::Understood(what) => words.push(what.to_owned()),
-            Spoken::Told(answer) => {
-                assert_eq!(answer["jsonrpc"], "2.0");
-                let error = &answer["error"];
+            ParsedCall::Valid(what) => labels.push(what.to_owned()),
+            ParsedCall::Invalid(response) => {
+                assert_eq!(response["jsonrpc"], "2.0");
+                let error = &response["error"];
                 assert!(
-                    error["code"].is_i64() && error["message"].as_str().is_some_and(|said| !said.is_empty()),
-                    "{answer}"
+                    error["code"].is_i64() && error["message"].as_str().is_some_and(|message| !message.is_empty()),
+                    "{response}"
                 );
-                assert!(answer.get("id").is_some() && answer.get("result").is_none());
-                words.push(error["code"].to_string());
+                assert!(response.get("id").is_some() && response.get("result").is_none());
+                labels.push(error["code"].to_string());
             }
         }
     }
-    assert!(!words.is_empty(), "nothing is answered");
-    words.truncate(4);
-    let understood = words.iter().any(|word| !word.starts_with('-'));
-    let word = words.join(" ");
-    if understood { Verdict::Read(word) } else { Verdict::Refused(word) }
+    assert!(!labels.is_empty(), "nothing is answered");
+    labels.truncate(4);
+    let understood = labels.iter().any(|label| !label.starts_with('-'));
+    let label = labels.join(" ");
+    if understood { Verdict::Accepted(label) } else { Verdict::Refused(label) }
 }
 
 /// One call of each method, and a batch.

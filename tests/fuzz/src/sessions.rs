@@ -1,7 +1,7 @@
 //! Fuzzes node sessions: the messages that an honest participant receives, from the handshake to the result. Also
 //! fuzzes the results and audit logs that nodes report afterwards.
 
-use crate::cast::{Cast, Kind, Out, SESSIONS, Session};
+use crate::cast::{Fixture, Kind, Output, SESSIONS, Session};
 use crate::target::Verdict;
 use prost::Message as _;
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::store::Write;
 use tally_domain::{NodeName, Reason};
 use tally_mpc::Fault;
-use tally_signer::keygen_session::Created;
+use tally_signer::keygen_session::CreatedKey;
 use tally_signer::result::{SignResult, check};
 use tally_signer::session::{Failure, SessionError};
 
@@ -23,94 +23,94 @@ const MESSAGES_MAX: usize = 16;
 /// vote would exceed it.
 const SENT_MAX_BYTES: usize = 64 * 1024;
 
-static CAST: LazyLock<Cast> = LazyLock::new(Cast::new);
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(Fixture::new);
 
 /// The output of a session.
-pub enum Done {
+pub enum SessionOutput {
     /// A signature.
     Signed(Box<SignResult>),
     /// A key.
-    Made(Box<Created>),
+    KeyCreated(Box<CreatedKey>),
 }
 
 /// The first byte selects the session. Messages follow, each with a two-byte length prefix.
 pub fn session(bytes: &[u8]) -> Verdict {
-    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::said("nothing") };
-    let Some(kind) = SESSIONS.get(usize::from(*which)) else { return Verdict::said("no session") };
-    let (cast, peer) = (&*CAST, Cast::node(2));
-    let (mut session, first) = Session::start(cast, *kind, &Cast::node(1));
+    let Some((which, mut rest)) = bytes.split_first() else { return Verdict::from_message("nothing") };
+    let Some(kind) = SESSIONS.get(usize::from(*which)) else { return Verdict::from_message("no session") };
+    let (fixture, peer) = (&*FIXTURE, Fixture::node(2));
+    let (mut session, first) = Session::start(fixture, *kind, &Fixture::node(1));
     let (mut sent, mut taken) = (first.iter().map(Vec::len).sum::<usize>(), 0);
-    while let Some(([high, low], behind)) = rest.split_first_chunk::<2>() {
+    while let Some(([high, low], tail)) = rest.split_first_chunk::<2>() {
         if taken == MESSAGES_MAX {
             break;
         }
-        let length = usize::from(u16::from_be_bytes([*high, *low])).min(behind.len());
-        let (message, behind) = behind.split_at(length);
-        (rest, taken) = (behind, taken + 1);
-        let mut out = Out::default();
-        match session.message(cast, &peer, message, &mut out) {
-            Ok(Some(done)) => return finished(cast, &done),
+        let length = usize::from(u16::from_be_bytes([*high, *low])).min(tail.len());
+        let (message, tail) = tail.split_at(length);
+        (rest, taken) = (tail, taken + 1);
+        let mut out = Output::default();
+        match session.message(fixture, &peer, message, &mut out) {
+            Ok(Some(done)) => return check_output(fixture, &done),
             Ok(None) => {}
-            Err(trouble) => return ended(session, &trouble, &peer),
+            Err(error) => return check_failure(session, &error, &peer),
         }
         sent += out.sent.iter().map(Vec::len).sum::<usize>();
         assert!(sent <= SENT_MAX_BYTES, "{sent} bytes are sent for {taken} messages");
     }
-    Verdict::Read(format!("{kind:?} waits: {}", session.stage()))
+    Verdict::Accepted(format!("{kind:?} waits: {}", session.stage()))
 }
 
 /// Checks that other nodes would accept the session's output.
-fn finished(cast: &Cast, done: &Done) -> Verdict {
+fn check_output(fixture: &Fixture, done: &SessionOutput) -> Verdict {
     match done {
-        Done::Signed(result) => {
-            holds(cast, result);
-            let told = check(&result.encode_to_vec(), &cast.subject(), cast.bundle.roster());
-            assert_eq!(told.as_ref(), Ok(&**result), "peers would reject this node's result");
-            Verdict::Read("signed".into())
+        SessionOutput::Signed(result) => {
+            assert_valid(fixture, result);
+            let verified = check(&result.encode_to_vec(), &fixture.subject(), fixture.bundle.roster());
+            assert_eq!(verified.as_ref(), Ok(&**result), "peers would reject this node's result");
+            Verdict::Accepted("signed".into())
         }
-        Done::Made(created) => {
-            let record = created.certificate.open(cast.bundle.roster());
+        SessionOutput::KeyCreated(created) => {
+            let record = created.certificate.verify(fixture.bundle.roster());
             assert_eq!(record.as_ref(), Ok(&created.record), "a key without its certificate");
-            Verdict::Read("made".into())
+            Verdict::Accepted("made".into())
         }
     }
 }
 
 /// The signature verifies over what the client asked for, and both have voted for it.
-fn holds(cast: &Cast, result: &SignResult) {
-    let content = &cast.subject().intent().content.clone();
+fn assert_valid(fixture: &Fixture, result: &SignResult) {
+    let content = &fixture.subject().intent().content.clone();
     assert_eq!(&result.signed_bytes, content, "something else is signed");
     let key = VerifyingKey::ed25519(&result.public_key).unwrap();
     let signature = result.signature.as_ref().unwrap();
     assert!(key.verify(content, &signature.bytes).is_ok(), "a signature that does not verify");
-    let vote = result.certificate.as_ref().unwrap().open_signers(cast.bundle.roster()).unwrap();
-    assert_eq!(vote.signers, [Cast::node(1), Cast::node(2)]);
+    let vote = result.certificate.as_ref().unwrap().open_signers(fixture.bundle.roster()).unwrap();
+    assert_eq!(vote.signers, [Fixture::node(1), Fixture::node(2)]);
 }
 
 /// Checks that a failure blames only the sender, and is not reported as a local fault.
-fn ended(session: Session, trouble: &SessionError, peer: &NodeName) -> Verdict {
-    let ours = matches!(trouble, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
+fn check_failure(session: Session, error: &SessionError, peer: &NodeName) -> Verdict {
+    let ours = matches!(error, SessionError::Own(_) | SessionError::Crashed { .. } | SessionError::Silent { .. });
     assert!(
         !ours
             && !matches!(
-                trouble,
+                error,
                 SessionError::Fault(Fault::Bug { .. } | Fault::Caller { .. } | Fault::Crashed { .. })
             ),
-        "{trouble:?}"
+        "{error:?}"
     );
-    let Failure { step, refusal, culprits, missing } = session.fail(trouble);
+    let Failure { batch: step, refusal, culprits, missing } = session.fail(error);
     assert!(culprits.iter().chain(&missing).all(|blamed| blamed == peer), "{culprits:?} {missing:?}");
     let bans_another = |write: &Write| matches!(write, Write::Ban { peer: banned, .. } if banned != peer);
     assert!(!step.writes.iter().any(bans_another), "{step:?}");
     assert!(refusal.reason != Reason::Bug, "{refusal:?}");
-    Verdict::refused(&format_args!("{trouble:?}"))
+    Verdict::refused(&format_args!("{error:?}"))
 }
 
 /// The messages that an honest participant sends in each session.
 pub fn sessions() -> Vec<Vec<u8>> {
     let framed = |(which, kind)| {
         let mut bytes = vec![which];
-        for message in dialogue(&CAST, kind).sent {
+        for message in run_honest(&FIXTURE, kind).sent {
             bytes.extend(u16::try_from(message.len()).unwrap().to_be_bytes());
             bytes.extend(message);
         }
@@ -119,25 +119,25 @@ pub fn sessions() -> Vec<Vec<u8>> {
     (0..).zip(SESSIONS).map(framed).collect()
 }
 
-static RESULT: LazyLock<Vec<u8>> = LazyLock::new(|| match dialogue(&CAST, SESSIONS[0]).done {
-    Done::Signed(result) => result.encode_to_vec(),
-    Done::Made(_) => panic!("the first one signs"),
+static RESULT: LazyLock<Vec<u8>> = LazyLock::new(|| match run_honest(&FIXTURE, SESSIONS[0]).done {
+    SessionOutput::Signed(result) => result.encode_to_vec(),
+    SessionOutput::KeyCreated(_) => panic!("the first one signs"),
 });
 
 /// Checks another node's report of a completed request. Only the genuine result may pass verification.
 pub fn result(bytes: &[u8]) -> Verdict {
-    let read = check(bytes, &CAST.subject(), CAST.bundle.roster());
+    let read = check(bytes, &FIXTURE.subject(), FIXTURE.bundle.roster());
     if let Ok(result) = &read {
-        holds(&CAST, result);
+        assert_valid(&FIXTURE, result);
         assert_eq!(bytes, *RESULT, "a second result of one request");
     }
-    let word = match SignResult::decode(bytes) {
+    let label = match SignResult::decode(bytes) {
         Ok(result) => (result.certificate.map_or(9, |c| c.votes.len().min(3)), result.signature.is_some()),
         Err(_) => (9, false),
     };
     match read {
-        Ok(_) => Verdict::Read("result".into()),
-        Err(refusal) => Verdict::Refused(format!("{:?} {word:?}", refusal.reason)),
+        Ok(_) => Verdict::Accepted("result".into()),
+        Err(refusal) => Verdict::Refused(format!("{:?} {label:?}", refusal.reason)),
     }
 }
 
@@ -146,53 +146,53 @@ pub fn results() -> Vec<Vec<u8>> {
 }
 
 /// A complete session between two honest participants.
-pub struct Dialogue {
+pub struct Transcript {
     /// The messages that the second participant sends.
     pub sent: Vec<Vec<u8>>,
     /// The audit log entries that the first participant writes.
-    pub leaves: Vec<Vec<u8>>,
+    pub entries: Vec<Vec<u8>>,
     /// The first participant's output.
-    pub done: Done,
+    pub done: SessionOutput,
 }
 
 /// Runs both participants.
-pub fn dialogue(cast: &Cast, kind: Kind) -> Dialogue {
-    let names = [Cast::node(1), Cast::node(2)];
-    let (mut letters, mut sessions) = (VecDeque::new(), Vec::new());
+pub fn run_honest(fixture: &Fixture, kind: Kind) -> Transcript {
+    let names = [Fixture::node(1), Fixture::node(2)];
+    let (mut queue, mut sessions) = (VecDeque::new(), Vec::new());
     for (from, name) in names.iter().enumerate() {
-        let (session, first) = Session::start(cast, kind, name);
+        let (session, first) = Session::start(fixture, kind, name);
         sessions.push(session);
-        letters.extend(first.into_iter().map(|bytes| (from, bytes)));
+        queue.extend(first.into_iter().map(|bytes| (from, bytes)));
     }
-    let (mut sent, mut leaves, mut mine) = (Vec::new(), Vec::new(), None);
-    while let Some((from, bytes)) = letters.pop_front() {
-        let (to, mut out) = (1 - from, Out::default());
-        let done = sessions[to].message(cast, &names[from], &bytes, &mut out);
-        let done = done.unwrap_or_else(|trouble| panic!("{kind:?}: {trouble:?}"));
-        letters.extend(out.sent.into_iter().map(|bytes| (to, bytes)));
+    let (mut sent, mut entries, mut mine) = (Vec::new(), Vec::new(), None);
+    while let Some((from, bytes)) = queue.pop_front() {
+        let (to, mut out) = (1 - from, Output::default());
+        let done = sessions[to].message(fixture, &names[from], &bytes, &mut out);
+        let done = done.unwrap_or_else(|error| panic!("{kind:?}: {error:?}"));
+        queue.extend(out.sent.into_iter().map(|bytes| (to, bytes)));
         if to == 0 {
             sent.push(bytes);
-            leaves.extend(out.leaves);
+            entries.extend(out.entries);
             mine = mine.or(done);
         }
     }
-    Dialogue { sent, leaves, done: mine.unwrap_or_else(|| panic!("{kind:?} has no end")) }
+    Transcript { sent, entries, done: mine.unwrap_or_else(|| panic!("{kind:?} has no end")) }
 }
 
 /// Verifies a file of audit log entries as an auditor does. With the honest checkpoint, only the original entries pass.
 /// With a checkpoint over the mutated entries, a malicious node's log may pass, but the report must match its content.
 pub fn audited(bytes: &[u8]) -> Verdict {
-    let Ok(leaves) = parse_entries(bytes) else { return Verdict::said("no leaves") };
-    let (roster, node) = (CAST.bundle.roster(), Cast::node(1));
-    let honest = verify_log(roster, &node, &leaves, &LOG.1);
-    assert_eq!(honest.is_ok(), leaves == LOG.0, "the checkpoint must verify exactly the original entries");
-    let checkpoint = Cast::checkpoint(&leaves);
-    let read = verify_log(roster, &node, &leaves, &checkpoint);
-    assert_eq!(read, verify_log(roster, &node, &leaves, &checkpoint), "decoding is not deterministic");
+    let Ok(entries) = parse_entries(bytes) else { return Verdict::from_message("no leaves") };
+    let (roster, node) = (FIXTURE.bundle.roster(), Fixture::node(1));
+    let honest = verify_log(roster, &node, &entries, &LOG.1);
+    assert_eq!(honest.is_ok(), entries == LOG.0, "the checkpoint must verify exactly the original entries");
+    let checkpoint = Fixture::checkpoint(&entries);
+    let read = verify_log(roster, &node, &entries, &checkpoint);
+    assert_eq!(read, verify_log(roster, &node, &entries, &checkpoint), "decoding is not deterministic");
     match read {
         Ok(report) => {
-            assert_eq!((report.entries, &report.node), (leaves.len() as u64, &node));
-            Verdict::Read(format!("{} permits, {} signatures", report.permits.len().min(3), report.signatures.min(3)))
+            assert_eq!((report.entries, &report.node), (entries.len() as u64, &node));
+            Verdict::Accepted(format!("{} permits, {} signatures", report.permits.len().min(3), report.signatures.min(3)))
         }
         Err(found) => {
             assert!(!found.is_empty() && found.len() <= FINDINGS_MAX);
@@ -203,8 +203,8 @@ pub fn audited(bytes: &[u8]) -> Verdict {
 }
 
 static LOG: LazyLock<(Vec<Vec<u8>>, String)> = LazyLock::new(|| {
-    let leaves = CAST.log();
-    let checkpoint = Cast::checkpoint(&leaves);
+    let leaves = FIXTURE.log();
+    let checkpoint = Fixture::checkpoint(&leaves);
     (leaves, checkpoint)
 });
 

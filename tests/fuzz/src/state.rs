@@ -6,22 +6,22 @@ use tally_domain::activation::BundleName;
 use tally_domain::approval;
 use tally_domain::claim::Claimant;
 use tally_domain::freeze::FreezeName;
-use tally_domain::limit::{Charge, LineId};
+use tally_domain::limit::{Charge, BucketId};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::tokens::{
-    CardFacts, CursorWrite, DomainKek, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, Sealed, VaultWrite,
+    CardFacts, CursorWrite, DomainKek, ImportRow, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, VaultWrite,
     WrappedKey,
 };
 use tally_domain::ports::store::{
-    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedLine, ReserveId,
-    Step, WaitingRow, Write,
+    ApprovalRow, ApprovalWrite, AttemptId, BundleWrite, CancellationRow, FreezeWrite, KekWrite, NamedBucket, ReserveId,
+    WriteBatch, PendingApprovalRow, Write,
 };
-use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, Token, TokenDomain};
+use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain};
 use tally_domain::{
-    Action, Attempt, Claims, ClientId, Digest, DomainName, Epoch, FreezeId, Incarnation, Interval, KekNumber, KekState,
-    KekVersion, KeyName, LimitId, LineClaim, PersonName, RequestId, Scope, Subject,
+    Action, Attempt, Reservations, ClientId, Digest, DomainName, Epoch, FreezeId, Incarnation, Interval, KekNumber, KekState,
+    KekVersion, KeyName, LimitId, BucketReservation, ApproverName, RequestId, Scope, Subject,
 };
-use tally_store::testing::Names;
+use tally_store::testing::RowIds;
 
 fn request(n: u8) -> RequestId {
     RequestId([n; 16])
@@ -43,16 +43,16 @@ fn reserve_id(n: u8) -> Write {
     })
 }
 
-fn line() -> LineId {
-    LineId(Digest([9; 32]))
+fn bucket() -> BucketId {
+    BucketId(Digest([9; 32]))
 }
 
-fn claim(n: u8, from: u128, to: u128) -> Write {
+fn reservation(n: u8, from: u128, to: u128) -> Write {
     let limit = LimitId::parse("a-day").unwrap();
-    let charge = Charge { limit, line: line(), max: 1_000, window_ms: 60_000, amount: to - from };
-    let claimed = LineClaim::new(&charge, vec![Interval::new(from, to).unwrap()]).unwrap();
+    let charge = Charge { limit, bucket: bucket(), max: 1_000, window_ms: 60_000, amount: to - from };
+    let reserved = BucketReservation::new(&charge, vec![Interval::new(from, to).unwrap()]).unwrap();
     let by = Claimant::of_intent(&world::tenant(), request(n), &Digest([0; 32]));
-    Write::Claim { tenant: world::tenant(), by, claims: Claims::new(NOW, vec![claimed]).unwrap() }
+    Write::ReserveBudget { tenant: world::tenant(), claimant: by, reservations: Reservations::new(NOW, vec![reserved]).unwrap() }
 }
 
 /// The one token domain.
@@ -66,10 +66,10 @@ fn wrapped() -> WrappedKey {
 
 fn token(n: u8) -> NewToken {
     NewToken {
-        token: Token::parse(&format!("tok_{n}")).unwrap(),
-        sealed: Some(Sealed { key: DataKeyNumber(1), iv: [n; 12], ciphertext: vec![n; 32] }),
+        token: CardToken::parse(&format!("tok_{n}")).unwrap(),
+        sealed: Some(SealedCard { key: DataKeyNumber(1), iv: [n; 12], ciphertext: vec![n; 32] }),
         fingerprints: vec![(IndexKeyNumber(1), Fingerprint([n; 32]))],
-        about: CardFacts {
+        facts: CardFacts {
             brand: Brand::Visa,
             bin: Bin::parse("41111111").unwrap(),
             last4: Last4::parse("1111").unwrap(),
@@ -83,11 +83,11 @@ fn token(n: u8) -> NewToken {
 }
 
 /// The identifiers used to read the state back.
-pub fn names() -> Names {
-    Names {
+pub fn names() -> RowIds {
+    RowIds {
         tenant: world::tenant(),
         requests: (1..=5).map(request).collect(),
-        lines: vec![line()],
+        buckets: vec![bucket()],
         peer: world::node(2),
         bundle: Digest([8; 32]),
         domain: domain(),
@@ -98,9 +98,9 @@ pub fn names() -> Names {
 }
 
 /// The write batches that build the state.
-pub fn steps() -> Vec<Step> {
-    let step = |writes: Vec<Write>| Step { writes, leaves: vec![b"leaf".to_vec()] };
-    [attempts(), waiting(), keys(), peers(), freezes(), cards()].map(step).into()
+pub fn batches() -> Vec<WriteBatch> {
+    let batch = |writes: Vec<Write>| WriteBatch { writes, log_entries: vec![b"leaf".to_vec()] };
+    [attempts(), waiting(), keys(), peers(), freezes(), cards()].map(batch).into()
 }
 
 fn bytes(text: &str) -> Vec<u8> {
@@ -113,15 +113,15 @@ fn attempts() -> Vec<Write> {
     let tenant = world::tenant();
     vec![
         reserve_id(1),
-        Write::Vote { attempt: attempt(1), statement: bytes("vote"), body: bytes("body") },
-        claim(1, 0, 100),
-        Write::NameLine(NamedLine { line: line(), limit, by }),
+        Write::Vote { attempt: attempt(1), message: bytes("vote"), body: bytes("body") },
+        reservation(1, 0, 100),
+        Write::NameBucket(NamedBucket { bucket: bucket(), limit, by }),
         Write::Release { attempt: attempt(1), partial: bytes("partial"), certificate: bytes("certificate") },
         Write::Complete { tenant: tenant.clone(), request: request(1), result: bytes("result"), at: NOW },
         reserve_id(2),
-        Write::Vote { attempt: attempt(2), statement: bytes("vote"), body: bytes("body") },
-        claim(2, 200, 300),
-        Write::Abandon { attempt: attempt(2), statement: bytes("abandoned") },
+        Write::Vote { attempt: attempt(2), message: bytes("vote"), body: bytes("body") },
+        reservation(2, 200, 300),
+        Write::Abandon { attempt: attempt(2), message: bytes("abandoned") },
         reserve_id(3),
         Write::Refuse { tenant, request: request(3), reason: "EXPIRED".into(), at: NOW },
     ]
@@ -129,7 +129,7 @@ fn attempts() -> Vec<Write> {
 
 fn waiting() -> Vec<Write> {
     let tenant = world::tenant();
-    let waiting = WaitingRow {
+    let waiting = PendingApprovalRow {
         tenant: tenant.clone(),
         request: request(4),
         intent: bytes("intent"),
@@ -142,7 +142,7 @@ fn waiting() -> Vec<Write> {
     let approval = ApprovalRow {
         tenant: tenant.clone(),
         request: request(4),
-        person: PersonName::parse("alice").unwrap(),
+        approver: ApproverName::parse("alice").unwrap(),
         verdict: approval::Verdict::Approve,
         envelope: bytes("approval"),
         at: NOW,
@@ -150,7 +150,7 @@ fn waiting() -> Vec<Write> {
     let cancelled = CancellationRow { tenant, request: request(5), envelope: bytes("cancellation"), at: NOW };
     vec![
         reserve_id(4),
-        Write::Approval(ApprovalWrite::Await(waiting)),
+        Write::Approval(ApprovalWrite::MarkPending(waiting)),
         Write::Approval(ApprovalWrite::Put(approval)),
         reserve_id(5),
         Write::Approval(ApprovalWrite::Cancel(cancelled)),
@@ -163,7 +163,7 @@ fn keys() -> Vec<Write> {
         id: KekId([1; 16]),
         check_value: KeyCheckValue([1, 2, 3]),
         state: KekState::Enabled,
-        made_at: NOW,
+        created_at: NOW,
     };
     let put = |name: KeyName| Write::PutPendingKey {
         name,
@@ -185,12 +185,12 @@ fn keys() -> Vec<Write> {
 fn peers() -> Vec<Write> {
     let (key, peer) = (world::key_name(), world::node(2));
     vec![
-        Write::Ban { key: key.clone(), epoch: Epoch(1), peer: peer.clone(), what: "a check failed".into() },
+        Write::Ban { key: key.clone(), epoch: Epoch(1), peer: peer.clone(), check: "a check failed".into() },
         Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: NOW },
         Write::CheckPending { session: Digest([3; 32]), key, epoch: Epoch(1), peers: vec![peer.clone()] },
         Write::Incarnation(Incarnation(1)),
         Write::PeerIncarnation { node: peer.clone(), incarnation: Incarnation(3) },
-        Write::PeerKept { node: peer.clone(), kept: bytes("kept") },
+        Write::PeerState { node: peer.clone(), state: bytes("kept") },
         Write::PeerHead { node: peer, size: 7, root: Digest([4; 32]) },
         Write::Checkpoint { size: 1, note: "note".into(), frontier: bytes("frontier") },
     ]
@@ -204,7 +204,7 @@ fn freezes() -> Vec<Write> {
     let freeze = FreezeName { by: world::node(2), id: FreezeId([5; 16]) };
     let lifted = FreezeName { by: world::node(1), id: FreezeId([6; 16]) };
     vec![
-        Write::Freeze(FreezeWrite::Put { name: freeze, scope: Scope::All, statement: bytes("freeze"), at: NOW }),
+        Write::Freeze(FreezeWrite::Put { name: freeze, scope: Scope::All, message: bytes("freeze"), at: NOW }),
         Write::Freeze(FreezeWrite::Lift {
             intent: Digest([6; 32]),
             lifts: BTreeSet::from([lifted]),
@@ -244,12 +244,12 @@ fn cards() -> Vec<Write> {
 
 /// The write batch applied after rows are changed. It uses a card token, votes, and reserves budget in the limit
 /// bucket.
-pub fn next() -> Step {
+pub fn next_batch() -> WriteBatch {
     let writes = vec![
         Write::Vault(VaultWrite::Use { domain: domain(), token: token(1).token, at: NOW }),
         reserve_id(6),
-        Write::Vote { attempt: attempt(6), statement: b"vote".to_vec(), body: b"body".to_vec() },
-        claim(6, 400, 500),
+        Write::Vote { attempt: attempt(6), message: b"vote".to_vec(), body: b"body".to_vec() },
+        reservation(6, 400, 500),
     ];
-    Step { writes, leaves: vec![b"another".to_vec()] }
+    WriteBatch { writes, log_entries: vec![b"another".to_vec()] }
 }

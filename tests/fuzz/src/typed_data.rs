@@ -1,6 +1,6 @@
 //! Fuzzes typed data (EIP-712). A document is either refused or decoded as alloy decodes it.
 
-use crate::evm::{digest, understood};
+use crate::evm::{digest, decode_checked};
 use crate::target::Verdict;
 use alloy_dyn_abi::TypedData;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use tally_domain::facts::Facts;
 
 const CASES: &str = include_str!("../../../libs/chains/tests/vectors/ethers/eip712.json");
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "\"types\":",
     "\"EIP712Domain\"",
     "\"primaryType\":",
@@ -38,7 +38,7 @@ pub const WORDS: &[&str] = &[
 
 /// Reads a document.
 pub fn document(content: &[u8]) -> Verdict {
-    let read = understood(PayloadKind::TypedData, content);
+    let read = decode_checked(PayloadKind::TypedData, content);
     let Ok(decoded) = read else { return Verdict::refused(&read) };
     let digest = digest(&decoded);
     let Facts::TypedData(facts) = decoded.facts else { panic!("typed data") };
@@ -48,7 +48,7 @@ pub fn document(content: &[u8]) -> Verdict {
         Ok(second) => second,
         // Alloy does not accept a colon in a type name.
         Err(_) if content.windows(2).any(|two| two[0].is_ascii_alphanumeric() && two[1] == b':') => {
-            return Verdict::Read("a colon".into());
+            return Verdict::Accepted("a colon".into());
         }
         Err(e) => panic!("{e}"),
     };
@@ -60,14 +60,14 @@ pub fn document(content: &[u8]) -> Verdict {
     }
     let contract = second.domain.verifying_contract.map(|c| format!("0x{}", hex::encode(c))).unwrap_or_default();
     assert_eq!(facts.contract, contract);
-    Verdict::Read(format!("{} {}", facts.chain.is_empty(), contract.is_empty()))
+    Verdict::Accepted(format!("{} {}", facts.chain.is_empty(), contract.is_empty()))
 }
 
 /// Converts the document for alloy. Ethers calls the message `value`, and leaves the primary type implicit.
 fn as_alloy(content: &[u8], primary_type: &str) -> Value {
     // Alloy takes large numbers as text only.
     let read = |text: &str| -> Value { tally_chains::read_json(text, 0).unwrap() };
-    let mut document = read(str::from_utf8(tally_domain::text::without_mark(content)).unwrap());
+    let mut document = read(str::from_utf8(tally_domain::text::strip_bom(content)).unwrap());
     if let Value::String(inner) = &document {
         document = read(inner);
     }

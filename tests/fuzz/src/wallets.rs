@@ -31,14 +31,14 @@ pub fn psbt(content: &[u8]) -> Verdict {
     let unsigned = assemble(WalletKind::Psbt, content, &[]).unwrap();
     assert_eq!(unsigned.payload.len(), content.len(), "without signatures nothing is added or lost");
     assert!(assemble(WalletKind::Psbt, &[content, &[0]].concat(), &[]).is_err(), "trailing bytes are accepted");
-    let Facts::Spend(facts) = decoded.facts else { return Verdict::Read("opaque".into()) };
+    let Facts::Spend(facts) = decoded.facts else { return Verdict::Accepted("opaque".into()) };
     // The `bitcoin` crate reads only version 0, and also validates fields that do not concern a signer.
-    if let Ok(theirs) = Psbt::deserialize(content) {
-        let sent: u64 = theirs.unsigned_tx.output.iter().map(|output| output.value.to_sat()).sum();
-        assert_eq!(facts.paid(&AssetRef::Native) + facts.kept(&AssetRef::Native), sent.into());
-        assert_eq!(theirs.fee().unwrap().to_sat(), facts.fee);
+    if let Ok(reference) = Psbt::deserialize(content) {
+        let sent: u64 = reference.unsigned_tx.output.iter().map(|output| output.value.to_sat()).sum();
+        assert_eq!(facts.paid(&AssetRef::Native) + facts.retained(&AssetRef::Native), sent.into());
+        assert_eq!(reference.fee().unwrap().to_sat(), facts.fee);
     }
-    Verdict::Read(format!("{} paid, {} kept", facts.payouts.len(), facts.kept.len()))
+    Verdict::Accepted(format!("{} paid, {} kept", facts.payouts.len(), facts.retained.len()))
 }
 
 /// One for each type of address, and one of version 2.
@@ -61,7 +61,7 @@ pub fn psbts() -> Vec<Vec<u8>> {
             input,
             output,
         };
-        let ((coin, redeem_script, bip32_derivation), (change, _, of_change)) = (own([0, 0]), own([1, 0]));
+        let ((coin, redeem_script, bip32_derivation), (change, _, change_derivation)) = (own([0, 0]), own([1, 0]));
         let previous = tx(vec![TxIn::default()], vec![pay(90_000, coin)]);
         let spends = TxIn { previous_output: OutPoint::new(previous.compute_txid(), 0), ..TxIn::default() };
         let outputs = vec![
@@ -72,13 +72,13 @@ pub fn psbts() -> Vec<Vec<u8>> {
         let mut psbt = Psbt::from_unsigned_tx(tx(vec![spends], outputs)).unwrap();
         psbt.inputs[0] =
             Input { non_witness_utxo: Some(previous), redeem_script, bip32_derivation, ..Input::default() };
-        psbt.outputs[0] = Output { bip32_derivation: of_change, ..Output::default() };
+        psbt.outputs[0] = Output { bip32_derivation: change_derivation, ..Output::default() };
         psbt.serialize()
     };
-    let of_root = "1600 14751e76e8199196d454941c45d1b3a323f1433bd6";
+    let root_script = "1600 14751e76e8199196d454941c45d1b3a323f1433bd6";
     let version_two = format!(
         "70736274ff 0102 0402000000 0104 0101 0105 0101 0106 0103 01fb 0402000000 00 \
-         0101 1f905f010000000000{of_root} 010e 20{} 010f 0400000000 0112 0410270000 00 0103 08803801 0000000000 0104 {of_root} 00",
+         0101 1f905f010000000000{root_script} 010e 20{} 010f 0400000000 0112 0410270000 00 0103 08803801 0000000000 0104 {root_script} 00",
         "ab".repeat(32)
     );
     let kinds = [AddressType::P2wpkh, AddressType::P2shP2wpkh, AddressType::P2pkh, AddressType::P2tr];
@@ -97,9 +97,9 @@ pub fn transaction(bytes: &[u8]) -> Verdict {
             && assemble(WalletKind::SolanaTransaction, &content, &[]).unwrap().payload.ends_with(message)
     );
     assert_eq!(decode(PayloadKind::Message, Scheme::Ed25519, "", message), Err(ChainError::SolanaTransaction));
-    let Facts::Spend(facts) = decoded.facts else { return Verdict::Read("opaque".into()) };
+    let Facts::Spend(facts) = decoded.facts else { return Verdict::Accepted("opaque".into()) };
     assert_eq!(facts.expires(), solana::expires(&content));
-    Verdict::Read(format!("{:?}", facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect::<Vec<_>>()))
+    Verdict::Accepted(format!("{:?}", facts.payouts.iter().map(|one| (one.method, one.payee)).take(3).collect::<Vec<_>>()))
 }
 
 /// A legacy message, a whole transaction, and a message of version 0, each with every instruction that is understood.

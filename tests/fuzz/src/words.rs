@@ -8,15 +8,15 @@ use std::time::Duration;
 use tally_chains::parse_evm_address;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::spki::low_s;
-use tally_domain::time::parse_span;
+use tally_domain::time::parse_duration;
 use tally_domain::token::{Bin, Last4};
 use tally_domain::{
     Account, Agent, Backing, ClientId, ClusterId, Currency, DerivationPath, DomainName, HsmScheme, KeyName, LimitId,
-    NodeName, PersonName, PublicKey, Purpose, Reason, RequestId, Scheme, Scope, Subject, Tenant,
+    NodeName, ApproverName, PublicKey, Purpose, Reason, RequestId, Scheme, Scope, Subject, Tenant,
 };
 use tally_node::testing::deadline;
 
-pub const WORDS: &[&str] = &[
+pub const DICTIONARY: &[&str] = &[
     "m/",
     "/0",
     "/2147483647",
@@ -46,24 +46,24 @@ type Reader = fn(&str) -> Option<String>;
 
 /// The parsers. Each formats the parsed value again.
 const READERS: [(&str, Reader); 25] = [
-    ("path", |t| shown(DerivationPath::parse(t))),
-    ("tenant", |t| shown(Tenant::parse(t))),
-    ("client", |t| shown(ClientId::parse(t))),
-    ("node", |t| shown(NodeName::parse(t))),
-    ("key", |t| shown(KeyName::parse(t))),
-    ("cluster", |t| shown(ClusterId::parse(t))),
-    ("token domain", |t| shown(DomainName::parse(t))),
-    ("subject", |t| shown(Subject::parse(t))),
-    ("person", |t| shown(PersonName::parse(t))),
-    ("limit", |t| shown(LimitId::parse(t))),
+    ("path", |t| formatted(DerivationPath::parse(t))),
+    ("tenant", |t| formatted(Tenant::parse(t))),
+    ("client", |t| formatted(ClientId::parse(t))),
+    ("node", |t| formatted(NodeName::parse(t))),
+    ("key", |t| formatted(KeyName::parse(t))),
+    ("cluster", |t| formatted(ClusterId::parse(t))),
+    ("token domain", |t| formatted(DomainName::parse(t))),
+    ("subject", |t| formatted(Subject::parse(t))),
+    ("person", |t| formatted(ApproverName::parse(t))),
+    ("limit", |t| formatted(LimitId::parse(t))),
     ("request", |t| {
         RequestId::from_hex(t).filter(|id| hex::encode(id.0).eq_ignore_ascii_case(t)).map(|_| t.to_owned())
     }),
-    ("verifying key", |t| shown(VerifyingKey::parse(t))),
-    ("scheme", |t| shown(Scheme::parse(t))),
-    ("hsm scheme", |t| shown(HsmScheme::parse(t))),
-    ("backing", |t| shown(Backing::parse(t))),
-    ("purpose", |t| shown(Purpose::parse(t))),
+    ("verifying key", |t| formatted(VerifyingKey::parse(t))),
+    ("scheme", |t| formatted(Scheme::parse(t))),
+    ("hsm scheme", |t| formatted(HsmScheme::parse(t))),
+    ("backing", |t| formatted(Backing::parse(t))),
+    ("purpose", |t| formatted(Purpose::parse(t))),
     ("reason", |t| Reason::parse(t).map(|reason| reason.as_str().to_owned())),
     ("scope", |t| Scope::from_text(t).map(|scope| scope.to_text())),
     ("account", |t| Account::parse(t).map(|account| account.to_string())),
@@ -71,16 +71,16 @@ const READERS: [(&str, Reader); 25] = [
     ("bin", |t| Bin::parse(t).map(|bin| bin.as_str().to_owned())),
     ("last digits", |t| Last4::parse(t).map(|last| last.as_str().to_owned())),
     ("bic", |t| Agent::bic(t).map(|agent| agent.to_string())),
-    ("span", |t| parse_span(t).map(|seconds| spelled(t, Duration::from_secs(seconds.into())))),
-    ("deadline", |t| deadline(t).map(|time| spelled(t, time))),
+    ("span", |t| parse_duration(t).map(|seconds| check_duration(t, Duration::from_secs(seconds.into())))),
+    ("deadline", |t| deadline(t).map(|time| check_duration(t, time))),
 ];
 
-fn shown<T: Display, E>(read: Result<T, E>) -> Option<String> {
+fn formatted<T: Display, E>(read: Result<T, E>) -> Option<String> {
     read.ok().map(|value| value.to_string())
 }
 
 /// A duration has many spellings, so this checks that it equals its digits times its unit.
-fn spelled(text: &str, time: Duration) -> String {
+fn check_duration(text: &str, time: Duration) -> String {
     let (digits, unit) = text.split_at(text.len() - 1);
     let unit = match unit {
         "d" => Duration::from_secs(86_400),
@@ -98,14 +98,14 @@ fn spelled(text: &str, time: Duration) -> String {
 }
 
 /// The first byte selects the parser. Values beyond the string parsers select keys and addresses.
-pub fn word(bytes: &[u8]) -> Verdict {
-    let Some((which, bytes)) = bytes.split_first() else { return Verdict::said("nothing") };
+pub fn parse(bytes: &[u8]) -> Verdict {
+    let Some((which, bytes)) = bytes.split_first() else { return Verdict::from_message("nothing") };
     let Some((name, read)) = READERS.get(usize::from(*which)) else { return key(*which, bytes) };
-    let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::said("no text") };
+    let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
     match read(text) {
         Some(again) => {
             assert_eq!(again, text, "{name}: another spelling");
-            Verdict::Read((*name).into())
+            Verdict::Accepted((*name).into())
         }
         None => Verdict::Refused((*name).into()),
     }
@@ -145,12 +145,12 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
                 }
             }
             match &read[1].1 {
-                Ok(low) => Verdict::Read(format!("low: {}", low == bytes)),
+                Ok(low) => Verdict::Accepted(format!("low: {}", low == bytes)),
                 Err(error) => Verdict::refused(error),
             }
         }
         103 => {
-            let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::said("no text") };
+            let Ok(text) = std::str::from_utf8(bytes) else { return Verdict::from_message("no text") };
             let read = parse_evm_address(text);
             if let Ok(address) = &read {
                 assert_eq!(format!("0x{}", hex::encode(address)), text.to_ascii_lowercase(), "another address");
@@ -158,11 +158,11 @@ fn key(which: u8, bytes: &[u8]) -> Verdict {
             }
             Verdict::of(read, |_| "address".into())
         }
-        _ => Verdict::said("none of them"),
+        _ => Verdict::from_message("none of them"),
     }
 }
 
-pub fn words() -> Vec<Vec<u8>> {
+pub fn examples() -> Vec<Vec<u8>> {
     let id = "07".repeat(16);
     let key = world::client().verifying_key().to_string();
     let texts = [

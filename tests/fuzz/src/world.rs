@@ -1,6 +1,6 @@
 //! A cluster of two nodes and a client, with keys that everybody knows.
 
-use tally_domain::boot::{self, Believed, BootCert};
+use tally_domain::boot::{self, BootCertCache, BootCert};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::intent::{Action, ContentKind};
 use tally_domain::quorum::Tolerance;
@@ -68,9 +68,9 @@ pub fn roster() -> Roster {
             groups: vec![],
             operators: Vec::new(),
         }],
-        tolerance: Tolerance::usual(2, 2),
+        tolerance: Tolerance::default_for(2, 2),
         earlier: vec![],
-        boots: Believed::default(),
+        boot_cache: BootCertCache::default(),
     }
 }
 

@@ -12,7 +12,7 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use tally_fuzz::{Budget, TARGETS, Target, named, play, smallest};
+use tally_fuzz::{Budget, TARGETS, Target, find_target, play, shrink};
 
 /// Other seeds are for manual runs and for `cargo xtask long fuzz`, which draws its own.
 const SEED: u64 = 1;
@@ -106,7 +106,7 @@ fn number(name: &str) -> Option<u64> {
 
 fn target(name: &str) -> Target {
     let names = || TARGETS.map(|target| target.name).join(", ");
-    named(name).unwrap_or_else(|| panic!("there is no target {name}; the targets are {}", names()))
+    find_target(name).unwrap_or_else(|| panic!("there is no target {name}; the targets are {}", names()))
 }
 
 /// Runs all targets of a group, also after one has failed.
@@ -127,13 +127,13 @@ fn run(target: &Target, inputs: u64) -> Result<(), String> {
     // Printed first, because a stack overflow ends the process without naming the target.
     println!("{name}, seed {seed}");
     let budget = number("SECONDS").map_or(Budget::Cases(inputs), |seconds| Budget::Time(Duration::from_secs(seconds)));
-    let played = play(target, seed, budget).map_err(|failure| {
-        let small = smallest(target, &failure.input);
+    let stats = run_target(target, seed, budget).map_err(|failure| {
+        let small = shrink(target, &failure.input);
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-failed"));
         std::fs::write(&file, &small).unwrap();
         let again = format!("TALLY_FUZZ_TARGET={name} TALLY_FUZZ_INPUT={}", file.display());
         format!("{name} fails at case {:?} of seed {seed}: {}\n{again} repeats it", failure.case, hex::encode(&small))
     })?;
-    println!("{name}: {} inputs, {} accepted, {} distinct verdicts", played.cases, played.read, played.words);
+    println!("{name}: {} inputs, {} accepted, {} distinct verdicts", stats.cases, stats.accepted, stats.verdicts);
     Ok(())
 }

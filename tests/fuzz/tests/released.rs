@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs, reason = "tests fail loudly")]
 
 use std::path::{Path, PathBuf};
-use tally_fuzz::{Verdict, named};
+use tally_fuzz::{Verdict, find_target};
 
 /// Formats that are stored, exchanged between releases, or supplied by users. A program's internal formats are
 /// excluded.
@@ -45,7 +45,7 @@ fn file(version: &str) -> PathBuf {
 fn record() {
     let mut text = String::new();
     for target in READ {
-        for bytes in (named(target).unwrap().examples)() {
+        for bytes in (find_target(target).unwrap().examples)() {
             text += &format!("{target} {}\n", hex::encode(bytes));
         }
     }
@@ -62,18 +62,18 @@ fn released_data_still_decodes_and_signed_formats_encode_identically() {
 
 fn check(version: &str) {
     let text = std::fs::read_to_string(file(version)).unwrap();
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for line in text.lines() {
         let (target, digits) = line.split_once(' ').unwrap();
         let bytes = hex::decode(digits).unwrap();
         let short = digits.get(..60).unwrap_or(digits);
-        if let Verdict::Refused(why) = (named(target).unwrap().run)(&bytes) {
-            wrong.push(format!("{target} {short}: is refused now: {why}"));
+        if let Verdict::Refused(why) = (find_target(target).unwrap().run)(&bytes) {
+            failures.push(format!("{target} {short}: is refused now: {why}"));
         }
-        if WRITTEN.contains(&target) && !(named(target).unwrap().examples)().contains(&bytes) {
-            wrong.push(format!("{target} {short}: the same value is written otherwise"));
+        if WRITTEN.contains(&target) && !(find_target(target).unwrap().examples)().contains(&bytes) {
+            failures.push(format!("{target} {short}: the same value is written otherwise"));
         }
     }
-    assert!(wrong.is_empty(), "examples of {version}, see docs/reference/compatibility.md: {wrong:#?}");
+    assert!(failures.is_empty(), "examples of {version}, see docs/reference/compatibility.md: {failures:#?}");
     assert!(text.lines().count() > 100, "{}", text.lines().count());
 }

@@ -3,7 +3,7 @@
 //! Approvers submit statements (signed approvals or rejections) to nodes, which verify, store and forward them. The
 //! node that the client called signs once there are enough approvals.
 
-use crate::cluster::{Cluster, Stop};
+use crate::cluster::{Cluster, Interruption};
 use crate::decisions::request_key;
 use crate::faults::Faults;
 use crate::packet::Body;
@@ -11,190 +11,190 @@ use rand::RngExt as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{ApprovalRow, RequestState, Step};
+use tally_domain::ports::store::{ApprovalRow, RequestState, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_signer::admit::{self, Opened, Subject};
+use tally_signer::admit::{self, VerifiedIntent, SignRequest};
 use tally_signer::approval::{
-    ApprovalState, Question, check_not_rejected, envelope_of, new_approvals_step, statement_step,
+    ApprovalState, ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch,
 };
 
 /// Maximum attempts of one approver at one node, which may be down or may not know the request yet.
 const TRIES_MAX: u32 = 20;
 
 /// An approval or rejection on its way to a node.
-pub(crate) struct PendingStatement {
+pub(crate) struct PendingVerdict {
     at: NodeName,
     request: Envelope,
-    statement: Envelope,
+    verdict: Envelope,
     tries: u32,
 }
 
 impl Cluster {
     /// Schedules an approver's signed statement about a request, to reach `at` at a random time.
-    pub fn say(&mut self, at: &NodeName, request: &Envelope, statement: &Envelope) {
-        let (request, statement) = (request.clone(), statement.clone());
-        self.words.push(PendingStatement { at: at.clone(), request, statement, tries: 0 });
+    pub fn submit_verdict(&mut self, at: &NodeName, request: &Envelope, verdict: &Envelope) {
+        let (request, verdict) = (request.clone(), verdict.clone());
+        self.pending_verdicts.push(PendingVerdict { at: at.clone(), request, verdict, tries: 0 });
     }
 
     /// Randomly delivers a scheduled statement. Returns whether it tried to.
-    pub(crate) fn maybe_bring_statement(&mut self, calm: bool) -> bool {
-        let soon = if calm { 0.3 } else { 0.05 };
-        if self.words.is_empty() || !self.rng.random_bool(soon) {
+    pub(crate) fn maybe_deliver_verdict(&mut self, idle: bool) -> bool {
+        let probability = if idle { 0.3 } else { 0.05 };
+        if self.pending_verdicts.is_empty() || !self.rng.random_bool(probability) {
             return false;
         }
-        let which = self.rng.random_range(0..self.words.len());
-        let mut word = self.words.swap_remove(which);
-        word.tries += 1;
-        if !self.bring(&word) && word.tries < TRIES_MAX {
-            self.words.push(word);
+        let which = self.rng.random_range(0..self.pending_verdicts.len());
+        let mut pending = self.pending_verdicts.swap_remove(which);
+        pending.tries += 1;
+        if !self.deliver_verdict(&pending) && pending.tries < TRIES_MAX {
+            self.pending_verdicts.push(pending);
         }
         true
     }
 
     /// Submits the statement to its node. Returns whether the node's response is final.
-    fn bring(&mut self, word: &PendingStatement) -> bool {
-        let at = &word.at;
+    fn deliver_verdict(&mut self, pending: &PendingVerdict) -> bool {
+        let at = &pending.at;
         if !self.is_up(at) {
             return false;
         }
-        if self.is_astray(at) {
+        if self.is_attacking(at) {
             // A malicious leader does not forward the statement.
             return true;
         }
-        let opened = admit::open(&self.world.bundle, word.request.clone()).expect("clients are honest");
-        let key = request_key(&opened);
+        let verified = admit::verify_intent(&self.world.bundle, pending.request.clone()).expect("clients are honest");
+        let key = request_key(&verified);
         let journal = &self.nodes[at].journal;
-        if journal.waiting(&key).is_none() {
+        if journal.pending(&key).is_none() {
             let done = |state: &RequestState| matches!(state, RequestState::Completed(_));
             return journal.request(&key).is_some_and(|(_, state)| done(state));
         }
-        match self.learn_statement(at, &opened, &word.statement) {
-            Ok(news) => {
-                if news {
-                    self.history.note_statement();
-                    self.gossip_statements(at, &opened);
+        match self.store_verdict(at, &verified, &pending.verdict) {
+            Ok(changed) => {
+                if changed {
+                    self.history.record_verdict();
+                    self.gossip_verdicts(at, &verified);
                 }
-                self.look(at, &opened);
+                self.sign_if_approved(at, &verified);
                 true
             }
-            Err(Stop::Refused(refusal)) => refusal.reason != Reason::Storage,
-            Err(Stop::Crashed) => false,
+            Err(Interruption::Refused(refusal)) => refusal.reason != Reason::Storage,
+            Err(Interruption::Crashed) => false,
         }
     }
 
     /// Stores an approver's statement unless it is already known. Returns whether it was new.
-    fn learn_statement(&mut self, at: &NodeName, opened: &Opened, statement: &Envelope) -> Result<bool, Stop> {
-        let known = self.nodes[at].journal.statements(&request_key(opened));
-        if known.iter().filter_map(envelope_of).any(|e| e == *statement) {
+    fn store_verdict(&mut self, at: &NodeName, verified: &VerifiedIntent, verdict: &Envelope) -> Result<bool, Interruption> {
+        let stored = self.nodes[at].journal.verdicts(&request_key(verified));
+        if stored.iter().filter_map(envelope_of).any(|e| e == *verdict) {
             return Ok(false);
         }
-        let (subject, now) = (self.subject(at, opened)?, self.clock(at));
-        let approval = question(&subject).check(&self.world.bundle, statement, &known, now)?;
+        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
+        let approval = approval_query(&subject).check(&self.world.bundle, verdict, &stored, now)?;
         let now = self.now;
-        let step = statement_step(&approval, statement, &self.live(at).boot, now);
-        self.commit(at, step)?;
+        let batch = verdict_batch(&approval, verdict, &self.live(at).boot, now);
+        self.commit(at, batch)?;
         Ok(true)
     }
 
     /// Signs if there are enough approvals and this is the node that the client called.
-    fn look(&mut self, at: &NodeName, opened: &Opened) {
-        let key = request_key(opened);
+    fn sign_if_approved(&mut self, at: &NodeName, verified: &VerifiedIntent) {
+        let key = request_key(verified);
         let journal = &self.nodes[at].journal;
-        if journal.waiting(&key).is_none_or(|row| row.owner != *at) {
+        if journal.pending(&key).is_none_or(|row| row.owner != *at) {
             return;
         }
-        let (statements, now) = (journal.statements(&key), self.clock(at));
-        let Ok(subject) = self.subject(at, opened) else { return };
-        if question(&subject).approval_state(&self.world.bundle, &statements, now) == ApprovalState::Approved {
-            self.call(at, opened.envelope());
+        let (verdicts, now) = (journal.verdicts(&key), self.clock(at));
+        let Ok(subject) = self.subject(at, verified) else { return };
+        if approval_query(&subject).approval_state(&self.world.bundle, &verdicts, now) == ApprovalState::Approved {
+            self.call(at, verified.envelope());
         }
     }
 
     /// Announces a pending request to the other nodes, with its approvals and rejections.
-    pub(crate) fn gossip_statements(&mut self, at: &NodeName, opened: &Opened) {
-        let key = request_key(opened);
-        let Some(row) = self.nodes[at].journal.waiting(&key) else { return };
+    pub(crate) fn gossip_verdicts(&mut self, at: &NodeName, verified: &VerifiedIntent) {
+        let key = request_key(verified);
+        let Some(row) = self.nodes[at].journal.pending(&key) else { return };
         let owner = row.owner.clone();
-        let statements = self.nodes[at].journal.statements(&key).iter().filter_map(envelope_of).collect();
+        let verdicts = self.nodes[at].journal.verdicts(&key).iter().filter_map(envelope_of).collect();
         let body =
-            Body::Statements { envelope: Arc::new(opened.envelope().clone()), owner, statements: Arc::new(statements) };
+            Body::Verdicts { envelope: Arc::new(verified.envelope().clone()), owner, verdicts: Arc::new(verdicts) };
         self.gossip(at, &body);
     }
 
     /// Handles another node's announcement of a pending request and its approvals and rejections.
-    pub(crate) fn receive_statements(
+    pub(crate) fn receive_verdicts(
         &mut self,
         at: &NodeName,
         from: &NodeName,
         envelope: Arc<Envelope>,
         owner: &NodeName,
-        statements: &[Envelope],
+        verdicts: &[Envelope],
     ) {
-        if self.is_astray(at) {
+        if self.is_attacking(at) {
             return;
         }
-        let Ok(opened) = admit::open(&self.world.bundle, (*envelope).clone()) else { return };
-        if let Ok(Some(result)) = self.completed(at, &opened) {
+        let Ok(verified) = admit::verify_intent(&self.world.bundle, (*envelope).clone()) else { return };
+        if let Ok(Some(result)) = self.completed(at, &verified) {
             return self.send(at, from, Body::Complete { envelope, result });
         }
-        let Ok(mut news) = self.waits_here(at, from, &opened, owner) else { return };
-        for statement in statements {
+        let Ok(mut changed) = self.accept_pending(at, from, &verified, owner) else { return };
+        for verdict in verdicts {
             // A statement that is invalid here may be valid elsewhere, so continue with the others.
-            match self.learn_statement(at, &opened, statement) {
-                Ok(learnt) => news |= learnt,
-                Err(Stop::Refused(_)) => {}
-                Err(Stop::Crashed) => return,
+            match self.store_verdict(at, &verified, verdict) {
+                Ok(is_new) => changed |= is_new,
+                Err(Interruption::Refused(_)) => {}
+                Err(Interruption::Crashed) => return,
             }
         }
-        if news {
-            self.gossip_statements(at, &opened);
-            self.look(at, &opened);
+        if changed {
+            self.gossip_verdicts(at, &verified);
+            self.sign_if_approved(at, &verified);
         }
     }
 
     /// Stores a request as pending if this node's own evaluation requires approvals. Returns whether it is new.
-    fn waits_here(&mut self, at: &NodeName, from: &NodeName, opened: &Opened, owner: &NodeName) -> Result<bool, Stop> {
-        let key = request_key(opened);
-        if self.nodes[at].journal.waiting(&key).is_some() {
+    fn accept_pending(&mut self, at: &NodeName, from: &NodeName, verified: &VerifiedIntent, owner: &NodeName) -> Result<bool, Interruption> {
+        let key = request_key(verified);
+        if self.nodes[at].journal.pending(&key).is_some() {
             return Ok(false);
         }
         if self.nodes[at].journal.rejected_by(&key).is_some() {
             return Err(Reason::NotWaiting.into());
         }
-        let (subject, now) = (self.subject(at, opened)?, self.clock(at));
-        match question(&subject).decide(&self.world.bundle, now) {
+        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
+        match approval_query(&subject).decide(&self.world.bundle, now) {
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-                let mut step = self.decision_step(at, opened, &Origin::Peer(from.clone()), Err(&missing));
-                self.wait_in(&mut step, at, &subject, owner);
-                self.commit(at, step).map(|()| true)
+                let mut batch = self.decision_batch(at, verified, &Origin::Peer(from.clone()), Err(&missing));
+                self.add_pending_writes(&mut batch, at, &subject, owner);
+                self.commit(at, batch).map(|()| true)
             }
             Err(refusal) => Err(refusal.into()),
             Ok(_) => Err(Reason::NotWaiting.into()),
         }
     }
 
-    fn wait_in(&mut self, step: &mut Step, at: &NodeName, subject: &Subject, owner: &NodeName) {
+    fn add_pending_writes(&mut self, batch: &mut WriteBatch, at: &NodeName, subject: &SignRequest, owner: &NodeName) {
         let (bundle, now) = (self.world.bundle.clone(), self.now);
-        let Step { writes, leaves } = question(subject).wait(&bundle, owner, &self.live(at).boot, now);
-        step.writes.extend(writes);
-        step.leaves.extend(leaves);
+        let WriteBatch { writes, log_entries: entries } = approval_query(subject).pending_batch(&bundle, owner, &self.live(at).boot, now);
+        batch.writes.extend(writes);
+        batch.log_entries.extend(entries);
     }
 
     /// Stores a client's request as pending approval, unless it already is, and announces it to the other nodes.
-    pub(crate) fn wait(
+    pub(crate) fn store_pending(
         &mut self,
         at: &NodeName,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         from: &Origin,
         missing: &Refusal,
-    ) -> Result<(), Stop> {
-        let mut step = self.decision_step(at, opened, from, Err(missing));
-        if self.nodes[at].journal.waiting(&request_key(opened)).is_none() {
-            let subject = self.subject(at, opened)?;
-            self.wait_in(&mut step, at, &subject, at);
+    ) -> Result<(), Interruption> {
+        let mut batch = self.decision_batch(at, verified, from, Err(missing));
+        if self.nodes[at].journal.pending(&request_key(verified)).is_none() {
+            let subject = self.subject(at, verified)?;
+            self.add_pending_writes(&mut batch, at, &subject, at);
         }
-        self.commit_decision(at, opened, from, step)?;
-        self.gossip_statements(at, opened);
+        self.commit_decision(at, verified, from, batch)?;
+        self.gossip_verdicts(at, verified);
         Ok(())
     }
 
@@ -202,53 +202,53 @@ impl Cluster {
     ///
     /// # Errors
     /// `REJECTED`.
-    pub(crate) fn with_stored_approvals(&mut self, at: &NodeName, opened: &Opened) -> Result<Opened, Refusal> {
-        let key = request_key(opened);
-        let statements: Vec<ApprovalRow> = self.nodes[at].journal.statements(&key);
-        if statements.is_empty() {
-            return Ok(opened.clone());
+    pub(crate) fn with_stored_approvals(&mut self, at: &NodeName, verified: &VerifiedIntent) -> Result<VerifiedIntent, Refusal> {
+        let key = request_key(verified);
+        let verdicts: Vec<ApprovalRow> = self.nodes[at].journal.verdicts(&key);
+        if verdicts.is_empty() {
+            return Ok(verified.clone());
         }
-        check_not_rejected(&statements)?;
-        let (subject, now) = (self.subject(at, opened)?, self.clock(at));
-        Ok(opened.clone().with_approvals(question(&subject).valid_approvals(&self.world.bundle, &statements, now)))
+        check_not_rejected(&verdicts)?;
+        let (subject, now) = (self.subject(at, verified)?, self.clock(at));
+        Ok(verified.clone().with_approvals(approval_query(&subject).valid_approvals(&self.world.bundle, &verdicts, now)))
     }
 
     /// Stores the approvals under which this node permitted another leader's request, so that they are logged before
     /// its vote.
-    pub(crate) fn store_statements(
+    pub(crate) fn store_approvals(
         &mut self,
         at: &NodeName,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         approvals: &[Envelope],
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Interruption> {
         if approvals.is_empty() {
             return Ok(());
         }
-        let (rows, now) = (self.journal(at).statements(&request_key(opened)), self.now);
-        let step = new_approvals_step(approvals, &rows, &self.live(at).boot, now)?;
-        if step.writes.is_empty() { Ok(()) } else { self.commit(at, step) }
+        let (rows, now) = (self.journal(at).verdicts(&request_key(verified)), self.now);
+        let batch = new_approvals_batch(approvals, &rows, &self.live(at).boot, now)?;
+        if batch.writes.is_empty() { Ok(()) } else { self.commit(at, batch) }
     }
 
     /// Stops all faults, and lets every node learn all that any node knows about these requests.
-    pub fn spread_statements(&mut self, requests: &[Envelope]) {
+    pub fn sync_verdicts(&mut self, requests: &[Envelope]) {
         self.set_faults(Faults::NONE);
-        self.mend(None);
+        self.heal(None);
         self.run();
         for request in requests {
-            let opened = admit::open(&self.world.bundle, request.clone()).expect("clients are honest");
+            let verified = admit::verify_intent(&self.world.bundle, request.clone()).expect("clients are honest");
             for at in self.world.names.clone() {
-                self.gossip_statements(&at, &opened);
+                self.gossip_verdicts(&at, &verified);
             }
         }
         self.run();
     }
 
-    fn subject(&mut self, at: &NodeName, opened: &Opened) -> Result<Subject, Refusal> {
-        let held = self.live(at).key(&opened.intent().key);
-        admit::subject(opened.clone(), held.as_ref().map(|h| (&*h.record, h.state)))
+    fn subject(&mut self, at: &NodeName, verified: &VerifiedIntent) -> Result<SignRequest, Refusal> {
+        let held = self.live(at).key(&verified.intent().key);
+        admit::subject(verified.clone(), held.as_ref().map(|h| (&*h.record, h.state)))
     }
 }
 
-fn question(subject: &Subject) -> Question<'_> {
-    Question::new(subject.opened(), subject.facts())
+fn approval_query(subject: &SignRequest) -> ApprovalQuery<'_> {
+    ApprovalQuery::new(subject.verified(), subject.facts())
 }

@@ -6,12 +6,12 @@ use crate::world::{HOT, node_name};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::SigningKey;
 use tally_domain::vote::{VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, Incarnation, NodeName};
-use tally_signer::boot::Uncertified;
-use tally_signer::member::ProposalAnswer;
+use tally_signer::boot::UncertifiedBootKey;
+use tally_signer::member::ProposalResponse;
 
 /// Session messages, as the signer encodes them after its version byte. They are redefined here, so that a malicious
 /// member can write its own.
@@ -121,7 +121,7 @@ pub enum Behaviour {
 }
 
 /// The malicious member and its recorded messages.
-pub(crate) struct Cheat {
+pub(crate) struct MaliciousMember {
     pub(crate) node: NodeName,
     behaviour: Behaviour,
     silent: bool,
@@ -134,7 +134,7 @@ pub(crate) struct Cheat {
 impl Cluster {
     /// Makes this node the malicious member. It only observes until it is given a behaviour.
     pub fn corrupt(&mut self, node: &NodeName) {
-        self.cheat = Some(Cheat {
+        self.malicious = Some(MaliciousMember {
             node: node.clone(),
             behaviour: Behaviour::Watch,
             silent: false,
@@ -147,21 +147,21 @@ impl Cluster {
 
     /// Whether this node cheats by voting for everything that it is asked for.
     pub(crate) fn votes_for_all(&self, at: &NodeName) -> bool {
-        self.cheat.as_ref().is_some_and(|cheat| cheat.node == *at && cheat.behaviour == Behaviour::VoteForAll)
+        self.malicious.as_ref().is_some_and(|malicious| malicious.node == *at && malicious.behaviour == Behaviour::VoteForAll)
     }
 
     /// Sets the malicious member's behaviour.
     pub fn misbehave(&mut self, behaviour: Behaviour) {
-        if let Some(cheat) = &mut self.cheat {
-            (cheat.behaviour, cheat.silent) = (behaviour, false);
+        if let Some(malicious) = &mut self.malicious {
+            (malicious.behaviour, malicious.silent) = (behaviour, false);
         }
     }
 }
 
-impl Cheat {
+impl MaliciousMember {
     /// Handles a message to the malicious member.
-    pub(crate) fn receives(&mut self, body: &mut Body) {
-        if let (Behaviour::StartAnew, Body::Recovered { answer: Ok(reports), .. }) = (self.behaviour, &mut *body) {
+    pub(crate) fn on_receive(&mut self, body: &mut Body) {
+        if let (Behaviour::StartAnew, Body::RecoverReply { response: Ok(reports), .. }) = (self.behaviour, &mut *body) {
             reports.attempts.clear();
         }
         if let Body::Session { bytes, .. } = body
@@ -176,26 +176,26 @@ impl Cheat {
         if let (Behaviour::StartAnew, Body::Propose { request, .. }) = (self.behaviour, &mut body) {
             Arc::make_mut(request).proposal.attempt.0 += 1;
         }
-        self.change_call(cluster, &mut body);
+        self.tamper_call(cluster, &mut body);
         let Body::Session { key, bytes } = body else { return vec![body] };
         let message = read(&bytes).expect("the correct node inside sends correct messages");
         if self.behaviour == Behaviour::Watch {
             self.remember(&message);
         }
-        let out = self.change(cluster, to, message, bytes);
+        let out = self.tamper(cluster, to, message, bytes);
         out.into_iter().map(|bytes| Body::Session { key, bytes }).collect()
     }
 
     /// Changes a proposal with a presignature, or the reply to an offer.
-    fn change_call(&mut self, cluster: &Cluster, body: &mut Body) {
+    fn tamper_call(&mut self, cluster: &Cluster, body: &mut Body) {
         let offer = match body {
-            Body::Propose { request, .. } => Arc::make_mut(request).proposal.ahead.as_mut().and_then(|ahead| {
+            Body::Propose { request, .. } => Arc::make_mut(request).proposal.pooled.as_mut().and_then(|pooled| {
                 if self.behaviour == Behaviour::SamePresignature {
-                    ahead.presignature = *self.presignature.get_or_insert(ahead.presignature);
+                    pooled.presignature = *self.presignature.get_or_insert(pooled.presignature);
                 }
-                ahead.offer.as_mut()
+                pooled.offer.as_mut()
             }),
-            Body::Proposed { answer: Ok(ProposalAnswer::Signs(reply)), .. } => {
+            Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
                 let at = reply.partial.len() - 32;
                 reply.partial[at] ^= u8::from(self.behaviour == Behaviour::FlipPartial);
                 Some(&mut reply.offer)
@@ -204,7 +204,7 @@ impl Cheat {
         };
         let Some(offer) = offer else { return };
         offer.opening[0] ^= u8::from(self.behaviour == Behaviour::WrongSeed);
-        offer.vote = Statement::decode(self.vote(cluster, offer.vote.encode_to_vec()).as_slice()).expect("a statement");
+        offer.vote = SignedMessage::decode(self.vote(cluster, offer.vote.encode_to_vec()).as_slice()).expect("a statement");
     }
 
     fn remember(&mut self, message: &Message) {
@@ -215,23 +215,23 @@ impl Cheat {
         }
     }
 
-    fn change(&mut self, cluster: &Cluster, to: &NodeName, message: Message, plain: Vec<u8>) -> Vec<Vec<u8>> {
+    fn tamper(&mut self, cluster: &Cluster, to: &NodeName, message: Message, original: Vec<u8>) -> Vec<Vec<u8>> {
         use Behaviour as B;
         if let B::SilentAt(stage) = self.behaviour {
             self.silent |= stage_of(&message).is_none_or(|at| at >= stage);
-            return if self.silent { Vec::new() } else { vec![plain] };
+            return if self.silent { Vec::new() } else { vec![original] };
         }
         if let B::SilentInRound(round) = self.behaviour {
             self.silent |= round_of(&message).is_none_or(|at| at >= round);
-            return if self.silent { Vec::new() } else { vec![plain] };
+            return if self.silent { Vec::new() } else { vec![original] };
         }
-        let word = match self.behaviour {
+        let reason = match self.behaviour {
             B::AbortAt(stage) if stage_of(&message) == Some(stage) => Some("SESSION_ABORTED"),
             B::BabbleAt(stage) if stage_of(&message) == Some(stage) => Some("I had to go"),
             _ => None,
         };
-        if let Some(word) = word {
-            return vec![write(&Message::Abort(word.into()))];
+        if let Some(reason) = reason {
+            return vec![write(&Message::Abort(reason.into()))];
         }
         let changed = match (self.behaviour, message) {
             (B::EquivocateHello | B::WrongSeed, Message::Hello { mut nonce, about }) => {
@@ -264,7 +264,7 @@ impl Cheat {
             (B::HelloForVote, Message::Statement(_)) => Message::Hello { nonce: [1; 32], about: [2; 32] },
             (B::PartialForHello, Message::Hello { .. }) => Message::Partial(vec![1, 2, 3]),
             (B::PartialForHello, _) => return Vec::new(),
-            (B::Twice, _) => return vec![plain.clone(), plain],
+            (B::Twice, _) => return vec![original.clone(), original],
             (B::Flood, Message::Hello { .. }) => {
                 return vec![write(&Message::Partial(vec![0; 9])); 5];
             }
@@ -280,16 +280,16 @@ impl Cheat {
                 Message::Partial(self.partial.clone().expect("an earlier session"))
             }
             (_, Message::Statement(vote)) => Message::Statement(self.vote(cluster, vote)),
-            _ => return vec![plain],
+            _ => return vec![original],
         };
         vec![write(&changed)]
     }
 
-    fn vote(&self, cluster: &Cluster, plain: Vec<u8>) -> Vec<u8> {
+    fn vote(&self, cluster: &Cluster, original: Vec<u8>) -> Vec<u8> {
         use Behaviour as B;
         let live = cluster.nodes[&self.node].live.as_ref().expect("a cheat that votes is up");
-        let statement = Statement::decode(plain.as_slice()).expect("an honest vote");
-        let payload = statement.signed.as_ref().expect("an honest vote").payload.clone();
+        let message = SignedMessage::decode(original.as_slice()).expect("an honest vote");
+        let payload = message.signed.as_ref().expect("an honest vote").payload.clone();
         let vote = VoteBody::from_bytes(&payload).expect("an honest vote");
         let elsewhere = Digest::of(b"something else");
         let other = match self.behaviour {
@@ -307,17 +307,17 @@ impl Cheat {
             B::VoteOfAnother => return self.vote_of_another.clone().expect("an earlier session"),
             B::VoteForgedBoot => {
                 let cluster = live.boot.cluster.clone();
-                let forged = Uncertified::new(cluster, self.node.clone(), Incarnation(99), &[66; 32]);
-                let not_the_token = SigningKey::ed25519(&[67; 32]);
-                let signature = not_the_token.sign(&forged.to_sign());
-                let forged = forged.certified(not_the_token.verifying_key().to_string(), signature);
+                let forged = UncertifiedBootKey::new(cluster, self.node.clone(), Incarnation(99), &[66; 32]);
+                let wrong_identity = SigningKey::ed25519(&[67; 32]);
+                let signature = wrong_identity.sign(&forged.to_sign());
+                let forged = forged.certify(wrong_identity.verifying_key().to_string(), signature);
                 return vote.sign(forged.key(), forged.cert()).encode_to_vec();
             }
             B::VoteOtherType => {
                 let kind = format!("{VOTE_TYPE}; not");
-                return Statement::sign(&kind, payload, live.boot.key(), live.boot.cert()).encode_to_vec();
+                return SignedMessage::sign(&kind, payload, live.boot.key(), live.boot.cert()).encode_to_vec();
             }
-            _ => return plain,
+            _ => return original,
         };
         other.sign(live.boot.key(), live.boot.cert()).encode_to_vec()
     }

@@ -5,16 +5,16 @@ use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::greet::checkpoint;
 use crate::journal::RequestKey;
-use crate::persons::OfBundle;
+use crate::persons::BundleApprovers;
 use prost::Message as _;
 use secp256k1::{XOnlyPublicKey, schnorr};
 use std::collections::{BTreeMap, BTreeSet};
-use tally_audit::verify::{Approvers, Basis, ExportedLog, Report, verify_log, verify_partial};
+use tally_audit::verify::{BundleRules, TrustedInputs, ExportedLog, Report, verify_log, verify_partial};
 use tally_domain::dsse::{Envelope, VerifyingKey};
-use tally_domain::evidence::shared_line;
+use tally_domain::evidence::shared_bucket;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{AttemptRow, AttemptState};
-use tally_domain::vote::{Certificate, VoteBody};
+use tally_domain::vote::{QuorumCertificate, VoteBody};
 use tally_domain::{Intent, NodeName, Reason, Refusal, Scheme};
 use tally_signer::admit;
 use tally_signer::result::check;
@@ -27,13 +27,13 @@ impl Cluster {
     pub fn verify(&mut self, genesis: &Genesis, requests: &[Envelope], honest: impl Fn(&NodeName) -> bool) {
         let honest: BTreeSet<NodeName> = self.world.names.iter().filter(|n| honest(n)).cloned().collect();
         self.verify_certificates(&honest);
-        self.verify_claims(&honest);
+        self.verify_reservations(&honest);
         self.history.verify_limit();
         self.verify_results(genesis, requests, &honest);
         for name in &honest {
             let banned = self.journal(name).bans().find(|peer| honest.contains(*peer)).cloned();
             if let Some(peer) = banned {
-                self.history.broken(format!("I13: {name} has banned the honest {peer}"));
+                self.history.record_violation(format!("I13: {name} has banned the honest {peer}"));
             }
         }
     }
@@ -42,57 +42,57 @@ impl Cluster {
     fn verify_certificates(&mut self, honest: &BTreeSet<NodeName>) {
         let mut digests = BTreeMap::new();
         let mut nonces: BTreeMap<_, VoteBody> = BTreeMap::new();
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         for (name, journal) in honest.iter().map(|n| (n, self.journal(n))) {
             for (request, row) in journal.all_attempts() {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
-                let certificate = Certificate::decode(certificate.as_slice()).expect("a stored certificate");
-                let Ok(body) = self.world.bundle.roster().open_past(|then| certificate.open(then)) else {
-                    broken.push(format!("I7: {name} released under an invalid quorum certificate"));
+                let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("a stored certificate");
+                let Ok(body) = self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)) else {
+                    violations.push(format!("I7: {name} released under an invalid quorum certificate"));
                     continue;
                 };
                 if (&body.tenant, body.request_id, body.attempt) != (&request.0, request.1, row.attempt) {
-                    broken.push(format!("I7: {name} released under another attempt's quorum certificate"));
+                    violations.push(format!("I7: {name} released under another attempt's quorum certificate"));
                 }
                 let first = digests.entry(request.clone()).or_insert((body.digest, body.intent_digest));
                 if *first != (body.digest, body.intent_digest) {
-                    broken.push(format!("I1: request {} is certified for two digests", request.1));
+                    violations.push(format!("I1: request {} is certified for two digests", request.1));
                 }
                 let first = nonces.entry(body.nonce_binding).or_insert_with(|| body.clone());
                 if *first != body {
-                    broken.push(format!("I3: a nonce of request {} is in two certificates", request.1));
+                    violations.push(format!("I3: a nonce of request {} is in two certificates", request.1));
                 }
             }
         }
-        self.history.violations.extend(broken);
+        self.history.violations.extend(violations);
         self.verify_order(honest);
     }
 
     /// I4: the certified reservations of two requests within one horizon share no unit of a limit bucket.
-    fn verify_claims(&mut self, honest: &BTreeSet<NodeName>) {
+    fn verify_reservations(&mut self, honest: &BTreeSet<NodeName>) {
         let mut certified: Vec<VoteBody> = Vec::new();
         for journal in honest.iter().map(|n| self.journal(n)) {
             for (_, row) in journal.all_attempts() {
                 let AttemptState::Released { certificate, .. } = &row.state else { continue };
-                let certificate = Certificate::decode(certificate.as_slice()).expect("a stored certificate");
+                let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("a stored certificate");
                 // `verify_certificates` reports those that fail verification.
-                certified.extend(self.world.bundle.roster().open_past(|then| certificate.open(then)));
+                certified.extend(self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)));
             }
         }
-        let broken: Vec<_> = (certified.iter().enumerate())
+        let violations: Vec<_> = (certified.iter().enumerate())
             .flat_map(|(i, a)| certified.iter().skip(i + 1).map(move |b| (a, b)))
-            .filter(|(a, b)| shared_line(a, b).is_some())
+            .filter(|(a, b)| shared_bucket(a, b).is_some())
             .map(|(a, b)| format!("I4: requests {} and {} reserved the same unit of the limit", a.request_id, b.request_id))
             .collect();
-        self.history.violations.extend(broken);
+        self.history.violations.extend(violations);
     }
 
     /// G4: an honest node releases a partial signature in a later attempt only if a signer of the earlier attempt has
     /// abandoned it.
     fn verify_order(&mut self, honest: &BTreeSet<NodeName>) {
-        let mut broken = Vec::new();
-        let gave_up = |n: &NodeName, request: &RequestKey, attempt| {
-            let former = self.unplugged.iter().filter(|(seat, _)| seat == n).map(|(_, journal)| journal);
+        let mut violations = Vec::new();
+        let has_abandoned = |n: &NodeName, request: &RequestKey, attempt| {
+            let former = self.replaced_disks.iter().filter(|(node, _)| node == n).map(|(_, journal)| journal);
             let mut rows = former.chain([self.journal(n)]).flat_map(|journal| journal.attempts(request));
             rows.any(|r| r.attempt == attempt && matches!(r.state, AttemptState::Abandoned(_)))
         };
@@ -103,43 +103,43 @@ impl Cluster {
                 let vote = row.vote_body.as_deref().expect("a release needs a vote");
                 let vote = VoteBody::from_bytes(vote).expect("an own vote");
                 if let Some(earlier) = before.insert(request, vote)
-                    && !earlier.signers.iter().any(|n| gave_up(n, request, earlier.attempt))
+                    && !earlier.signers.iter().any(|n| has_abandoned(n, request, earlier.attempt))
                 {
-                    broken.push(format!("G4: {name} released twice for request {}", request.1));
+                    violations.push(format!("G4: {name} released twice for request {}", request.1));
                 }
             }
         }
-        self.history.violations.extend(broken);
+        self.history.violations.extend(violations);
     }
 
     /// I14: one result for a request over all honest nodes, and it verifies.
     fn verify_results(&mut self, genesis: &Genesis, requests: &[Envelope], honest: &BTreeSet<NodeName>) {
         let mut results: BTreeMap<_, Vec<u8>> = BTreeMap::new();
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         for (name, journal) in honest.iter().map(|n| (n, self.journal(n))) {
             for (request, bytes) in journal.results().filter(|(r, _)| r.1 != genesis.created.record.request_id) {
                 let first = results.entry(request.clone()).or_insert_with(|| bytes.to_vec());
                 if first != bytes {
-                    broken.push(format!("I14: {name} has another result for request {}", request.1));
+                    violations.push(format!("I14: {name} has another result for request {}", request.1));
                 }
             }
         }
         for (request, bytes) in &results {
-            let of_it = requests.iter().filter(|e| request_of(e) == request.1);
-            if !of_it.into_iter().any(|envelope| self.verifies(genesis, envelope, bytes)) {
-                broken.push(format!("the result of request {} does not verify", request.1));
+            let matching = requests.iter().filter(|e| request_of(e) == request.1);
+            if !matching.into_iter().any(|envelope| self.verifies(genesis, envelope, bytes)) {
+                violations.push(format!("the result of request {} does not verify", request.1));
             }
         }
-        self.history.violations.extend(broken);
+        self.history.violations.extend(violations);
     }
 
     /// Whether the result belongs to the request and an independent verifier accepts it.
     fn verifies(&self, genesis: &Genesis, envelope: &Envelope, bytes: &[u8]) -> bool {
         let record = &genesis.created.record;
-        let opened = admit::open(&self.world.bundle, envelope.clone()).expect("an honest intent");
-        let subject = admit::subject(opened, Some((record, KeyState::Active))).expect("an honest intent");
+        let verified = admit::verify_intent(&self.world.bundle, envelope.clone()).expect("an honest intent");
+        let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
         let Ok(result) = check(bytes, &subject, self.world.bundle.roster()) else { return false };
-        subject.jobs().iter().zip(result.each()).all(|(job, (signature, public_key, _))| match record.scheme {
+        subject.jobs().iter().zip(result.iter_signatures()).all(|(job, (signature, public_key, _))| match record.scheme {
             Scheme::Ed25519 => VerifyingKey::ed25519(public_key)
                 .is_ok_and(|key| key.verify(job.to_sign.message(), &signature.bytes).is_ok()),
             // The audit verifier checks these again, together with the logs.
@@ -152,7 +152,7 @@ impl Cluster {
     /// have released its partial signature stays down.
     pub fn settle(&mut self, requests: &[Envelope], stay_down: Option<&NodeName>) {
         self.set_faults(Faults::NONE);
-        self.mend(stay_down);
+        self.heal(stay_down);
         self.run();
         for envelope in requests {
             let mut last = None;
@@ -160,8 +160,8 @@ impl Cluster {
                 let up: Vec<_> = self.world.names.iter().filter(|n| self.is_up(n)).cloned().collect();
                 let call = self.call(&up[retry % up.len()], envelope);
                 self.run();
-                last = self.answer(call).cloned();
-                if good_end(last.as_ref()) {
+                last = self.response(call).cloned();
+                if is_final(last.as_ref()) {
                     break;
                 }
             }
@@ -172,9 +172,9 @@ impl Cluster {
                 }
                 _ => false,
             };
-            if !good_end(last.as_ref()) && !stay_down.is_some_and(doubt) {
-                let what = format!("liveness: request {} ends as {last:?}", request_of(envelope));
-                self.history.broken(what);
+            if !is_final(last.as_ref()) && !stay_down.is_some_and(doubt) {
+                let violation = format!("liveness: request {} ends as {last:?}", request_of(envelope));
+                self.history.record_violation(violation);
             }
             self.replay(envelope, last.and_then(Result::ok));
         }
@@ -187,9 +187,9 @@ impl Cluster {
         for name in signers.iter().filter(|n| self.is_up(n)).cloned().collect::<Vec<_>>() {
             let call = self.call(&name, envelope);
             self.run();
-            if self.answer(call) != Some(&Ok(first.clone())) {
-                let what = format!("I14: {name} does not return the result that was returned before");
-                self.history.broken(what);
+            if self.response(call) != Some(&Ok(first.clone())) {
+                let violation = format!("I14: {name} does not return the result that was returned before");
+                self.history.record_violation(violation);
             }
         }
     }
@@ -198,9 +198,9 @@ impl Cluster {
     pub fn verify_logs(&mut self, honest: impl Fn(&NodeName) -> bool) -> Vec<Report> {
         let names: Vec<_> = self.world.names.iter().filter(|n| honest(n)).cloned().collect();
         let logs: Vec<_> = names.iter().map(|n| export(self, n)).collect();
-        let persons = OfBundle(&self.world.bundle);
-        let approvers: [&dyn Approvers; 1] = [&persons];
-        let basis = Basis::from(self.world.bundle.roster()).with_approvers(&approvers);
+        let bundle_approvers = BundleApprovers(&self.world.bundle);
+        let approvers: [&dyn BundleRules; 1] = [&bundle_approvers];
+        let basis = TrustedInputs::from(self.world.bundle.roster()).with_rules(&approvers);
         let mut findings = Vec::new();
         for log in &logs {
             findings.extend(verify_log(basis, &log.node, &log.entries, &log.checkpoint).err().into_iter().flatten());
@@ -215,9 +215,9 @@ impl Cluster {
 }
 
 /// Whether the call ended with a result or with an exhausted limit.
-fn good_end(answer: Option<&Result<Vec<u8>, Refusal>>) -> bool {
-    answer
-        .is_some_and(|answer| answer.as_ref().map_or_else(|refusal| refusal.reason == Reason::VelocityLimit, |_| true))
+fn is_final(response: Option<&Result<Vec<u8>, Refusal>>) -> bool {
+    response
+        .is_some_and(|response| response.as_ref().map_or_else(|refusal| refusal.reason == Reason::VelocityLimit, |_| true))
 }
 
 /// The request that an envelope names.
@@ -226,9 +226,9 @@ fn request_of(envelope: &Envelope) -> tally_domain::RequestId {
 }
 
 fn export(cluster: &Cluster, name: &NodeName) -> ExportedLog {
-    let leaves = cluster.journal(name).leaves();
-    let (_, checkpoint) = checkpoint(cluster, name, leaves);
-    ExportedLog { node: name.clone(), entries: leaves.to_vec(), checkpoint }
+    let entries = cluster.journal(name).entries();
+    let (_, checkpoint) = checkpoint(cluster, name, entries);
+    ExportedLog { node: name.clone(), entries: entries.to_vec(), checkpoint }
 }
 
 /// Verifies with libsecp256k1 under the output key. The audit checks that this is the key of the record.

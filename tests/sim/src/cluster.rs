@@ -1,46 +1,46 @@
 //! The cluster and its scheduler, which runs one event at a time, chosen at random from the seed.
 
-use crate::approve::PendingStatement;
-use crate::byzantine::{Cheat, Message, read};
+use crate::approve::PendingVerdict;
+use crate::byzantine::{MaliciousMember, Message, read};
 use crate::drive::Inbound;
-use crate::evil::Evil;
+use crate::evil::MaliciousLeader;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::guards::Guard;
-use crate::hand_over::Tale;
+use crate::hand_over::PageTamper;
 use crate::history::History;
 use crate::journal::Journal;
 use crate::node::{Call, Node};
 use crate::packet::{Body, Packet};
-use crate::tasks::{Loan, Timers};
+use crate::tasks::{SharedCluster, Timers};
 use crate::world::{START_OF_TIME, World};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{NodeName, Reason, Refusal, UnixMillis};
-use tally_signer::member::ProposalAnswer;
+use tally_signer::member::ProposalResponse;
 
 /// Events in one run before it counts as stuck: a run of five requests takes some thousands.
 const EVENTS_MAX: u32 = 200_000;
 
 /// Why a node stops its work on something.
-pub(crate) enum Stop {
+pub(crate) enum Interruption {
     /// The node is down.
     Crashed,
     /// The node refuses to go on.
     Refused(Refusal),
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for Interruption {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<Reason> for Stop {
+impl From<Reason> for Interruption {
     fn from(reason: Reason) -> Self {
         Self::Refused(reason.into())
     }
@@ -63,20 +63,20 @@ pub struct Cluster {
     pub(crate) nodes: BTreeMap<NodeName, Node>,
     pub(crate) rng: StdRng,
     pub(crate) now: UnixMillis,
-    pub(crate) cheat: Option<Cheat>,
-    pub(crate) evil: Option<Evil>,
+    pub(crate) malicious: Option<MaliciousMember>,
+    pub(crate) attacker: Option<MaliciousLeader>,
     /// Whether nodes exchange heartbeats and keep each other's signatures.
-    pub(crate) greets: bool,
+    pub(crate) heartbeats_enabled: bool,
     /// Whether nodes make presignatures ahead of time.
     pub(crate) presigns: bool,
     /// Whether nodes activate bundles and run state sync on their own.
     pub(crate) catches_up: bool,
     /// The disks of machines that were replaced.
-    pub(crate) unplugged: Vec<(NodeName, Journal)>,
+    pub(crate) replaced_disks: Vec<(NodeName, Journal)>,
     /// The behaviour of each malicious sync source.
-    pub(crate) tales: BTreeMap<NodeName, Tale>,
+    pub(crate) page_tampers: BTreeMap<NodeName, PageTamper>,
     pub(crate) net: Vec<Packet>,
-    pub(crate) loan: Loan,
+    pub(crate) shared: SharedCluster,
     /// Whether any task has made progress since all were last polled.
     pub(crate) progress: bool,
     /// The timeouts of tasks that wait for other nodes.
@@ -85,14 +85,14 @@ pub struct Cluster {
     pub(crate) pauses: Timers,
     arrivals: Vec<Arrival>,
     /// Freezes that clients will ask for, each with the node.
-    pub(crate) frosts: Vec<(NodeName, Envelope)>,
+    pub(crate) pending_freezes: Vec<(NodeName, Envelope)>,
     /// Scheduled approvals and rejections, each with its target node.
-    pub(crate) words: Vec<PendingStatement>,
-    answers: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
+    pub(crate) pending_verdicts: Vec<PendingVerdict>,
+    responses: BTreeMap<Call, Result<Vec<u8>, Refusal>>,
     pub(crate) faults: Faults,
     /// The guard that a test has switched off.
-    pub(crate) off: Option<Guard>,
-    cut: BTreeSet<NodeName>,
+    pub(crate) disabled_guard: Option<Guard>,
+    partition: BTreeSet<NodeName>,
     pub(crate) skew_ms: BTreeMap<NodeName, u64>,
     next_id: u64,
     events: u32,
@@ -114,25 +114,25 @@ impl Cluster {
             nodes: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             now: START_OF_TIME.plus(1),
-            cheat: None,
-            evil: None,
-            greets: false,
+            malicious: None,
+            attacker: None,
+            heartbeats_enabled: false,
             presigns: false,
             catches_up: false,
-            unplugged: Vec::new(),
-            tales: BTreeMap::new(),
+            replaced_disks: Vec::new(),
+            page_tampers: BTreeMap::new(),
             net: Vec::new(),
-            loan: Loan::default(),
+            shared: SharedCluster::default(),
             progress: false,
             timeouts: Timers::default(),
             pauses: Timers::default(),
             arrivals: Vec::new(),
-            frosts: Vec::new(),
-            words: Vec::new(),
-            answers: BTreeMap::new(),
+            pending_freezes: Vec::new(),
+            pending_verdicts: Vec::new(),
+            responses: BTreeMap::new(),
             faults: Faults::NONE,
-            off: None,
-            cut: BTreeSet::new(),
+            disabled_guard: None,
+            partition: BTreeSet::new(),
             skew_ms: BTreeMap::new(),
             next_id: 0,
             events: 0,
@@ -147,8 +147,8 @@ impl Cluster {
     }
 
     /// The answer to a call, if there is one: a leader that crashes answers nothing.
-    pub fn answer(&self, call: Call) -> Option<&Result<Vec<u8>, Refusal>> {
-        self.answers.get(&call)
+    pub fn response(&self, call: Call) -> Option<&Result<Vec<u8>, Refusal>> {
+        self.responses.get(&call)
     }
 
     /// Sets the fault rates from now on.
@@ -157,8 +157,8 @@ impl Cluster {
     }
 
     /// Heals the network and the clocks, and starts every node except `stay_down`.
-    pub fn mend(&mut self, stay_down: Option<&NodeName>) {
-        self.cut.clear();
+    pub fn heal(&mut self, stay_down: Option<&NodeName>) {
+        self.partition.clear();
         self.skew_ms.clear();
         for name in self.world.names.clone() {
             if Some(&name) == stay_down {
@@ -179,7 +179,7 @@ impl Cluster {
     /// From now on every node frees a request id even after a vote outside an attempt, as the first release did. It
     /// shows that the checks of a run find this fault.
     pub fn forget_votes(&mut self) {
-        self.nodes.values_mut().for_each(|node| node.journal.be_careless());
+        self.nodes.values_mut().for_each(|node| node.journal.forget_votes());
     }
 
     /// A node's disk.
@@ -204,33 +204,33 @@ impl Cluster {
 
     /// Runs until no events are left.
     pub fn run(&mut self) {
-        while self.step() {
+        while self.run_event() {
             self.run_tasks();
             self.events += 1;
             if self.events > EVENTS_MAX {
-                self.history.broken("the run does not terminate".into());
+                self.history.record_violation("the run does not terminate".into());
                 return;
             }
         }
     }
 
-    fn step(&mut self) -> bool {
+    fn run_event(&mut self) -> bool {
         self.now = self.now.plus(self.rng.random_range(0..3));
-        self.weather();
-        let calm = self.net.is_empty();
-        if self.maybe_freeze(calm) || self.maybe_bring_statement(calm) {
+        self.inject_faults();
+        let idle = self.net.is_empty();
+        if self.maybe_freeze(idle) || self.maybe_deliver_verdict(idle) {
             return true;
         }
         let (arrivals, pauses) = (self.arrivals.len(), self.pauses.count());
         // Timeouts are much longer than pauses and network delays.
-        let impatient = calm && pauses == 0 || self.rng.random_bool(self.faults.hasty);
-        let timeouts = if impatient { self.timeouts.count() } else { 0 };
-        let soon = if calm { 0.3 } else { 0.05 };
-        if arrivals + pauses > 0 && (calm && timeouts == 0 || self.rng.random_bool(soon)) {
+        let may_time_out = idle && pauses == 0 || self.rng.random_bool(self.faults.early_timeout);
+        let timeouts = if may_time_out { self.timeouts.count() } else { 0 };
+        let probability = if idle { 0.3 } else { 0.05 };
+        if arrivals + pauses > 0 && (idle && timeouts == 0 || self.rng.random_bool(probability)) {
             let which = self.rng.random_range(0..arrivals + pauses);
             if which < arrivals {
                 let arrival = self.arrivals.swap_remove(which);
-                self.called(arrival);
+                self.on_client_call(arrival);
             } else {
                 self.pauses.fire(which - arrivals);
             }
@@ -240,18 +240,18 @@ impl Cluster {
             self.timeouts.fire(self.rng.random_range(0..timeouts));
             return true;
         }
-        if calm {
-            return !self.frosts.is_empty() || !self.words.is_empty();
+        if idle {
+            return !self.pending_freezes.is_empty() || !self.pending_verdicts.is_empty();
         }
         let at = self.rng.random_range(0..self.net.len());
         let packet = self.net.swap_remove(at);
-        let across = self.cut.contains(&packet.from) != self.cut.contains(&packet.to);
+        let crosses_partition = self.partition.contains(&packet.from) != self.partition.contains(&packet.to);
         let partial = match &packet.body {
             Body::Session { bytes, .. } => matches!(read(bytes), Some(Message::Partial(_))),
-            body => matches!(body, Body::Proposed { answer: Ok(ProposalAnswer::Signs(_)), .. }),
+            body => matches!(body, Body::ProposeReply { response: Ok(ProposalResponse::Signed(_)), .. }),
         };
         let drop = if partial { self.faults.drop_partial } else { self.faults.drop };
-        if across || self.rng.random_bool(drop) {
+        if crosses_partition || self.rng.random_bool(drop) {
             return true;
         }
         if self.rng.random_bool(self.faults.duplicate) {
@@ -262,7 +262,7 @@ impl Cluster {
     }
 
     /// Randomly crashes and restarts nodes, and partitions and heals the network.
-    fn weather(&mut self) {
+    fn inject_faults(&mut self) {
         for name in self.world.names.clone() {
             self.maybe_catch_up(&name);
             if self.nodes[&name].live.is_some() {
@@ -273,69 +273,69 @@ impl Cluster {
                 self.start(&name);
             }
         }
-        if self.rng.random_bool(self.faults.mend) {
-            self.cut.clear();
-        } else if self.rng.random_bool(self.faults.cut) {
+        if self.rng.random_bool(self.faults.heal) {
+            self.partition.clear();
+        } else if self.rng.random_bool(self.faults.partition) {
             let names = self.world.names.clone();
-            self.cut = names.into_iter().filter(|_| self.rng.random_bool(0.4)).collect();
+            self.partition = names.into_iter().filter(|_| self.rng.random_bool(0.4)).collect();
         }
     }
 
     fn deliver(&mut self, packet: Packet) {
-        if self.nodes[&packet.to].live.is_none() || !self.works_with(&packet.to, &packet.from) {
+        if self.nodes[&packet.to].live.is_none() || !self.accepts_from(&packet.to, &packet.from) {
             return;
         }
         // State sync skips the simulated TLS check, so that the sync source's own check of the machine must suffice.
-        let is_hand_over = matches!(packet.body, Body::HandOver { .. } | Body::HandedOver { .. });
-        if !is_hand_over && !self.know_each_other(&packet.from, &packet.to) {
+        let is_state_sync = matches!(packet.body, Body::SyncPage { .. } | Body::SyncPageReply { .. });
+        if !is_state_sync && !self.know_each_other(&packet.from, &packet.to) {
             return;
         }
-        let Some(Packet { from, to, mut body }) = self.lure(packet) else { return };
-        if let Some(cheat) = self.cheat.as_mut().filter(|c| c.node == to) {
-            cheat.receives(&mut body);
+        let Some(Packet { from, to, mut body }) = self.intercept(packet) else { return };
+        if let Some(malicious) = self.malicious.as_mut().filter(|c| c.node == to) {
+            malicious.on_receive(&mut body);
         }
         self.live(&to).unreachable.remove(&from);
         match body {
             Body::Session { key, bytes } => self.deliver_to_session(&to, from, key, Inbound::Message(bytes)),
-            Body::Voted { key, answer } => self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(answer))),
+            Body::VoteReply { key, response } => self.deliver_to_session(&to, from, key, Inbound::Voted(Box::new(response))),
             Body::Propose { .. }
-            | Body::Order { .. }
+            | Body::Presign { .. }
             | Body::Vote { .. }
             | Body::Recover { .. }
             | Body::Probe { .. }
-            | Body::HandOver { .. }
+            | Body::SyncPage { .. }
             | Body::Complete { .. } => {
                 self.spawn(&to, async move |host| host.serve_peer(&from, body).await);
             }
-            Body::Proposed { rpc, .. }
-            | Body::Ordered { rpc, .. }
-            | Body::Recovered { rpc, .. }
-            | Body::Probed { rpc }
-            | Body::HandedOver { rpc, .. } => {
+            Body::ProposeReply { rpc, .. }
+            | Body::PresignReply { rpc, .. }
+            | Body::RecoverReply { rpc, .. }
+            | Body::ProbeReply { rpc }
+            | Body::SyncPageReply { rpc, .. } => {
                 self.live(&to).replies.entry((rpc, from)).or_insert(body);
             }
-            Body::Statements { envelope, owner, statements } => {
-                self.receive_statements(&to, &from, envelope, &owner, &statements)
+            Body::Verdicts { envelope, owner, verdicts } => {
+                self.receive_verdicts(&to, &from, envelope, &owner, &verdicts)
             }
-            Body::Freeze { statement } => self.hear_freeze(&to, &statement),
-            Body::Lift { certificate } => self.hear_lift(&to, &certificate),
+            Body::Freeze { message } => self.receive_freeze(&to, &message),
+            Body::Unfreeze { certificate } => self.receive_unfreeze(&to, &certificate),
         }
     }
 
     /// Sends a packet, after comparing it with the sender's disk.
     pub(crate) fn send(&mut self, from: &NodeName, to: &NodeName, body: Body) {
-        self.tell_leaf(from, to, &body);
-        let bodies = match self.cheat.take() {
-            Some(mut cheat) if cheat.node == *from => {
-                let bodies = cheat.send(self, to, body);
-                self.cheat = Some(cheat);
+        self.send_last_entry(from, to, &body);
+        let bodies = match self.malicious.take() {
+            Some(mut malicious) if malicious.node == *from => {
+                let bodies = malicious.send(self, to, body);
+                self.malicious = Some(malicious);
                 bodies
             }
             other => {
-                self.cheat = other;
-                if !self.is_cheat(from) {
-                    self.history.leaves(from, &self.nodes[from], &body);
-                    self.history.not_to_banned(from, to, &self.nodes[from], &body);
+                self.malicious = other;
+                if !self.is_malicious(from) {
+                    self.history.check_outgoing(from, &self.nodes[from], &body);
+                    self.history.check_not_banned(from, to, &self.nodes[from], &body);
                 }
                 vec![body]
             }
@@ -351,53 +351,53 @@ impl Cluster {
     }
 
     /// Sends a malicious node's packet, unchecked.
-    pub(crate) fn post(&mut self, from: &NodeName, to: &NodeName, body: Body) {
+    pub(crate) fn send_unchecked(&mut self, from: &NodeName, to: &NodeName, body: Body) {
         self.net.push(Packet { from: from.clone(), to: to.clone(), body });
     }
 
     /// Commits a write batch. May inject a crash before or after it, or a full disk.
-    pub(crate) fn commit(&mut self, at: &NodeName, mut step: Step) -> Result<(), Stop> {
+    pub(crate) fn commit(&mut self, at: &NodeName, mut batch: WriteBatch) -> Result<(), Interruption> {
         if self.votes_for_all(at) {
-            step.writes.retain(|write| !matches!(write, Write::Claim { .. }));
+            batch.writes.retain(|write| !matches!(write, Write::ReserveBudget { .. }));
         }
         let crash = self.rng.random_bool(self.faults.crash_at_write);
         let before = self.rng.random_bool(0.5);
         if crash && before {
             self.crash(at);
-            return Err(Stop::Crashed);
+            return Err(Interruption::Crashed);
         }
         if self.rng.random_bool(self.faults.storage) {
-            return Err(Stop::Refused(Reason::Storage.into()));
+            return Err(Interruption::Refused(Reason::Storage.into()));
         }
-        let releases = self.history.releases_in(&step, self.now);
-        let released = step.writes.iter().find_map(|write| match write {
+        let releases = self.history.releases_in(&batch, self.now);
+        let released = batch.writes.iter().find_map(|write| match write {
             Write::Release { attempt, .. } => Some((attempt.tenant.clone(), attempt.request)),
             _ => None,
         });
-        let done = self.write(at, step);
-        if done.is_ok() && !self.is_cheat(at) {
-            self.history.spent(releases);
+        let done = self.write(at, batch);
+        if done.is_ok() && !self.is_malicious(at) {
+            self.history.record_releases(releases);
             if let Some(request) = released {
-                self.history.approved(at, &self.nodes[at], &request);
+                self.history.check_approved(at, &self.nodes[at], &request);
             }
         }
         match done {
             Ok(()) if crash => {
                 self.crash(at);
-                Err(Stop::Crashed)
+                Err(Interruption::Crashed)
             }
             Ok(()) => Ok(()),
             Err(conflict) => {
-                self.history.conflict(at, &conflict);
-                Err(Stop::Refused(conflict.into()))
+                self.history.record_conflict(at, &conflict);
+                Err(Interruption::Refused(conflict.into()))
             }
         }
     }
 
     /// Whether this node is one of those that cheat.
-    pub(crate) fn is_cheat(&self, at: &NodeName) -> bool {
-        let evil = self.evil.as_ref().is_some_and(|evil| evil.node == *at);
-        evil || self.cheat.as_ref().is_some_and(|cheat| cheat.node == *at)
+    pub(crate) fn is_malicious(&self, at: &NodeName) -> bool {
+        let attacker = self.attacker.as_ref().is_some_and(|attacker| attacker.node == *at);
+        attacker || self.malicious.as_ref().is_some_and(|malicious| malicious.node == *at)
     }
 
     /// Crashes a node.
@@ -409,12 +409,12 @@ impl Cluster {
         let seed = self.rng.random();
         let node = self.nodes.get_mut(at).expect("a node");
         node.boot(&self.world, at, &seed, self.now);
-        self.give_pool(at);
+        self.init_pool(at);
     }
 
     /// Records the response to a call.
-    pub(crate) fn conclude(&mut self, call: Call, answer: Result<Vec<u8>, Refusal>) {
-        self.answers.insert(call, answer);
+    pub(crate) fn record_response(&mut self, call: Call, response: Result<Vec<u8>, Refusal>) {
+        self.responses.insert(call, response);
     }
 
     pub(crate) fn fresh_id(&mut self) -> u64 {
@@ -422,7 +422,7 @@ impl Cluster {
         self.next_id
     }
 
-    pub(crate) fn live(&mut self, at: &NodeName) -> &mut crate::node::Live {
+    pub(crate) fn live(&mut self, at: &NodeName) -> &mut crate::node::RunningNode {
         self.nodes.get_mut(at).and_then(|n| n.live.as_mut()).expect("a node that acts is up")
     }
 }

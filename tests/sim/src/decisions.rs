@@ -1,62 +1,62 @@
 //! Logs received intents and the decisions about them. Unlike `apps/node/src/request/decisions.rs` it logs repeated
 //! decisions too, and no summary or usage.
 
-use crate::cluster::{Cluster, Stop};
+use crate::cluster::{Cluster, Interruption};
 use crate::journal::RequestKey;
-use tally_audit::event::{Origin, What};
-use tally_domain::ports::store::{ReserveId, Step, Write};
+use tally_audit::event::{Origin, EventBody};
+use tally_domain::ports::store::{ReserveId, WriteBatch, Write};
 use tally_domain::{NodeName, Refusal};
-use tally_signer::admit::{self, Opened};
+use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::recovery::stored_result;
 
 /// The request that an intent names.
-pub(crate) fn request_key(opened: &Opened) -> RequestKey {
-    (opened.intent().tenant.clone(), opened.intent().request_id)
+pub(crate) fn request_key(verified: &VerifiedIntent) -> RequestKey {
+    (verified.intent().tenant.clone(), verified.intent().request_id)
 }
 
 impl Cluster {
     /// Returns the write batch that reserves the request ID and logs the intent.
-    pub(crate) fn received_step(&mut self, at: &NodeName, opened: &Opened, from: &Origin) -> Step {
-        let (envelope, digest, now) = (opened.envelope().clone(), opened.digest(), self.clock(at));
-        let leaf = self.live(at).boot.leaf(now, What::IntentReceived { envelope, from: from.clone(), digest });
-        Step { writes: vec![self.claim(opened)], leaves: vec![leaf] }
+    pub(crate) fn received_batch(&mut self, at: &NodeName, verified: &VerifiedIntent, from: &Origin) -> WriteBatch {
+        let (envelope, digest, now) = (verified.envelope().clone(), verified.digest(), self.clock(at));
+        let entry = self.live(at).boot.log_entry(now, EventBody::IntentReceived { envelope, from: from.clone(), digest });
+        WriteBatch { writes: vec![self.reserve_id(verified)], log_entries: vec![entry] }
     }
 
-    /// As [`Self::received_step`], with the decision: the rule that permits, or the refusal.
-    pub(crate) fn decision_step(
+    /// As [`Self::received_batch`], with the decision: the rule that permits, or the refusal.
+    pub(crate) fn decision_batch(
         &mut self,
         at: &NodeName,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         from: &Origin,
         outcome: Result<&str, &Refusal>,
-    ) -> Step {
-        let (tenant, request_id) = request_key(opened);
-        let decided = What::Decided {
+    ) -> WriteBatch {
+        let (tenant, request_id) = request_key(verified);
+        let decided = EventBody::Decided {
             tenant,
             request_id,
-            intent_digest: opened.digest(),
+            intent_digest: verified.digest(),
             verdict: admit::verdict(outcome),
-            bundle: opened.bundle(),
+            bundle: verified.bundle(),
             summary: String::new(),
             limits: Vec::new(),
         };
-        let (mut step, now) = (self.received_step(at, opened, from), self.clock(at));
-        step.leaves.push(self.live(at).boot.leaf(now, decided));
-        step
+        let (mut batch, now) = (self.received_batch(at, verified, from), self.clock(at));
+        batch.log_entries.push(self.live(at).boot.log_entry(now, decided));
+        batch
     }
 
     /// Makes a decision durable; logs the conflict if the store refuses it.
     pub(crate) fn commit_decision(
         &mut self,
         at: &NodeName,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         from: &Origin,
-        step: Step,
-    ) -> Result<(), Stop> {
-        let done = self.commit(at, step);
-        if let Err(Stop::Refused(conflict)) = &done {
-            let leaves = self.decision_step(at, opened, from, Err(conflict)).leaves;
-            self.commit(at, Step { writes: Vec::new(), leaves })?;
+        batch: WriteBatch,
+    ) -> Result<(), Interruption> {
+        let done = self.commit(at, batch);
+        if let Err(Interruption::Refused(conflict)) = &done {
+            let entries = self.decision_batch(at, verified, from, Err(conflict)).log_entries;
+            self.commit(at, WriteBatch { writes: Vec::new(), log_entries: entries })?;
         }
         done
     }
@@ -65,22 +65,22 @@ impl Cluster {
     pub(crate) fn log_refusal(
         &mut self,
         at: &NodeName,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         from: &Origin,
         refusal: &Refusal,
-    ) -> Result<(), Stop> {
-        let (tenant, request) = request_key(opened);
-        let mut step = self.decision_step(at, opened, from, Err(refusal));
-        step.writes.push(Write::Refuse { tenant, request, reason: refusal.reason.as_str().into(), at: self.now });
-        self.commit_decision(at, opened, from, step)
+    ) -> Result<(), Interruption> {
+        let (tenant, request) = request_key(verified);
+        let mut batch = self.decision_batch(at, verified, from, Err(refusal));
+        batch.writes.push(Write::Refuse { tenant, request, reason: refusal.reason.as_str().into(), at: self.now });
+        self.commit_decision(at, verified, from, batch)
     }
 
-    pub(crate) fn claim(&self, opened: &Opened) -> Write {
-        let intent = opened.intent();
+    pub(crate) fn reserve_id(&self, verified: &VerifiedIntent) -> Write {
+        let intent = verified.intent();
         Write::ReserveId(ReserveId {
             tenant: intent.tenant.clone(),
             request: intent.request_id,
-            intent_digest: opened.digest(),
+            intent_digest: verified.digest(),
             client: intent.client.clone(),
             key: intent.key.clone(),
             action: intent.action,
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// The stored result, if the request is done here.
-    pub(crate) fn completed(&self, at: &NodeName, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
-        stored_result(self.journal(at).request_row(&request_key(opened)), opened)
+    pub(crate) fn completed(&self, at: &NodeName, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+        stored_result(self.journal(at).request_row(&request_key(verified)), verified)
     }
 }

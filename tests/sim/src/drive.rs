@@ -8,25 +8,25 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use tally_domain::ports::store::{BanRow, Step, Write};
+use tally_domain::ports::store::{BanRow, WriteBatch, Write};
 use tally_domain::{Digest, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::Presigned;
-use tally_signer::claims::ClaimConflict;
+use tally_signer::claims::BucketConflict;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{NoVote, read_vote};
-use tally_signer::member::VoteAnswer;
+use tally_signer::member::VoteOutcome;
 use tally_signer::presign::{self, PresignSession};
 use tally_signer::result::SignResult;
-use tally_signer::session::{self, Action, Exit, Failed, Failure, Members, SessionError, ban_step};
-use tally_signer::sign_session::{Event, Quorum, SignSession, Start};
+use tally_signer::session::{self, Action, SessionExit, FailedSession, Failure, Members, SessionError, ban_batch};
+use tally_signer::sign_session::{Event, QuorumWait, SignSession, SignInputs};
 
 /// Maximum size of a message that is buffered for a session that is not open yet. It fits a handshake.
-const STRAY_BYTES_MAX: usize = 256;
+const EARLY_BYTES_MAX: usize = 256;
 
 /// An event in a session's inbox.
 pub(crate) enum Inbound {
     Message(Vec<u8>),
-    Voted(Box<Result<VoteAnswer, Refusal>>),
+    Voted(Box<Result<VoteOutcome, Refusal>>),
 }
 
 /// An open session's inbox.
@@ -37,7 +37,7 @@ pub(crate) struct Inbox {
 }
 
 /// An open session; closed on drop.
-pub(crate) type Seat = Rc<Inbox>;
+pub(crate) type InboxHandle = Rc<Inbox>;
 
 /// The name under which a session's pending check is kept.
 pub(crate) fn check_id(session: SessionKey) -> Digest {
@@ -46,26 +46,26 @@ pub(crate) fn check_id(session: SessionKey) -> Digest {
 
 impl Cluster {
     /// Opens a session, and gives it the messages that came before it.
-    pub(crate) fn open_seat(&mut self, at: &NodeName, session: SessionKey, members: &Members) -> Result<Seat, Refusal> {
+    pub(crate) fn open_inbox(&mut self, at: &NodeName, session: SessionKey, members: &Members) -> Result<InboxHandle, Refusal> {
         let live = self.live(at);
-        if live.seats.get(&session).and_then(Weak::upgrade).is_some() {
+        if live.inboxes.get(&session).and_then(Weak::upgrade).is_some() {
             return Err(Refusal::malformed("session"));
         }
-        let seat = Rc::new(Inbox { session, members: members.clone(), queue: RefCell::default() });
-        live.seats.insert(session, Rc::downgrade(&seat));
-        for (from, bytes) in live.strays.remove(&session).unwrap_or_default() {
+        let inbox = Rc::new(Inbox { session, members: members.clone(), queue: RefCell::default() });
+        live.inboxes.insert(session, Rc::downgrade(&inbox));
+        for (from, bytes) in live.early_messages.remove(&session).unwrap_or_default() {
             self.deliver_to_session(at, from, session, Inbound::Message(bytes));
         }
-        Ok(seat)
+        Ok(inbox)
     }
 
     pub(crate) fn deliver_to_session(&mut self, at: &NodeName, from: NodeName, session: SessionKey, inbound: Inbound) {
         let live = self.live(at);
-        match (live.seats.get(&session).and_then(Weak::upgrade), inbound) {
-            (Some(seat), Inbound::Message(_)) if seat.members.party(&from).is_none() => {}
-            (Some(seat), inbound) => seat.queue.borrow_mut().push_back((from, inbound)),
-            (None, Inbound::Message(bytes)) if bytes.len() <= STRAY_BYTES_MAX => {
-                live.strays.entry(session).or_default().push((from, bytes));
+        match (live.inboxes.get(&session).and_then(Weak::upgrade), inbound) {
+            (Some(inbox), Inbound::Message(_)) if inbox.members.party(&from).is_none() => {}
+            (Some(inbox), inbound) => inbox.queue.borrow_mut().push_back((from, inbound)),
+            (None, Inbound::Message(bytes)) if bytes.len() <= EARLY_BYTES_MAX => {
+                live.early_messages.entry(session).or_default().push((from, bytes));
             }
             (None, _) => {}
         }
@@ -74,7 +74,7 @@ impl Cluster {
     /// Counts an interruption of a node's checks of a peer's messages.
     pub fn count_interruption(&mut self, at: &NodeName, key: &KeyName, peer: &NodeName) {
         let count = Write::CheckInterrupted { key: key.clone(), peer: peer.clone(), at: self.now() };
-        self.write(at, Step { writes: vec![count], leaves: Vec::new() }).expect("a count never conflicts");
+        self.write(at, WriteBatch { writes: vec![count], log_entries: Vec::new() }).expect("a count never conflicts");
     }
 
     /// Sends a message of a session about `key`, unless the peer is banned for that key.
@@ -86,7 +86,7 @@ impl Cluster {
         session: SessionKey,
         bytes: Vec<u8>,
     ) {
-        if !self.heeds_ban_in_session(at, key, to) {
+        if !self.enforces_ban_in_session(at, key, to) {
             self.send(at, to, Body::Session { key: session, bytes });
         }
     }
@@ -97,86 +97,86 @@ type Actions<M> = Vec<Action<<M as Machine>::Output>>;
 /// A session of `tally-signer`.
 trait Machine {
     type Output;
-    fn take(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError>;
+    fn on_event(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError>;
     /// Returns the stage, the nodes that it waits for, and whether those are voters outside the signer set.
-    fn waits(&self) -> ((&'static str, Vec<NodeName>), bool);
-    fn end(self, trouble: &SessionError, now: UnixMillis) -> Failure;
+    fn wait_state(&self) -> ((&'static str, Vec<NodeName>), bool);
+    fn end(self, error: &SessionError, now: UnixMillis) -> Failure;
 }
 
 impl Machine for SignSession {
     type Output = SignResult;
-    fn take(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError> {
+    fn on_event(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError> {
         self.handle(event, now, rng)
     }
-    fn waits(&self) -> ((&'static str, Vec<NodeName>), bool) {
-        (self.waiting_for(), self.awaits_quorum() == Some(Quorum::OfVoters))
+    fn wait_state(&self) -> ((&'static str, Vec<NodeName>), bool) {
+        (self.waiting_for(), self.awaits_quorum() == Some(QuorumWait::ForVoters))
     }
-    fn end(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        self.fail(trouble, now)
+    fn end(self, error: &SessionError, now: UnixMillis) -> Failure {
+        self.fail(error, now)
     }
 }
 
 impl Machine for PresignSession {
     type Output = ();
-    fn take(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError> {
+    fn on_event(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Actions<Self>, SessionError> {
         self.handle(event, now, rng)
     }
-    fn waits(&self) -> ((&'static str, Vec<NodeName>), bool) {
+    fn wait_state(&self) -> ((&'static str, Vec<NodeName>), bool) {
         (self.waiting_for(), false)
     }
-    fn end(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        self.fail(trouble, now)
+    fn end(self, error: &SessionError, now: UnixMillis) -> Failure {
+        self.fail(error, now)
     }
 }
 
 /// A running session.
-struct Drive<'a, M> {
+struct Driver<'a, M> {
     host: &'a SimHost,
-    seat: Seat,
+    inbox: InboxHandle,
     key: KeyName,
     machine: M,
     rng: StdRng,
-    in_the_way: Vec<ClaimConflict>,
+    conflicts: Vec<BucketConflict>,
 }
 
 /// Runs a signing session to completion.
 pub(crate) async fn drive(
     host: &SimHost,
-    seat: Seat,
-    start: Start,
+    inbox: InboxHandle,
+    start: SignInputs,
     presigned: Option<Presigned>,
-) -> Result<SignResult, Failed> {
-    let key = start.claimed.permit().subject().intent().key.clone();
+) -> Result<SignResult, FailedSession> {
+    let key = start.reserved.permit().subject().intent().key.clone();
     host.with(|cluster, at| {
-        cluster.history.begins(at, seat.session, &start, presigned.as_ref().map(Presigned::binding))
+        cluster.history.record_session(at, inbox.session, &start, presigned.as_ref().map(Presigned::binding))
     });
     let mut rng = host.with(|cluster, _| cluster.session_rng());
     let (machine, first) = match presigned {
         Some(presigned) => SignSession::start_presigned(start, presigned),
         None => SignSession::start(start, &mut rng),
     };
-    Drive { host, seat, key, machine, rng, in_the_way: Vec::new() }.finish(first).await
+    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first).await
 }
 
 /// Runs a presigning session to completion.
-pub(crate) async fn drive_presigning(host: &SimHost, seat: Seat, start: presign::Start) -> Result<(), Failed> {
+pub(crate) async fn drive_presigning(host: &SimHost, inbox: InboxHandle, start: presign::PresignInputs) -> Result<(), FailedSession> {
     let key = start.record.name.clone();
-    host.with(|cluster, _| cluster.history.is_about(seat.session, &key));
+    host.with(|cluster, _| cluster.history.record_session_key(inbox.session, &key));
     let mut rng = host.with(|cluster, _| cluster.presigning_rng());
     let (machine, first) = PresignSession::start(start, &mut rng);
-    Drive { host, seat, key, machine, rng, in_the_way: Vec::new() }.finish(first).await
+    Driver { host, inbox, key, machine, rng, conflicts: Vec::new() }.finish(first).await
 }
 
-impl<M: Machine> Drive<'_, M> {
-    async fn finish(mut self, first: Actions<M>) -> Result<M::Output, Failed> {
+impl<M: Machine> Driver<'_, M> {
+    async fn finish(mut self, first: Actions<M>) -> Result<M::Output, FailedSession> {
         match self.run(first.into()).await {
             Ok(output) => Ok(output),
-            Err(trouble) => Err(self.end(&trouble).await),
+            Err(error) => Err(self.end(&error).await),
         }
     }
 
     async fn run(&mut self, mut actions: VecDeque<Action<M::Output>>) -> Result<M::Output, SessionError> {
-        let (host, session) = (self.host, self.seat.session);
+        let (host, session) = (self.host, self.inbox.session);
         loop {
             let action = actions.pop_front();
             if !matches!(action, Some(Action::Done(_))) {
@@ -186,17 +186,17 @@ impl<M: Machine> Drive<'_, M> {
                 Some(Action::Send { to, bytes }) => {
                     host.with(|cluster, at| cluster.send_in_session(at, &to, &self.key, session, bytes));
                 }
-                Some(Action::Persist { id, mut step }) => {
-                    if step.writes.iter().any(|write| matches!(write, Write::Vote { .. })) {
-                        step.writes.push(Write::CheckDone { session: check_id(session) });
+                Some(Action::Persist { id, mut batch }) => {
+                    if batch.writes.iter().any(|write| matches!(write, Write::Vote { .. })) {
+                        batch.writes.push(Write::CheckDone { session: check_id(session) });
                     }
-                    host.commit(step).await.map_err(SessionError::Own)?;
+                    host.commit(batch).await.map_err(SessionError::Own)?;
                     actions.extend(self.handle(Event::Persisted(id))?);
                 }
-                Some(Action::Canvass { voters, envelope, approvals, body }) => {
-                    let (envelope, statements, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
-                    let question = Body::Vote { key: session, envelope, statements, body };
-                    host.with(|cluster, at| voters.iter().for_each(|voter| cluster.send(at, voter, question.clone())));
+                Some(Action::RequestVotes { voters, envelope, approvals, body }) => {
+                    let (envelope, verdicts, body) = (Arc::from(envelope), Arc::new(approvals), Arc::new(body));
+                    let request = Body::Vote { key: session, envelope, verdicts, body };
+                    host.with(|cluster, at| voters.iter().for_each(|voter| cluster.send(at, voter, request.clone())));
                 }
                 Some(Action::Seal(_)) => panic!("a signing session seals nothing"),
                 Some(Action::Done(result)) => return Ok(result),
@@ -206,30 +206,30 @@ impl<M: Machine> Drive<'_, M> {
     }
 
     fn handle(&mut self, event: Event<'_>) -> Result<Actions<M>, SessionError> {
-        self.machine.take(event, self.host.now(), &mut self.rng)
+        self.machine.on_event(event, self.host.now(), &mut self.rng)
     }
 
     fn check_bans(&self, cluster: &Cluster, at: &NodeName) -> Result<(), SessionError> {
-        let banned = self.seat.members.others().find(|(_, peer)| cluster.heeds_ban_in_session(at, &self.key, peer));
+        let banned = self.inbox.members.others().find(|(_, peer)| cluster.enforces_ban_in_session(at, &self.key, peer));
         banned.map_or(Ok(()), |(_, peer)| Err(SessionError::Banned { peer: peer.clone() }))
     }
 
     /// Waits for a member's message or a voter's answer, and gives it to the machine.
     async fn receive(&mut self) -> Result<Actions<M>, SessionError> {
         let next = |cluster: &mut Cluster, at: &NodeName| {
-            self.check_bans(cluster, at).map(|()| self.seat.queue.borrow_mut().pop_front()).transpose()
+            self.check_bans(cluster, at).map(|()| self.inbox.queue.borrow_mut().pop_front()).transpose()
         };
-        match self.host.in_time(next).await.transpose()? {
+        match self.host.until_or_timeout(next).await.transpose()? {
             Some((from, Inbound::Message(bytes))) => self.handle(Event::Message { from: &from, bytes: &bytes }),
-            Some((voter, Inbound::Voted(answer))) => match read_vote(&voter, *answer) {
+            Some((voter, Inbound::Voted(response))) => match read_vote(&voter, *response) {
                 Ok(vote) => self.handle(Event::Vote(vote)),
-                Err(NoVote { why, in_the_way }) => {
-                    self.in_the_way.extend(in_the_way);
+                Err(NoVote { why, conflicts }) => {
+                    self.conflicts.extend(conflicts);
                     self.handle(Event::NoVote { voter, why })
                 }
             },
             None => {
-                let ((stage, missing), are_voters) = self.machine.waits();
+                let ((stage, missing), are_voters) = self.machine.wait_state();
                 if are_voters {
                     self.host.with(|cluster, at| cluster.live(at).unreachable.extend(missing.iter().cloned()));
                 }
@@ -239,13 +239,13 @@ impl<M: Machine> Drive<'_, M> {
     }
 
     /// Ends the session in a task of its own, which outlives a call that is dropped.
-    async fn end(self, trouble: &SessionError) -> Failed {
-        let Self { host, seat, key, machine, in_the_way, .. } = self;
-        let failure = machine.end(trouble, host.now());
-        host.with(|cluster, at| cluster.history.failed(at, trouble, &failure));
-        let others = seat.members.others().map(|(_, peer)| peer.clone()).collect();
-        let exit = Leaving { host: host.clone(), seat, key, abort: SignSession::abort_message(&failure) };
-        let ending = session::end(exit, failure, others, in_the_way);
+    async fn end(self, error: &SessionError) -> FailedSession {
+        let Self { host, inbox, key, machine, conflicts, .. } = self;
+        let failure = machine.end(error, host.now());
+        host.with(|cluster, at| cluster.history.record_failure(at, error, &failure));
+        let others = inbox.members.others().map(|(_, peer)| peer.clone()).collect();
+        let exit = SimExit { host: host.clone(), inbox, key, abort: SignSession::abort_message(&failure) };
+        let ending = session::end(exit, failure, others, conflicts);
         let outcome = Rc::new(Cell::new(None));
         let sender = outcome.clone();
         host.with(|cluster, at| cluster.spawn(at, async move |_| sender.set(Some(ending.await))));
@@ -254,38 +254,38 @@ impl<M: Machine> Drive<'_, M> {
 }
 
 /// A session that has failed.
-struct Leaving {
+struct SimExit {
     host: SimHost,
-    seat: Seat,
+    inbox: InboxHandle,
     key: KeyName,
     abort: Vec<u8>,
 }
 
-impl Exit for Leaving {
+impl SessionExit for SimExit {
     fn ban(&self, ban: BanRow) {
         self.host.with(|cluster, at| cluster.live(at).bans.insert((ban.key, ban.peer)));
     }
 
-    async fn commit_last(&mut self, mut step: Step) -> Result<(), Refusal> {
-        step.writes.push(Write::CheckDone { session: check_id(self.seat.session) });
-        self.host.commit(step).await
+    async fn commit_last(&mut self, mut batch: WriteBatch) -> Result<(), Refusal> {
+        batch.writes.push(Write::CheckDone { session: check_id(self.inbox.session) });
+        self.host.commit(batch).await
     }
 
-    fn keep_writing(&mut self, ban: BanRow) {
-        write_ban(&self.host, ban, Some(check_id(self.seat.session)));
+    fn retry_ban_write(&mut self, ban: BanRow) {
+        write_ban(&self.host, ban, Some(check_id(self.inbox.session)));
     }
 
     fn send_abort(&self, to: &NodeName) {
-        self.host.with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.seat.session, self.abort.clone()));
+        self.host.with(|cluster, at| cluster.send_in_session(at, to, &self.key, self.inbox.session, self.abort.clone()));
     }
 }
 
 /// Writes a ban in the background until that works, and ends the pending check of its session.
 pub(crate) fn write_ban(host: &SimHost, ban: BanRow, check: Option<Digest>) {
     let write = async move |host: SimHost| loop {
-        let mut step = ban_step(ban.clone(), &host.boot, host.now());
-        step.writes.extend(check.map(|session| Write::CheckDone { session }));
-        if host.commit(step).await.is_ok() {
+        let mut batch = ban_batch(ban.clone(), &host.boot, host.now());
+        batch.writes.extend(check.map(|session| Write::CheckDone { session }));
+        if host.commit(batch).await.is_ok() {
             return;
         }
         host.sleep().await;

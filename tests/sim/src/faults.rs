@@ -7,7 +7,7 @@ use tally_domain::NodeName;
 
 impl Cluster {
     /// Sets a node's clock ahead for its decisions.
-    pub fn set_ahead(&mut self, at: &NodeName, ms: u64) {
+    pub fn set_clock_ahead(&mut self, at: &NodeName, ms: u64) {
         self.skew_ms.insert(at.clone(), ms);
     }
 }
@@ -34,11 +34,11 @@ pub struct Faults {
     /// A call's deadline expires, and its leader task is dropped wherever it is waiting.
     pub deadline: f64,
     /// The network is partitioned at an event.
-    pub cut: f64,
+    pub partition: f64,
     /// The partition heals at an event.
-    pub mend: f64,
+    pub heal: f64,
     /// A node times out although packets are still in flight.
-    pub hasty: f64,
+    pub early_timeout: f64,
     /// An injected bug that the checks must find: open sessions with a peer continue after it is banned in another
     /// session.
     pub lax_bans: bool,
@@ -56,27 +56,27 @@ impl Faults {
         storage: 0.0,
         slow_write: 0.0,
         deadline: 0.0,
-        cut: 0.0,
-        mend: 1.0,
-        hasty: 0.0,
+        partition: 0.0,
+        heal: 1.0,
+        early_timeout: 0.0,
         lax_bans: false,
     };
 
     /// Draws the probabilities of a run: some faults never happen, some often.
-    pub fn drawn(rng: &mut StdRng) -> Self {
-        let mut often = |p: f64| p * [0.0, 0.5, 1.0, 3.0, 8.0][rng.random_range(0..5)];
+    pub fn random(rng: &mut StdRng) -> Self {
+        let mut scaled = |p: f64| p * [0.0, 0.5, 1.0, 3.0, 8.0][rng.random_range(0..5)];
         let all = Self::ALL;
         Self {
-            drop: often(all.drop),
-            drop_partial: often(all.drop_partial),
-            duplicate: often(all.duplicate),
-            crash_at_write: often(all.crash_at_write),
-            crash: often(all.crash),
-            storage: often(all.storage),
-            cut: often(all.cut),
-            hasty: often(all.hasty),
-            slow_write: often(all.slow_write),
-            deadline: often(all.deadline),
+            drop: scaled(all.drop),
+            drop_partial: scaled(all.drop_partial),
+            duplicate: scaled(all.duplicate),
+            crash_at_write: scaled(all.crash_at_write),
+            crash: scaled(all.crash),
+            storage: scaled(all.storage),
+            partition: scaled(all.partition),
+            early_timeout: scaled(all.early_timeout),
+            slow_write: scaled(all.slow_write),
+            deadline: scaled(all.deadline),
             ..all
         }
     }
@@ -92,9 +92,9 @@ impl Faults {
         storage: 0.01,
         slow_write: 0.05,
         deadline: 0.0005,
-        cut: 0.004,
-        mend: 0.03,
-        hasty: 0.01,
+        partition: 0.004,
+        heal: 0.03,
+        early_timeout: 0.01,
         lax_bans: false,
     };
 }

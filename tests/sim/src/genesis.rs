@@ -2,19 +2,19 @@
 
 use crate::byzantine::{read, round_of};
 use crate::journal::Journal;
-use crate::node::incarnate;
+use crate::node::next_incarnation;
 use crate::world::{START_OF_TIME, World};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tally_audit::event::{Origin, What};
-use tally_domain::ports::store::{ReserveId, Step, Write};
+use tally_audit::event::{Origin, EventBody};
+use tally_domain::ports::store::{ReserveId, WriteBatch, Write};
 use tally_domain::{NodeName, PartyIndex, Refusal, Scheme, Threshold};
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::Freezes;
-use tally_signer::keygen_session::{Created, KeygenSession, Start, activate_step};
+use tally_signer::keygen_session::{CreatedKey, KeygenSession, KeygenInputs, activate_batch};
 use tally_signer::request::Permit;
 use tally_signer::session::{Action, Members, SessionError};
 use tally_signer::sign_session::Event;
@@ -26,7 +26,7 @@ pub struct Genesis {
     /// Each node's disk.
     pub journals: BTreeMap<NodeName, Journal>,
     /// The key, which is the same at every node.
-    pub created: Created,
+    pub created: CreatedKey,
 }
 
 /// A node that stops sending at some point during key generation.
@@ -50,19 +50,19 @@ pub struct ReportedFailure {
     pub missing: Vec<NodeName>,
 }
 
-struct Letter {
+struct Packet {
     from: NodeName,
     to: NodeName,
     bytes: Vec<u8>,
 }
 
 /// Key generation under way.
-struct Making {
+struct KeygenRun {
     world: Arc<World>,
     journals: BTreeMap<NodeName, Journal>,
     sessions: BTreeMap<NodeName, KeygenSession>,
-    created: BTreeMap<NodeName, Created>,
-    letters: Vec<Letter>,
+    created: BTreeMap<NodeName, CreatedKey>,
+    packets: Vec<Packet>,
     boots: BTreeMap<NodeName, Arc<BootIdentity>>,
     silence: Option<Silence>,
     rng: StdRng,
@@ -76,44 +76,44 @@ impl Genesis {
 
     /// The world's signers generate a key with threshold t, and its witnesses receive the key's record.
     pub fn of(world: World, scheme: Scheme, t: u32, seed: u64) -> Self {
-        let mut making = Making::new(world, seed);
-        making.all_begin(scheme, t);
-        making.play();
-        making.ended()
+        let mut keygen = KeygenRun::new(world, seed);
+        keygen.start_all(scheme, t);
+        keygen.deliver_all();
+        keygen.finish()
     }
 
     /// Like [`Genesis::new`], but one node goes silent. Returns the failure that each other node reports after its
     /// timeout, and the key that the same request creates once the node is back.
-    pub fn after(
+    pub fn after_silence(
         silence: Silence,
         scheme: Scheme,
         t: u32,
         n: u8,
         seed: u64,
     ) -> (BTreeMap<NodeName, ReportedFailure>, Self) {
-        let mut making = Making::new(World::new(n, 0, None), seed);
+        let mut keygen = KeygenRun::new(World::new(n, 0, None), seed);
         let silent = silence.node.clone();
-        making.silence = Some(silence);
-        making.all_begin(scheme, t);
-        making.play();
-        let mut told = making.lose_patience();
-        told.remove(&silent);
-        making.silence = None;
-        match making.created.remove(&silent) {
+        keygen.silence = Some(silence);
+        keygen.start_all(scheme, t);
+        keygen.deliver_all();
+        let mut failures = keygen.time_out();
+        failures.remove(&silent);
+        keygen.silence = None;
+        match keygen.created.remove(&silent) {
             // The silent node has everyone else's signature, and they have the key's record. They adopt its quorum
             // certificate.
-            Some(created) => making.adopt(created),
+            Some(created) => keygen.adopt(created),
             None => {
-                assert!(making.created.is_empty(), "a key without the silent node's signature");
-                making.all_begin(scheme, t);
-                making.play();
+                assert!(keygen.created.is_empty(), "a key without the silent node's signature");
+                keygen.start_all(scheme, t);
+                keygen.deliver_all();
             }
         }
-        (told, making.ended())
+        (failures, keygen.finish())
     }
 }
 
-impl Making {
+impl KeygenRun {
     fn new(world: World, seed: u64) -> Self {
         let world = Arc::new(world);
         Self {
@@ -121,7 +121,7 @@ impl Making {
             world,
             sessions: BTreeMap::new(),
             created: BTreeMap::new(),
-            letters: Vec::new(),
+            packets: Vec::new(),
             boots: BTreeMap::new(),
             silence: None,
             rng: StdRng::seed_from_u64(seed),
@@ -132,63 +132,63 @@ impl Making {
         self.world.names.iter().take(self.world.signers).cloned().collect()
     }
 
-    fn all_begin(&mut self, scheme: Scheme, t: u32) {
+    fn start_all(&mut self, scheme: Scheme, t: u32) {
         for name in self.signers() {
             self.begin(&name, scheme, t);
         }
     }
 
     /// Delivers messages until none is under way.
-    fn play(&mut self) {
-        while !self.letters.is_empty() {
-            let at = self.rng.random_range(0..self.letters.len());
-            let Letter { from, to, bytes } = self.letters.swap_remove(at);
+    fn deliver_all(&mut self) {
+        while !self.packets.is_empty() {
+            let at = self.rng.random_range(0..self.packets.len());
+            let Packet { from, to, bytes } = self.packets.swap_remove(at);
             let session = self.sessions.get_mut(&to).expect("a participant");
             let event = Event::Message { from: &from, bytes: &bytes };
             let actions = session.handle(event, START_OF_TIME, &mut self.rng).expect("an honest message");
-            self.act(&to, actions);
+            self.run_actions(&to, actions);
         }
     }
 
     /// Times out the sessions of all nodes that have not finished.
-    fn lose_patience(&mut self) -> BTreeMap<NodeName, ReportedFailure> {
-        let mut told = BTreeMap::new();
+    fn time_out(&mut self) -> BTreeMap<NodeName, ReportedFailure> {
+        let mut failures = BTreeMap::new();
         for (name, session) in std::mem::take(&mut self.sessions) {
             if self.created.contains_key(&name) {
                 continue;
             }
             let (stage, missing) = session.waiting_for();
             let failure = session.fail(&SessionError::Silent { missing, stage }, START_OF_TIME);
-            self.journals.get_mut(&name).expect("a node").commit(failure.step).expect("a valid write batch");
+            self.journals.get_mut(&name).expect("a node").commit(failure.batch).expect("a valid write batch");
             let (refusal, culprits, missing) = (failure.refusal, failure.culprits, failure.missing);
-            told.insert(name, ReportedFailure { refusal, culprits, missing });
+            failures.insert(name, ReportedFailure { refusal, culprits, missing });
         }
-        told
+        failures
     }
 
     /// All nodes adopt the key that one of them has certified.
-    fn adopt(&mut self, created: Created) {
+    fn adopt(&mut self, created: CreatedKey) {
         for name in self.signers() {
-            let step = activate_step(&created, &self.boots[&name], START_OF_TIME);
-            self.journals.get_mut(&name).expect("a node").commit(step).expect("the record that it has signed");
+            let batch = activate_batch(&created, &self.boots[&name], START_OF_TIME);
+            self.journals.get_mut(&name).expect("a node").commit(batch).expect("the record that it has signed");
             let (record, certificate) = (created.record.clone(), created.certificate.clone());
-            self.created.insert(name, Created { record, certificate });
+            self.created.insert(name, CreatedKey { record, certificate });
         }
     }
 
-    fn ended(mut self) -> Genesis {
-        let mut all: Vec<Created> = std::mem::take(&mut self.created).into_values().collect();
+    fn finish(mut self) -> Genesis {
+        let mut all: Vec<CreatedKey> = std::mem::take(&mut self.created).into_values().collect();
         assert_eq!(all.len(), self.world.signers, "every signer has the key");
         assert!(all.windows(2).all(|w| w[0].record == w[1].record), "every node has the same key");
         let created = all.pop().expect("at least one node");
         for name in self.world.names.clone().iter().skip(self.world.signers) {
-            self.tell(name, &created);
+            self.send_record(name, &created);
         }
         Genesis { journals: self.journals, created, world: self.world }
     }
 
     /// Whether the message is dropped because its sender has fallen silent.
-    fn is_kept_back(&self, from: &NodeName, bytes: &[u8]) -> bool {
+    fn is_withheld(&self, from: &NodeName, bytes: &[u8]) -> bool {
         let Some(silence) = self.silence.as_ref().filter(|silence| silence.node == *from) else { return false };
         let at = read(bytes).as_ref().and_then(round_of);
         match (at, silence.round) {
@@ -201,29 +201,29 @@ impl Making {
     fn begin(&mut self, name: &NodeName, scheme: Scheme, t: u32) {
         let seed = self.rng.random();
         let journal = self.journals.get_mut(name).expect("a node");
-        let boot = Arc::new(incarnate(journal, &self.world, name, &seed, START_OF_TIME));
+        let boot = Arc::new(next_incarnation(journal, &self.world, name, &seed, START_OF_TIME));
         self.boots.insert(name.clone(), boot.clone());
         let signers = &self.world.names[..self.world.signers];
         let threshold = Threshold::new(t, signers.len().try_into().expect("few nodes")).expect("a threshold");
-        let opened = admit::open(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
-        let permit = admit::admit_create(opened, None, &Freezes::default(), name, &self.world.bundle, START_OF_TIME)
+        let verified = admit::verify_intent(&self.world.bundle, self.world.key(scheme, threshold)).expect("an honest intent");
+        let permit = admit::admit_create(verified, None, &Freezes::default(), name, &self.world.bundle, START_OF_TIME)
             .and_then(Permit::start_uncharged)
             .expect("a permitted key");
-        journal.commit(claim(&permit, &boot)).expect("a new request");
+        journal.commit(reserve_id(&permit, &boot)).expect("a new request");
         let parties = threshold.parties().zip(signers.iter().cloned());
         let names: BTreeMap<PartyIndex, NodeName> = parties.collect();
         let me = *names.iter().find(|(_, n)| *n == name).expect("a participant").0;
-        let start = Start { permit, boot, bundle: self.world.bundle.clone(), members: Members::new(me, names) };
+        let start = KeygenInputs { permit, boot, bundle: self.world.bundle.clone(), members: Members::new(me, names) };
         let (session, actions) = KeygenSession::start(start, &mut self.rng);
         self.sessions.insert(name.clone(), session);
-        self.act(name, actions);
+        self.run_actions(name, actions);
     }
 
     /// Gives a witness the key's record, without a share.
-    fn tell(&mut self, name: &NodeName, created: &Created) {
+    fn send_record(&mut self, name: &NodeName, created: &CreatedKey) {
         let seed = self.rng.random();
         let journal = self.journals.get_mut(name).expect("a node");
-        incarnate(journal, &self.world, name, &seed, START_OF_TIME);
+        next_incarnation(journal, &self.world, name, &seed, START_OF_TIME);
         let (key, record, at) = (created.record.name.clone(), created.record.to_bytes(), START_OF_TIME);
         let request = created.record.request_id;
         let pending =
@@ -234,30 +234,30 @@ impl Making {
             certificate: prost::Message::encode_to_vec(&created.certificate),
             at,
         };
-        journal.commit(Step { writes: vec![pending, active], leaves: Vec::new() }).expect("a free name");
+        journal.commit(WriteBatch { writes: vec![pending, active], log_entries: Vec::new() }).expect("a free name");
     }
 
-    fn act(&mut self, at: &NodeName, actions: Vec<Action<Created>>) {
+    fn run_actions(&mut self, at: &NodeName, actions: Vec<Action<CreatedKey>>) {
         let mut actions = VecDeque::from(actions);
         while let Some(action) = actions.pop_front() {
             if let Action::Send { bytes, .. } = &action
-                && self.is_kept_back(at, bytes)
+                && self.is_withheld(at, bytes)
             {
                 continue;
             }
             let session = self.sessions.get_mut(at).expect("a participant");
             match action {
-                Action::Send { to, bytes } => self.letters.push(Letter { from: at.clone(), to, bytes }),
-                Action::Persist { id, step } => {
-                    self.journals.get_mut(at).expect("a node").commit(step).expect("a valid write batch");
+                Action::Send { to, bytes } => self.packets.push(Packet { from: at.clone(), to, bytes }),
+                Action::Persist { id, batch } => {
+                    self.journals.get_mut(at).expect("a node").commit(batch).expect("a valid write batch");
                     let event = Event::Persisted(id);
                     actions.extend(session.handle(event, START_OF_TIME, &mut self.rng).expect("no trouble"));
                 }
                 // There is no HSM here, so shares stay unencrypted.
                 Action::Seal(request) => {
-                    actions.extend(session.sealed(request.share.expose().to_vec(), START_OF_TIME));
+                    actions.extend(session.on_sealed(request.share.expose().to_vec(), START_OF_TIME));
                 }
-                Action::Canvass { .. } => panic!("key generation is not charged to a limit"),
+                Action::RequestVotes { .. } => panic!("key generation is not charged to a limit"),
                 Action::Done(created) => {
                     self.created.insert(at.clone(), created);
                 }
@@ -266,31 +266,31 @@ impl Making {
     }
 }
 
-pub(crate) fn claim(permit: &Permit<impl tally_signer::request::Ask>, boot: &BootIdentity) -> Step {
-    let (intent, opened) = (permit.intent(), permit.opened());
-    let claim = ReserveId {
+pub(crate) fn reserve_id(permit: &Permit<impl tally_signer::request::Operation>, boot: &BootIdentity) -> WriteBatch {
+    let (intent, verified) = (permit.intent(), permit.verified());
+    let reserve_id = ReserveId {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
-        intent_digest: opened.digest(),
+        intent_digest: verified.digest(),
         client: intent.client.clone(),
         key: intent.key.clone(),
         action: intent.action,
         at: START_OF_TIME,
     };
-    let received = What::IntentReceived {
-        envelope: opened.envelope().clone(),
+    let received = EventBody::IntentReceived {
+        envelope: verified.envelope().clone(),
         from: Origin::Client(intent.client.clone()),
-        digest: opened.digest(),
+        digest: verified.digest(),
     };
-    let decided = What::Decided {
+    let decided = EventBody::Decided {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
-        intent_digest: opened.digest(),
+        intent_digest: verified.digest(),
         verdict: admit::verdict(Ok(permit.rule())),
         bundle: permit.bundle(),
         summary: String::new(),
         limits: Vec::new(),
     };
-    let leaves = vec![boot.leaf(START_OF_TIME, received), boot.leaf(START_OF_TIME, decided)];
-    Step { writes: vec![Write::ReserveId(claim)], leaves }
+    let entries = vec![boot.log_entry(START_OF_TIME, received), boot.log_entry(START_OF_TIME, decided)];
+    WriteBatch { writes: vec![Write::ReserveId(reserve_id)], log_entries: entries }
 }

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::journal::RequestKey;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tally_domain::ports::store::{AttemptId, AttemptRow, Conflict, HandOverWrite, Step, Write};
+use tally_domain::ports::store::{AttemptId, AttemptRow, Conflict, StateSyncWrite, WriteBatch, Write};
 use tally_domain::{KeyName, NodeName};
 
 /// How often a write without fsync finds that the operating system has flushed the writes before it.
@@ -44,57 +44,57 @@ pub enum Guard {
 impl Cluster {
     /// Switches a guard off at all nodes.
     pub fn switch_off(&mut self, guard: Guard) {
-        self.off = Some(guard);
+        self.disabled_guard = Some(guard);
     }
 
     /// Switches it on again.
     pub fn switch_on(&mut self) {
-        self.off = None;
+        self.disabled_guard = None;
     }
 
     /// Whether a new machine continues as if this sync source had no data.
-    pub(crate) fn passes_over(&self, teller: &NodeName) -> bool {
-        self.off == Some(Guard::Learning) || self.off == Some(Guard::EveryTeller) && !self.is_up(teller)
+    pub(crate) fn skips_source(&self, sync_source: &NodeName) -> bool {
+        self.disabled_guard == Some(Guard::Learning) || self.disabled_guard == Some(Guard::EveryTeller) && !self.is_up(sync_source)
     }
 
     /// See [`Guard::ToldAttempts`].
-    fn mistake_told_attempts(&self, step: &mut Step) {
-        for write in &mut step.writes {
-            if let Write::HandOver(HandOverWrite::Request(bound)) = write {
+    fn mishandle_inherited_attempts(&self, batch: &mut WriteBatch) {
+        for write in &mut batch.writes {
+            if let Write::StateSync(StateSyncWrite::Request(bound)) = write {
                 (bound.completed, bound.attempts) = Default::default();
             }
         }
-        if !step.writes.contains(&Write::HandOver(HandOverWrite::Finish)) {
+        if !batch.writes.contains(&Write::StateSync(StateSyncWrite::Finish)) {
             return;
         }
         for journal in self.nodes.values().map(|node| &node.journal) {
             let open = journal.all_attempts().filter(|(of, _)| journal.results().all(|(done, _)| done != *of));
-            step.writes.extend(open.filter_map(|((tenant, request), row)| {
+            batch.writes.extend(open.filter_map(|((tenant, request), row)| {
                 let attempt = AttemptId { tenant: tenant.clone(), request: *request, attempt: row.attempt };
-                Some(Write::Vote { attempt, statement: Vec::new(), body: row.vote_body.clone()? })
+                Some(Write::Vote { attempt, message: Vec::new(), body: row.vote_body.clone()? })
             }));
         }
     }
 
     /// Commits a write batch to a node's journal.
-    pub(crate) fn write(&mut self, at: &NodeName, mut step: Step) -> Result<(), Conflict> {
-        if self.off == Some(Guard::ToldAttempts) {
-            self.mistake_told_attempts(&mut step);
+    pub(crate) fn write(&mut self, at: &NodeName, mut batch: WriteBatch) -> Result<(), Conflict> {
+        if self.disabled_guard == Some(Guard::ToldAttempts) {
+            self.mishandle_inherited_attempts(&mut batch);
         }
         let node = self.nodes.get_mut(at).expect("a node");
-        match self.off {
+        match self.disabled_guard {
             Some(Guard::ClaimCheck) => {
-                match node.journal.commit(Step { writes: step.writes.clone(), leaves: step.leaves.clone() }) {
-                    Err(Conflict::Claim { .. }) => step.writes.retain(|write| !matches!(write, Write::Claim { .. })),
+                match node.journal.commit(WriteBatch { writes: batch.writes.clone(), log_entries: batch.log_entries.clone() }) {
+                    Err(Conflict::Reservation { .. }) => batch.writes.retain(|write| !matches!(write, Write::ReserveBudget { .. })),
                     done => return done,
                 }
             }
             Some(Guard::Fsync) if node.flushed.is_none() || self.rng.random_bool(FLUSHED) => {
                 node.flushed = Some(node.journal.clone());
             }
-            Some(Guard::SingleUseOfPresignature) => step.writes.retain(|write| !matches!(write, Write::Spend(_))),
+            Some(Guard::SingleUseOfPresignature) => batch.writes.retain(|write| !matches!(write, Write::SpendPresignature(_))),
             Some(Guard::SingleVote) => {
-                for write in &step.writes {
+                for write in &batch.writes {
                     if let Write::Vote { attempt, .. } = write {
                         node.journal.forget(attempt);
                     }
@@ -102,37 +102,37 @@ impl Cluster {
             }
             _ => {}
         }
-        node.journal.commit(step)
+        node.journal.commit(batch)
     }
 
     /// The attempts at a request that a node finds on its disk.
     pub(crate) fn read_attempts(&self, at: &NodeName, request: &RequestKey) -> Vec<AttemptRow> {
-        if self.off == Some(Guard::SingleVote) { Vec::new() } else { self.journal(at).attempts(request) }
+        if self.disabled_guard == Some(Guard::SingleVote) { Vec::new() } else { self.journal(at).attempts(request) }
     }
 
     /// The generator from which a session draws its one-time material.
     pub(crate) fn session_rng(&mut self) -> StdRng {
-        if self.off == Some(Guard::SingleUse) { StdRng::seed_from_u64(0) } else { StdRng::from_rng(&mut self.rng) }
+        if self.disabled_guard == Some(Guard::SingleUse) { StdRng::seed_from_u64(0) } else { StdRng::from_rng(&mut self.rng) }
     }
 
     /// The same for a session that makes presignatures.
     pub(crate) fn presigning_rng(&mut self) -> StdRng {
-        let repeats = matches!(self.off, Some(Guard::TakenFromPool | Guard::SingleUseOfPresignature));
+        let repeats = matches!(self.disabled_guard, Some(Guard::TakenFromPool | Guard::SingleUseOfPresignature));
         if repeats { StdRng::seed_from_u64(0) } else { self.session_rng() }
     }
 
     /// Whether a node checks reservations against those that it has voted for or holds.
-    pub(crate) fn checks_claims(&self, at: &NodeName) -> bool {
-        self.off != Some(Guard::ClaimCheck) && !self.votes_for_all(at)
+    pub(crate) fn checks_reservations(&self, at: &NodeName) -> bool {
+        self.disabled_guard != Some(Guard::ClaimCheck) && !self.votes_for_all(at)
     }
 
     /// Whether a node keeps a peer out of new sessions with a key.
-    pub(crate) fn heeds_ban(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
-        self.off != Some(Guard::Ban) && self.nodes[at].has_banned(key, peer)
+    pub(crate) fn enforces_ban(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
+        self.disabled_guard != Some(Guard::Ban) && self.nodes[at].has_banned(key, peer)
     }
 
-    /// As [`Self::heeds_ban`], for sessions that are open.
-    pub(crate) fn heeds_ban_in_session(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
-        !self.faults.lax_bans && self.heeds_ban(at, key, peer)
+    /// As [`Self::enforces_ban`], for sessions that are open.
+    pub(crate) fn enforces_ban_in_session(&self, at: &NodeName, key: &KeyName, peer: &NodeName) -> bool {
+        !self.faults.lax_bans && self.enforces_ban(at, key, peer)
     }
 }

@@ -7,67 +7,67 @@ use crate::tasks::SimHost;
 use crate::world::machine_identity;
 use prost::Message as _;
 use std::sync::Arc;
-use tally_domain::ports::store::{Step, Store};
+use tally_domain::ports::store::{WriteBatch, Store};
 use tally_domain::{Freeze, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::boot::BootIdentity;
-use tally_signer::freeze::{Frozen, lift_step};
+use tally_signer::freeze::{SignedFreeze, unfreeze_batch};
 use tally_signer::hand_over::page::Page;
-use tally_signer::hand_over::{self, CertifiedKey, LearnerHost, Stop};
+use tally_signer::hand_over::{self, CertifiedKey, SyncHost, KeyControl};
 use tally_signer::host::Host;
 
 /// The rows per page, few enough that a run's requests need several pages.
 const PAGE_ROWS: u32 = 2;
 
 /// Tampers with each page that a sync source sends.
-pub(crate) type Tale = Box<dyn Fn(&mut Page)>;
+pub(crate) type PageTamper = Box<dyn Fn(&mut Page)>;
 
 impl Cluster {
     /// Makes a node tamper with each page that it sends from now on.
-    pub fn falsify_pages(&mut self, teller: &NodeName, tale: impl Fn(&mut Page) + 'static) {
-        self.tales.insert(teller.clone(), Box::new(tale));
+    pub fn falsify_pages(&mut self, sync_source: &NodeName, tamper: impl Fn(&mut Page) + 'static) {
+        self.page_tampers.insert(sync_source.clone(), Box::new(tamper));
     }
 
     /// Runs state sync to completion. The new machine queries each sync source until it finishes or fails. Returns
     /// whether the machine may now vote.
-    pub fn learn(&mut self, at: &NodeName) -> bool {
-        self.begin_learning(at);
+    pub fn sync_state(&mut self, at: &NodeName) -> bool {
+        self.begin_sync(at);
         self.run_tasks();
         self.run();
-        !self.journal(at).is_learning()
+        !self.journal(at).is_syncing()
     }
 
-    pub(crate) fn begin_learning(&mut self, at: &NodeName) {
-        if !self.journal(at).is_learning() || std::mem::replace(&mut self.live(at).learns, true) {
+    pub(crate) fn begin_sync(&mut self, at: &NodeName) {
+        if !self.journal(at).is_syncing() || std::mem::replace(&mut self.live(at).is_syncing, true) {
             return;
         }
         let peers = self.world.names.clone();
         self.spawn(at, async move |host| {
             for peer in &peers {
-                while hand_over::learn_page(&host, peer).await == Ok(true) {}
+                while hand_over::sync_page(&host, peer).await == Ok(true) {}
             }
             // If the disk is full, the next round tries again.
             let _ = hand_over::finish(&host).await;
-            host.with(|cluster, at| cluster.live(at).learns = false);
+            host.with(|cluster, at| cluster.live(at).is_syncing = false);
         });
     }
 
     /// Returns a sync source's response.
-    pub(crate) fn tell(&mut self, at: &NodeName, asker: &NodeName, cursor: &[u8]) -> Result<Vec<u8>, Refusal> {
-        let bundle = self.bundle_at(if self.off == Some(Guard::TellAfterChange) { asker } else { at });
-        let identity = machine_identity(asker, self.journal(asker).machine).verifying_key().to_string();
+    pub(crate) fn serve_page(&mut self, at: &NodeName, requester: &NodeName, cursor: &[u8]) -> Result<Vec<u8>, Refusal> {
+        let bundle = self.bundle_at(if self.disabled_guard == Some(Guard::TellAfterChange) { requester } else { at });
+        let identity = machine_identity(requester, self.journal(requester).machine).verifying_key().to_string();
         let store = self.journal(at).as_store();
-        let bytes = hand_over::tell(&store, bundle.roster(), (asker, &identity), cursor, PAGE_ROWS, self.clock(at))?;
+        let bytes = hand_over::build_page(&store, bundle.roster(), (requester, &identity), cursor, PAGE_ROWS, self.clock(at))?;
         let mut page = Page::decode(bytes.as_slice()).expect("an own page");
-        self.tales.get(at).into_iter().for_each(|tale| tale(&mut page));
-        if !page.claims.is_empty() {
+        self.page_tampers.get(at).into_iter().for_each(|tamper| tamper(&mut page));
+        if !page.reservations.is_empty() {
             self.history.count("page with reservations");
         }
         Ok(page.encode_to_vec())
     }
 }
 
-impl LearnerHost for SimHost {
+impl SyncHost for SimHost {
     fn boot(&self) -> &BootIdentity {
         &self.boot
     }
@@ -84,37 +84,37 @@ impl LearnerHost for SimHost {
         read(&self.with(|cluster, at| cluster.journal(at).as_store()))
     }
 
-    async fn commit(&self, step: Step) -> Result<(), Refusal> {
-        Host::commit(self, step).await
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
+        Host::commit(self, batch).await
     }
 
-    async fn fetch(&self, teller: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal> {
-        if self.with(|cluster, _| cluster.passes_over(teller)) {
+    async fn fetch(&self, sync_source: &NodeName, cursor: Vec<u8>) -> Result<Vec<u8>, Refusal> {
+        if self.with(|cluster, _| cluster.skips_source(sync_source)) {
             return Ok(Page { time_ms: Host::now(self).0, ..Page::default() }.encode_to_vec());
         }
         let read = |reply| match reply {
-            Body::HandedOver { answer, .. } => answer,
+            Body::SyncPageReply { response, .. } => response,
             _ => panic!("unexpected response type"),
         };
-        let question = |rpc| Body::HandOver { rpc, cursor: cursor.clone() };
-        self.call(std::slice::from_ref(teller), question, read).await.remove(0)
+        let request = |rpc| Body::SyncPage { rpc, cursor: cursor.clone() };
+        self.call(std::slice::from_ref(sync_source), request, read).await.remove(0)
     }
 
-    async fn keep(&self, _: &NodeName, stop: Stop) -> Result<(), Refusal> {
+    async fn store_control(&self, _: &NodeName, control: KeyControl) -> Result<(), Refusal> {
         let (bundle, now) = (Host::bundle(self), Host::now(self));
-        let step = match stop {
-            Stop::Freeze(statement) => {
-                let opened = bundle.roster().open_past(|then| Freeze::open(&statement, then));
-                opened.ok().map(|(by, freeze)| Frozen { by, freeze, statement }.step(&self.boot, now))
+        let batch = match control {
+            KeyControl::Freeze(message) => {
+                let verified = bundle.roster().verify_with_history(|past_roster| Freeze::verify(&message, past_roster));
+                verified.ok().map(|(by, freeze)| SignedFreeze { by, freeze, message }.batch(&self.boot, now))
             }
-            Stop::Lift(certificate) => {
-                let opened = bundle.roster().open_past(|then| certificate.open(then));
-                opened.ok().map(|unfreeze| lift_step(&unfreeze, &certificate, &self.boot, now))
+            KeyControl::Unfreeze(certificate) => {
+                let verified = bundle.roster().verify_with_history(|past_roster| certificate.verify(past_roster));
+                verified.ok().map(|unfreeze| unfreeze_batch(&unfreeze, &certificate, &self.boot, now))
             }
             // No key is retired or destroyed in a run.
-            Stop::KeyEnd(_) => None,
+            KeyControl::Retirement(_) => None,
         };
-        Host::commit(self, step.ok_or(Reason::ProtocolViolation)?).await
+        Host::commit(self, batch.ok_or(Reason::ProtocolViolation)?).await
     }
 
     fn note_key(&self, key: CertifiedKey) {

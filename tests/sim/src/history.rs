@@ -11,25 +11,25 @@ use crate::world::{Limit, World};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::claim::Claimant;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Conflict, Step, Write};
-use tally_domain::vote::{Certificate, VOTE_TYPE, VoteBody};
-use tally_domain::{Attempt, Digest, Intent, KeyName, LineClaim, NodeName, Refusal, UnixMillis};
+use tally_domain::ports::store::{Conflict, WriteBatch, Write};
+use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
+use tally_domain::{Attempt, Digest, Intent, KeyName, BucketReservation, NodeName, Refusal, UnixMillis};
 use tally_signer::approval::envelope_of;
-use tally_signer::member::{ProposalAnswer, VoteAnswer};
-use tally_signer::recovery::{AttemptEnd, AttemptReport};
+use tally_signer::member::{ProposalResponse, VoteOutcome};
+use tally_signer::recovery::{AttemptOutcome, AttemptReport};
 use tally_signer::session::Failure;
-use tally_signer::sign_session::Start;
+use tally_signer::sign_session::SignInputs;
 
 /// A session that failed at one node.
 #[derive(Debug, Clone)]
-pub struct Failed {
+pub struct FailureRecord {
     /// The node.
     pub node: NodeName,
     /// The error that ended the session, as the session describes it.
-    pub trouble: String,
+    pub error: String,
     /// The refusal for the caller.
     pub refusal: Refusal,
     /// The nodes that are blamed.
@@ -41,7 +41,7 @@ pub struct Failed {
 /// Version, round and session binding, which begin every message of `tally-mpc`.
 const HEADER_BYTES: usize = 34;
 
-type Part = (NodeName, RequestKey, Attempt);
+type NodeAttempt = (NodeName, RequestKey, Attempt);
 
 /// Names a node's part of a presignature that was made ahead of time.
 fn part_of(node: &NodeName, presignature: Digest) -> Digest {
@@ -54,13 +54,13 @@ pub struct History {
     /// Descriptions of the violated invariants.
     pub violations: Vec<String>,
     /// The failed sessions.
-    pub failures: Vec<Failed>,
+    pub failures: Vec<FailureRecord>,
     /// How often each kind of event has happened.
     pub counts: BTreeMap<&'static str, u64>,
-    partials: BTreeMap<Part, Vec<u8>>,
-    promises: BTreeSet<Part>,
+    partials: BTreeMap<NodeAttempt, Vec<u8>>,
+    abandonments: BTreeSet<NodeAttempt>,
     /// Each node's part in each of its sessions.
-    parts: BTreeMap<(NodeName, SessionKey), Part>,
+    parts: BTreeMap<(NodeName, SessionKey), NodeAttempt>,
     /// The digest of each node's last protocol message in each session, which shows its one-time material.
     materials: BTreeMap<(NodeName, SessionKey), Digest>,
     /// The partial signature made from each piece of one-time material.
@@ -68,11 +68,11 @@ pub struct History {
     /// The key of each session.
     keys: BTreeMap<SessionKey, KeyName>,
     /// Releases of limited requests that honest nodes have made durable.
-    releases: Vec<Spent>,
+    releases: Vec<ChargedRelease>,
 }
 
 /// The release of a partial signature for a charged request: its time, the reservation's owner and the units.
-pub(crate) struct Spent {
+pub(crate) struct ChargedRelease {
     pub(crate) at: UnixMillis,
     pub(crate) by: Claimant,
     pub(crate) units: u128,
@@ -86,7 +86,7 @@ impl History {
             failures: Vec::new(),
             counts: BTreeMap::new(),
             partials: BTreeMap::new(),
-            promises: BTreeSet::new(),
+            abandonments: BTreeSet::new(),
             parts: BTreeMap::new(),
             materials: BTreeMap::new(),
             used: BTreeMap::new(),
@@ -95,24 +95,24 @@ impl History {
         }
     }
 
-    pub(crate) fn broken(&mut self, what: String) {
+    pub(crate) fn record_violation(&mut self, what: String) {
         self.violations.push(what);
     }
 
     /// Records a write that the store refused. A race with another request, an approver, a freeze or a roster change
     /// explains some conflicts. The node's own checks should prevent all others.
-    pub(crate) fn conflict(&mut self, at: &NodeName, conflict: &Conflict) {
-        use Conflict::{Claim, Frozen, Learning, OtherBundle, Rejected, RequestDigest};
-        if !matches!(conflict, RequestDigest | Claim { .. } | Rejected(_) | Frozen(..) | OtherBundle | Learning) {
-            self.broken(format!("{at} attempted a write that its store must reject: {conflict}"));
+    pub(crate) fn record_conflict(&mut self, at: &NodeName, conflict: &Conflict) {
+        use Conflict::{Reservation, Frozen, Syncing, OtherBundle, Rejected, RequestDigest};
+        if !matches!(conflict, RequestDigest | Reservation { .. } | Rejected(_) | Frozen(..) | OtherBundle | Syncing) {
+            self.record_violation(format!("{at} attempted a write that its store must reject: {conflict}"));
         }
     }
 
-    pub(crate) fn failed(&mut self, at: &NodeName, trouble: &dyn std::fmt::Debug, failure: &Failure) {
+    pub(crate) fn record_failure(&mut self, at: &NodeName, error: &dyn std::fmt::Debug, failure: &Failure) {
         self.count("failed session");
-        self.failures.push(Failed {
+        self.failures.push(FailureRecord {
             node: at.clone(),
-            trouble: format!("{trouble:?}"),
+            error: format!("{error:?}"),
             refusal: failure.refusal.clone(),
             culprits: failure.culprits.clone(),
             missing: failure.missing.clone(),
@@ -124,70 +124,70 @@ impl History {
     }
 
     /// Checks a packet that leaves an honest node.
-    pub(crate) fn leaves(&mut self, from: &NodeName, node: &Node, body: &Body) {
+    pub(crate) fn check_outgoing(&mut self, from: &NodeName, node: &Node, body: &Body) {
         match body {
             Body::Session { key, bytes } => match read(bytes) {
-                Some(Message::Statement(vote)) => _ = self.vote(from, node, &vote),
+                Some(Message::Statement(vote)) => _ = self.check_vote(from, node, &vote),
                 Some(Message::Partial(partial)) => {
                     let part = self.parts[&(from.clone(), *key)].clone();
-                    self.partial(part, node, &partial);
-                    self.used_once(from, self.materials[&(from.clone(), *key)], partial);
+                    self.check_partial(part, node, &partial);
+                    self.check_used_once(from, self.materials[&(from.clone(), *key)], partial);
                 }
                 Some(Message::Protocol { bytes, .. }) => {
                     self.materials.insert((from.clone(), *key), Digest::of(&bytes[HEADER_BYTES..]));
                 }
                 _ => {}
             },
-            Body::Recovered { answer: Ok(recovered), .. } => {
+            Body::RecoverReply { response: Ok(recovered), .. } => {
                 self.count("recovery");
-                recovered.attempts.iter().for_each(|report| self.report(from, node, report));
+                recovered.attempts.iter().for_each(|report| self.check_report(from, node, report));
             }
             Body::Complete { result, .. } => {
                 self.count("result announced");
                 if !node.journal.results().any(|(_, known)| known == result) {
-                    self.broken(format!("{from} announces a result that it has not stored"));
+                    self.record_violation(format!("{from} announces a result that it has not stored"));
                 }
             }
             Body::Propose { request, .. } => {
                 self.count("proposal");
-                if let Some(offer) = request.proposal.ahead.as_ref().and_then(|ahead| ahead.offer.as_ref()) {
-                    self.vote(from, node, &offer.vote.encode_to_vec());
+                if let Some(offer) = request.proposal.pooled.as_ref().and_then(|pooled| pooled.offer.as_ref()) {
+                    self.check_vote(from, node, &offer.vote.encode_to_vec());
                 }
             }
-            Body::Proposed { answer: Ok(ProposalAnswer::Signs(reply)), .. } => {
+            Body::ProposeReply { response: Ok(ProposalResponse::Signed(reply)), .. } => {
                 self.count("direct reply");
-                let vote = self.vote(from, node, &reply.offer.vote.encode_to_vec());
-                self.partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
-                self.used_once(from, part_of(from, vote.nonce_binding), reply.partial.clone());
+                let vote = self.check_vote(from, node, &reply.offer.vote.encode_to_vec());
+                self.check_partial((from.clone(), (vote.tenant, vote.request_id), vote.attempt), node, &reply.partial);
+                self.check_used_once(from, part_of(from, vote.nonce_binding), reply.partial.clone());
             }
-            Body::Proposed { answer: Ok(ProposalAnswer::OutOfStock), .. } => self.count("presignature missing"),
-            Body::Voted { answer: Ok(VoteAnswer::Vote(vote)), .. } => self.concurrence(from, node, vote),
-            Body::Voted { answer: Ok(VoteAnswer::InTheWay(_)), .. }
-            | Body::Proposed { answer: Ok(ProposalAnswer::InTheWay(_)), .. } => self.count("collision"),
+            Body::ProposeReply { response: Ok(ProposalResponse::PresignatureMissing), .. } => self.count("presignature missing"),
+            Body::VoteReply { response: Ok(VoteOutcome::Vote(vote)), .. } => self.check_non_signer_vote(from, node, vote),
+            Body::VoteReply { response: Ok(VoteOutcome::Conflict(_)), .. }
+            | Body::ProposeReply { response: Ok(ProposalResponse::Conflict(_)), .. } => self.count("collision"),
             Body::Vote { .. } => self.count("vote request"),
-            Body::Statements { envelope, statements, .. } => {
-                self.check_told_statements(from, node, envelope, statements)
+            Body::Verdicts { envelope, verdicts, .. } => {
+                self.check_gossiped_verdicts(from, node, envelope, verdicts)
             }
-            Body::Proposed { .. }
-            | Body::Order { .. }
-            | Body::Ordered { .. }
-            | Body::Voted { .. }
+            Body::ProposeReply { .. }
+            | Body::Presign { .. }
+            | Body::PresignReply { .. }
+            | Body::VoteReply { .. }
             | Body::Probe { .. }
-            | Body::Probed { .. }
-            | Body::HandOver { .. }
-            | Body::HandedOver { .. }
+            | Body::ProbeReply { .. }
+            | Body::SyncPage { .. }
+            | Body::SyncPageReply { .. }
             | Body::Recover { .. }
-            | Body::Recovered { .. }
+            | Body::RecoverReply { .. }
             | Body::Freeze { .. }
-            | Body::Lift { .. } => {}
+            | Body::Unfreeze { .. } => {}
         }
     }
 
     /// A signing session begins at a node, with a presignature from its pool or without.
-    pub(crate) fn begins(&mut self, at: &NodeName, session: SessionKey, start: &Start, presignature: Option<Digest>) {
-        let opened = start.claimed.permit().subject().opened();
-        self.is_about(session, &opened.intent().key);
-        self.parts.insert((at.clone(), session), (at.clone(), request_key(opened), start.attempt));
+    pub(crate) fn record_session(&mut self, at: &NodeName, session: SessionKey, start: &SignInputs, presignature: Option<Digest>) {
+        let verified = start.reserved.permit().subject().verified();
+        self.record_session_key(session, &verified.intent().key);
+        self.parts.insert((at.clone(), session), (at.clone(), request_key(verified), start.attempt));
         if let Some(presignature) = presignature {
             self.count("session with a presignature");
             self.materials.insert((at.clone(), session), part_of(at, presignature));
@@ -195,86 +195,86 @@ impl History {
     }
 
     /// Notes a session's key.
-    pub(crate) fn is_about(&mut self, session: SessionKey, key: &KeyName) {
+    pub(crate) fn record_session_key(&mut self, session: SessionKey, key: &KeyName) {
         self.keys.insert(session, key.clone());
     }
 
     /// S-3.15: a peer that has failed a check receives no further message in any session with that key, not even an
     /// abort.
-    pub(crate) fn not_to_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
+    pub(crate) fn check_not_banned(&mut self, from: &NodeName, to: &NodeName, node: &Node, body: &Body) {
         let Body::Session { key, .. } = body else { return };
         if self.keys.get(key).is_some_and(|key| node.has_banned(key, to)) {
-            self.broken(format!("S-3.15: {from} sends a message to {to}, which it has banned"));
+            self.record_violation(format!("S-3.15: {from} sends a message to {to}, which it has banned"));
         }
     }
 
     /// Records that a node's machine was replaced. The old machine's promises are void, but its released partial
     /// signatures still exist.
-    pub(crate) fn changes_machine(&mut self, seat: &NodeName) {
-        self.promises.retain(|(by, ..)| by != seat);
+    pub(crate) fn record_replacement(&mut self, node: &NodeName) {
+        self.abandonments.retain(|(by, ..)| by != node);
     }
 
     /// Records that a node imposed a freeze.
-    pub(crate) fn froze(&mut self) {
+    pub(crate) fn record_freeze(&mut self) {
         self.count("freeze");
     }
 
     /// Records that a node accepted an approval or rejection.
-    pub(crate) fn note_statement(&mut self) {
+    pub(crate) fn record_verdict(&mut self) {
         self.count("approver verdict");
     }
 
     /// Checks that a node forwards only approvals and rejections that are on its own disk.
-    fn check_told_statements(&mut self, from: &NodeName, node: &Node, request: &Envelope, statements: &[Envelope]) {
+    fn check_gossiped_verdicts(&mut self, from: &NodeName, node: &Node, request: &Envelope, verdicts: &[Envelope]) {
         self.count("verdict gossip");
         let intent = Intent::read_unverified(request).expect("an honest intent");
-        let rows = node.journal.statements(&(intent.tenant, intent.request_id));
+        let rows = node.journal.verdicts(&(intent.tenant, intent.request_id));
         let known: Vec<_> = rows.iter().filter_map(envelope_of).collect();
-        if statements.iter().any(|statement| !known.contains(statement)) {
-            self.broken(format!("{from} gossips an approver's verdict that it has not stored"));
+        if verdicts.iter().any(|message| !known.contains(message)) {
+            self.record_violation(format!("{from} gossips an approver's verdict that it has not stored"));
         }
     }
 
     /// S-2.2 step 13: for a request that needs approval, a node neither votes nor releases until enough approvals are
     /// on its own disk, and never after a rejection is. A release counts from when it is written, because after a crash
     /// the node cannot know whether the partial signature was sent, and sends it again.
-    pub(crate) fn approved(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
-        let (claimed, _) = node.journal.request(request).expect("a request that was taken");
-        if claimed.client.as_str() != DESK {
+    pub(crate) fn check_approved(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
+        let (reserved, _) = node.journal.request(request).expect("a request that was taken");
+        if reserved.client.as_str() != DESK {
             return;
         }
         self.count("approved vote or release");
-        if let Some(person) = node.journal.rejected_by(request) {
-            self.broken(format!("{from} votes or releases though {person} has rejected it"));
+        if let Some(approver) = node.journal.rejected_by(request) {
+            self.record_violation(format!("{from} votes or releases though {approver} has rejected it"));
         }
-        let rows = node.journal.statements(request);
-        let statements: Vec<_> = rows.iter().filter_map(envelope_of).collect();
-        if !enough(claimed.intent_digest, statements.iter()) {
-            self.broken(format!("{from} votes or releases with too few approvals"));
+        let rows = node.journal.verdicts(request);
+        let verdicts: Vec<_> = rows.iter().filter_map(envelope_of).collect();
+        if !enough(reserved.intent_digest, verdicts.iter()) {
+            self.record_violation(format!("{from} votes or releases with too few approvals"));
         }
     }
 
     /// Nothing leaves a node for a key that it knows to be frozen.
-    fn not_frozen(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
-        let claimed = node.journal.request(request).expect("a request that was taken");
-        if let Err(frozen) = node.journal.freezes().check(&claimed.0.key) {
+    fn check_not_frozen(&mut self, from: &NodeName, node: &Node, request: &RequestKey) {
+        let reserved = node.journal.request(request).expect("a request that was taken");
+        if let Err(frozen) = node.journal.freezes().check(&reserved.0.key) {
             self.violations.push(format!("{from} votes or releases though it knows of a freeze: {frozen:?}"));
         }
     }
 
     /// The releases in a write batch that are charged to the limit.
-    pub(crate) fn releases_in(&self, step: &Step, at: UnixMillis) -> Vec<Spent> {
+    pub(crate) fn releases_in(&self, batch: &WriteBatch, at: UnixMillis) -> Vec<ChargedRelease> {
         let spent = |write: &Write| {
             let Write::Release { certificate, .. } = write else { return None };
-            let certificate = Certificate::decode(certificate.as_slice()).expect("an own certificate");
-            let body = self.world.bundle.roster().open_past(|then| certificate.open(then)).expect("an own certificate");
-            let units = body.claims.as_ref()?.lines().iter().map(LineClaim::amount).sum();
-            Some(Spent { at, by: body.claimant(), units })
+            let certificate = QuorumCertificate::decode(certificate.as_slice()).expect("an own certificate");
+            let body = self.world.bundle.roster().verify_with_history(|past_roster| certificate.open(past_roster)).expect("an own certificate");
+            let units = body.reservations.as_ref()?.buckets().iter().map(BucketReservation::amount).sum();
+            Some(ChargedRelease { at, by: body.claimant(), units })
         };
-        step.writes.iter().filter_map(spent).collect()
+        batch.writes.iter().filter_map(spent).collect()
     }
 
-    pub(crate) fn spent(&mut self, releases: Vec<Spent>) {
+    pub(crate) fn record_releases(&mut self, releases: Vec<ChargedRelease>) {
         releases.iter().for_each(|_| self.count("limited release"));
         self.releases.extend(releases);
     }
@@ -287,57 +287,57 @@ impl History {
             // Of several releases for one effect that happens only once, the largest counts.
             let mut most: BTreeMap<_, u128> = BTreeMap::new();
             inside.for_each(|r| {
-                let most = most.entry(r.by.once).or_default();
+                let most = most.entry(r.by.exclusion_key).or_default();
                 *most = r.units.max(*most);
             });
             most.values().sum()
         };
         let most = self.releases.iter().map(|r| within(r.at)).max().unwrap_or(0);
         if most > max {
-            self.broken(format!("I5: {most} of {max} within one window"));
+            self.record_violation(format!("I5: {most} of {max} within one window"));
         }
     }
 
     /// I8: a vote is on disk before it is sent.
-    fn vote(&mut self, from: &NodeName, node: &Node, bytes: &[u8]) -> VoteBody {
+    fn check_vote(&mut self, from: &NodeName, node: &Node, bytes: &[u8]) -> VoteBody {
         self.count("vote");
-        let statement = Statement::decode(bytes).expect("an honest vote");
-        let (_, body) = statement.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
+        let message = SignedMessage::decode(bytes).expect("an honest vote");
+        let (_, body) = message.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
         let vote = VoteBody::from_bytes(body).expect("an honest vote");
         let request = (vote.tenant.clone(), vote.request_id);
-        self.not_frozen(from, node, &request);
-        self.approved(from, node, &request);
+        self.check_not_frozen(from, node, &request);
+        self.check_approved(from, node, &request);
         if node.journal.vote(&request, vote.attempt) != Some(bytes) {
-            self.broken(format!("I8: {from} sends a vote that it has not stored"));
+            self.record_violation(format!("I8: {from} sends a vote that it has not stored"));
         }
         vote
     }
 
     /// I8 for a voter outside the signer set: all reservations of its vote are on disk before the vote is sent.
-    fn concurrence(&mut self, from: &NodeName, node: &Node, statement: &Statement) {
+    fn check_non_signer_vote(&mut self, from: &NodeName, node: &Node, message: &SignedMessage) {
         self.count("vote of a voter outside S");
-        let (_, body) = statement.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
+        let (_, body) = message.open_past(VOTE_TYPE, self.world.bundle.roster()).expect("an honest vote");
         let vote = VoteBody::from_bytes(body).expect("an honest vote");
-        self.approved(from, node, &(vote.tenant.clone(), vote.request_id));
+        self.check_approved(from, node, &(vote.tenant.clone(), vote.request_id));
         let by = vote.claimant();
-        for claim in vote.claims.expect("a vote for a limited request").lines() {
-            let memory = node.journal.line(&claim.line());
-            if !memory.voted().any(|v| v.by == by && v.intervals == claim.intervals()) {
-                self.broken(format!("I8: {from} votes without storing its reservations"));
+        for reservation in vote.reservations.expect("a vote for a limited request").buckets() {
+            let ledger = node.journal.bucket(&reservation.bucket());
+            if !ledger.voted().any(|v| v.claimant == by && v.intervals == reservation.intervals()) {
+                self.record_violation(format!("I8: {from} votes without storing its reservations"));
             }
         }
     }
 
     /// I2, I7: a partial signature is on disk before it is sent, always has the same bytes, and never follows a promise
     /// to abandon the attempt.
-    fn partial(&mut self, part: Part, node: &Node, bytes: &[u8]) {
+    fn check_partial(&mut self, part: NodeAttempt, node: &Node, bytes: &[u8]) {
         self.count("partial");
         let (from, request, attempt) = &part;
-        self.not_frozen(from, node, request);
+        self.check_not_frozen(from, node, request);
         if node.journal.vote(request, *attempt).is_none() || node.journal.released(request, *attempt) != Some(bytes) {
             self.violations.push(format!("I7: {from} releases a partial signature that it has not stored"));
         }
-        if self.promises.contains(&part) {
+        if self.abandonments.contains(&part) {
             self.violations.push(format!("{from} releases in an attempt that it promised to abandon"));
         }
         let known = self.partials.entry(part.clone()).or_insert_with(|| bytes.to_vec());
@@ -348,23 +348,23 @@ impl History {
 
     /// I3: one-time material yields only one partial signature. Quorum certificates cannot reveal a second use, because
     /// a vote binds the material together with its session.
-    fn used_once(&mut self, from: &NodeName, material: Digest, partial: Vec<u8>) {
+    fn check_used_once(&mut self, from: &NodeName, material: Digest, partial: Vec<u8>) {
         if *self.used.entry(material).or_insert_with(|| partial.clone()) != partial {
-            self.broken(format!("I3: {from} released two partials from the same one-time material"));
+            self.record_violation(format!("I3: {from} released two partials from the same one-time material"));
         }
     }
 
-    fn report(&mut self, from: &NodeName, node: &Node, report: &AttemptReport) {
+    fn check_report(&mut self, from: &NodeName, node: &Node, report: &AttemptReport) {
         let request = (report.vote.tenant.clone(), report.vote.request_id);
         let part = (from.clone(), request, report.vote.attempt);
-        match &report.end {
-            AttemptEnd::Released { partial, .. } => self.partial(part, node, partial),
-            AttemptEnd::Abandoned(_) => {
+        match &report.outcome {
+            AttemptOutcome::Released { partial, .. } => self.check_partial(part, node, partial),
+            AttemptOutcome::Abandoned(_) => {
                 self.count("promise");
                 if self.partials.contains_key(&part) {
-                    self.broken(format!("{from} promises to abandon what it released"));
+                    self.record_violation(format!("{from} promises to abandon what it released"));
                 }
-                self.promises.insert(part);
+                self.abandonments.insert(part);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 mod lead;
 
-use crate::drive::{Seat, check_id, write_ban};
+use crate::drive::{InboxHandle, check_id, write_ban};
 use crate::journal::RequestKey;
 use crate::tasks::SimHost;
 use rand::rngs::StdRng;
@@ -10,24 +10,24 @@ use rand::{Rng, RngExt as _, SeedableRng as _};
 use std::rc::Rc;
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::bound::BoundRequest;
-use tally_domain::claim::LineMemory;
+use tally_domain::bound::InheritedRequest;
+use tally_domain::claim::BucketLedger;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{AttemptRow, BanRow, Step, Write};
-use tally_domain::{Charge, Digest, Intent, KeyName, LineId, NodeName, Reason, Refusal, UnixMillis};
+use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
+use tally_domain::{Charge, Digest, Intent, KeyName, BucketId, NodeName, Reason, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
-use tally_signer::admit::{Opened, Permit, Subject};
+use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
 use tally_signer::boot::BootIdentity;
 use tally_signer::checks;
-use tally_signer::claims::Room;
+use tally_signer::claims::FreeBudget;
 use tally_signer::claims::holds::Holds;
-use tally_signer::claims::lines::Lines;
+use tally_signer::claims::lines::LimitBuckets;
 use tally_signer::freeze::Freezes;
-use tally_signer::host::{Host, KnownKey, SessionKey};
+use tally_signer::host::{Host, KeyWithState, SessionKey};
 use tally_signer::presign::Pool;
 use tally_signer::session::{Failure, Members};
-use tally_signer::veto::while_active;
+use tally_signer::veto::while_bundle_active;
 
 fn name_of(intent: &Intent) -> RequestKey {
     (intent.tenant.clone(), intent.request_id)
@@ -35,7 +35,7 @@ fn name_of(intent: &Intent) -> RequestKey {
 
 impl Host for SimHost {
     type Guard = Rc<()>;
-    type Seat = Seat;
+    type Inbox = InboxHandle;
 
     fn boot(&self) -> &Arc<BootIdentity> {
         &self.boot
@@ -63,7 +63,7 @@ impl Host for SimHost {
         self.with(|cluster, at| Arc::new(cluster.journal(at).freezes().clone()))
     }
 
-    fn key(&self, name: &KeyName) -> Option<KnownKey> {
+    fn key(&self, name: &KeyName) -> Option<KeyWithState> {
         self.with(|cluster, at| cluster.live(at).key(name)).map(|held| (held.record, held.state))
     }
 
@@ -85,62 +85,62 @@ impl Host for SimHost {
     fn note_failure(&self, failure: &Failure) {
         self.with(|cluster, at| {
             cluster.live(at).bans.extend(failure.ban().map(|ban| (ban.key, ban.peer)));
-            cluster.history.failed(at, &"direct", failure);
+            cluster.history.record_failure(at, &"direct", failure);
         });
     }
 
-    fn keep_writing(&self, ban: BanRow) {
+    fn retry_ban_write(&self, ban: BanRow) {
         write_ban(self, ban, None);
     }
 
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.with(|cluster, at| cluster.heeds_ban(at, key, peer))
+        self.with(|cluster, at| cluster.enforces_ban(at, key, peer))
     }
 
     fn is_fenced(&self, peer: &NodeName) -> bool {
         self.with(|cluster, at| cluster.has_fenced(at, peer))
     }
 
-    fn charges(&self, _: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusal> {
+    fn charges(&self, _: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
         self.with(|cluster, _| cluster.world.charges(subject))
     }
 
-    fn lines(&self) -> &impl Lines {
+    fn buckets(&self) -> &impl LimitBuckets {
         self
     }
 
     fn holds(&self) -> Arc<Holds> {
-        self.with(|cluster, at| if cluster.checks_claims(at) { cluster.live(at).holds.clone() } else { Arc::default() })
+        self.with(|cluster, at| if cluster.checks_reservations(at) { cluster.live(at).holds.clone() } else { Arc::default() })
     }
 
-    fn try_take(&self, intent: &Intent) -> Option<Rc<()>> {
-        self.with(|cluster, at| cluster.live(at).try_take(name_of(intent)))
+    fn try_lock(&self, intent: &Intent) -> Option<Rc<()>> {
+        self.with(|cluster, at| cluster.live(at).try_lock(name_of(intent)))
     }
 
-    fn open_seat(&self, session: SessionKey, members: &Members) -> Result<Seat, Refusal> {
-        self.with(|cluster, at| cluster.open_seat(at, session, members))
+    fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<InboxHandle, Refusal> {
+        self.with(|cluster, at| cluster.open_inbox(at, session, members))
     }
 
     /// A simulated start does not count marks: a schedule crashes nodes far more often than the bound allows.
-    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
+    fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
         let times = self.with(|cluster, at| cluster.journal(at).interruptions(&record.name, peer));
-        checks::below_bound(times, &record.name, self.name(), peer)
+        checks::check_interruptions(times, &record.name, self.name(), peer)
     }
 
-    fn mark(&self, seat: &mut Seat, _: &KeyRecord, _: &[NodeName]) -> Result<Digest, Refusal> {
-        Ok(check_id(seat.session))
+    fn mark_check_pending(&self, inbox: &mut InboxHandle, _: &KeyRecord, _: &[NodeName]) -> Result<Digest, Refusal> {
+        Ok(check_id(inbox.session))
     }
 
-    fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
-        self.with(|cluster, at| cluster.completed(at, opened))
+    fn stored_result(&self, verified: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
+        self.with(|cluster, at| cluster.completed(at, verified))
     }
 
     fn attempts(&self, intent: &Intent) -> Result<Vec<AttemptRow>, Refusal> {
         Ok(self.with(|cluster, at| cluster.read_attempts(at, &name_of(intent))))
     }
 
-    fn bound(&self, intent: &Intent) -> Result<Option<BoundRequest>, Refusal> {
-        Ok(self.with(|cluster, at| cluster.journal(at).bound(&name_of(intent)).cloned()))
+    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
+        Ok(self.with(|cluster, at| cluster.journal(at).inherited(&name_of(intent)).cloned()))
     }
 
     /// The simulation's clients cancel nothing.
@@ -148,43 +148,43 @@ impl Host for SimHost {
         Ok(())
     }
 
-    async fn commit(&self, step: Step) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.commit(at, step)).await
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
+        self.write(|cluster, at| cluster.commit(at, batch)).await
     }
 
-    fn permit_step(&self, permit: &Permit, origin: &Origin, also: Vec<Write>) -> Step {
-        let opened = permit.subject().opened();
-        let mut step = self.with(|cluster, at| cluster.decision_step(at, opened, origin, Ok(permit.rule())));
-        step.writes.extend(also);
-        while_active(step, opened.bundle())
+    fn permit_batch(&self, permit: &Permit, origin: &Origin, extra_writes: Vec<Write>) -> WriteBatch {
+        let verified = permit.subject().verified();
+        let mut batch = self.with(|cluster, at| cluster.decision_batch(at, verified, origin, Ok(permit.rule())));
+        batch.writes.extend(extra_writes);
+        while_bundle_active(batch, verified.bundle())
     }
 
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, step: Step) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.commit_decision(at, permit.subject().opened(), origin, step)).await
+    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
+        self.write(|cluster, at| cluster.commit_decision(at, permit.subject().verified(), origin, batch)).await
     }
 
-    async fn log_refusal(&self, opened: &Opened, origin: &Origin, refusal: Refusal) -> Refusal {
-        self.write(|cluster, at| cluster.log_refusal(at, opened, origin, &refusal)).await.err().unwrap_or(refusal)
+    async fn log_refusal(&self, verified: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
+        self.write(|cluster, at| cluster.log_refusal(at, verified, origin, &refusal)).await.err().unwrap_or(refusal)
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {
-        self.write(|cluster, at| cluster.store_statements(at, permit.subject().opened(), permit.approvals())).await
+        self.write(|cluster, at| cluster.store_approvals(at, permit.subject().verified(), permit.approvals())).await
     }
 }
 
-impl Lines for SimHost {
-    fn look<T>(&self, line: LineId, look: impl FnOnce(&LineMemory) -> T) -> Result<T, Refusal> {
-        let memory = self.with(|cluster, at| cluster.checks_claims(at).then(|| cluster.journal(at).line(&line)));
-        Ok(look(&memory.unwrap_or_default()))
+impl LimitBuckets for SimHost {
+    fn with_ledger<T>(&self, bucket: BucketId, read: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal> {
+        let ledger = self.with(|cluster, at| cluster.checks_reservations(at).then(|| cluster.journal(at).bucket(&bucket)));
+        Ok(read(&ledger.unwrap_or_default()))
     }
 
-    fn room<T>(
+    fn with_budget<T>(
         &self,
         charge: &Charge,
         now: UnixMillis,
-        look: impl FnOnce(&LineMemory, &mut Room) -> T,
+        read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
     ) -> Result<T, Refusal> {
-        let memory = self.with(|cluster, at| cluster.journal(at).line(&charge.line));
-        Ok(look(&memory, &mut Room::of(&memory, charge, now)))
+        let ledger = self.with(|cluster, at| cluster.journal(at).bucket(&charge.bucket));
+        Ok(read(&ledger, &mut FreeBudget::of(&ledger, charge, now)))
     }
 }

@@ -8,20 +8,20 @@ mod rows;
 
 pub use port::JournalStore;
 
-use crate::greet::Seen;
+use crate::greet::PeerState;
 use prost::Message as _;
 use rows::Rows;
 use std::collections::BTreeMap;
-use tally_domain::boot::Statement;
-use tally_domain::bound::BoundRequest;
-use tally_domain::claim::LineMemory;
+use tally_domain::boot::SignedMessage;
+use tally_domain::bound::InheritedRequest;
+use tally_domain::claim::BucketLedger;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, RequestRow, RequestState,
-    ReserveId, Step, StoreError, WaitingRow, Write,
+    ReserveId, WriteBatch, StoreError, PendingApprovalRow, Write,
 };
-use tally_domain::{Attempt, Digest, Freeze, Incarnation, KeyName, LineId, NodeName, PersonName, RequestId, Tenant};
-use tally_signer::freeze::{Freezes, Frozen};
+use tally_domain::{Attempt, Digest, Freeze, Incarnation, KeyName, BucketId, NodeName, ApproverName, RequestId, Tenant};
+use tally_signer::freeze::{Freezes, SignedFreeze};
 
 /// A request's name.
 pub type RequestKey = (Tenant, RequestId);
@@ -43,7 +43,7 @@ pub struct Journal {
     rows: Rows,
     /// The rows of freezes, decoded, as a node keeps them in memory.
     freezes: Freezes,
-    pub(crate) peers: BTreeMap<NodeName, Seen>,
+    pub(crate) peers: BTreeMap<NodeName, PeerState>,
     /// Distinguishes the successive machines of one node; 0 for the original machine.
     pub(crate) machine: u64,
 }
@@ -53,12 +53,12 @@ impl Journal {
     ///
     /// # Errors
     /// The rule that a write breaks.
-    pub fn commit(&mut self, step: Step) -> Result<(), Conflict> {
-        let changes_freezes = step
+    pub fn commit(&mut self, batch: WriteBatch) -> Result<(), Conflict> {
+        let changes_freezes = batch
             .writes
             .iter()
             .any(|write| matches!(write, Write::Freeze(FreezeWrite::Put { .. } | FreezeWrite::Lift { .. })));
-        match self.rows.commit(step) {
+        match self.rows.commit(batch) {
             Ok(_) if changes_freezes => self.decode_freezes(),
             Ok(_) => {}
             Err(StoreError::Conflict(conflict)) => return Err(conflict),
@@ -71,11 +71,11 @@ impl Journal {
         self.freezes = Freezes::default();
         for (name, state) in &self.rows.freezes {
             match state {
-                FreezeState::InForce { statement, .. } => {
-                    let statement = Statement::decode(statement.as_slice()).expect("an own statement");
-                    let signed = statement.signed.as_ref().expect("a whole statement");
+                FreezeState::InForce { message, .. } => {
+                    let message = SignedMessage::decode(message.as_slice()).expect("an own statement");
+                    let signed = message.signed.as_ref().expect("a whole statement");
                     let freeze = Freeze::from_bytes(&signed.payload).expect("a freeze");
-                    self.freezes.note(Frozen { by: name.by.clone(), freeze, statement });
+                    self.freezes.note(SignedFreeze { by: name.by.clone(), freeze, message });
                 }
                 FreezeState::Lifted => self.freezes.note_lifted(name.clone()),
             }
@@ -83,8 +83,8 @@ impl Journal {
     }
 
     /// From now on this node frees a request id even after a vote outside an attempt.
-    pub(crate) fn be_careless(&mut self) {
-        self.rows.careless = true;
+    pub(crate) fn forget_votes(&mut self) {
+        self.rows.forgets_votes = true;
     }
 
     /// Loses an attempt's row, against the store's rules.
@@ -103,13 +103,13 @@ impl Journal {
     }
 
     /// Whether this is a new machine that does not vote yet.
-    pub fn is_learning(&self) -> bool {
-        self.rows.hand_over.is_some_and(|row| !row.finished)
+    pub fn is_syncing(&self) -> bool {
+        self.rows.state_sync.is_some_and(|row| !row.finished)
     }
 
     /// The data about a request that this machine received through state sync.
-    pub fn bound(&self, key: &RequestKey) -> Option<&BoundRequest> {
-        self.rows.bound.get(key)
+    pub fn inherited(&self, key: &RequestKey) -> Option<&InheritedRequest> {
+        self.rows.inherited.get(key)
     }
 
     /// A request's whole row.
@@ -119,7 +119,7 @@ impl Journal {
 
     /// One request.
     pub fn request(&self, key: &RequestKey) -> Option<(&ReserveId, &RequestState)> {
-        self.rows.requests.get(key).map(|row| (&row.claim, &row.state))
+        self.rows.requests.get(key).map(|row| (&row.reserved_id, &row.state))
     }
 
     /// All requests with their results, where they have one.
@@ -142,7 +142,7 @@ impl Journal {
 
     /// The vote that was cast in an attempt.
     pub fn vote(&self, key: &RequestKey, attempt: Attempt) -> Option<&[u8]> {
-        self.rows.attempts.get(&(key.clone(), attempt))?.statement.as_deref()
+        self.rows.attempts.get(&(key.clone(), attempt))?.message.as_deref()
     }
 
     /// The partial that was released in an attempt.
@@ -176,17 +176,17 @@ impl Journal {
     }
 
     /// A request that is pending approval.
-    pub fn waiting(&self, key: &RequestKey) -> Option<&WaitingRow> {
-        self.rows.still_waiting(key)
+    pub fn pending(&self, key: &RequestKey) -> Option<&PendingApprovalRow> {
+        self.rows.still_pending(key)
     }
 
     /// The approvals and rejections of a request.
-    pub fn statements(&self, key: &RequestKey) -> Vec<ApprovalRow> {
+    pub fn verdicts(&self, key: &RequestKey) -> Vec<ApprovalRow> {
         self.rows.verdicts_on(key).cloned().collect()
     }
 
     /// The approver who rejected a request, if any.
-    pub fn rejected_by(&self, key: &RequestKey) -> Option<PersonName> {
+    pub fn rejected_by(&self, key: &RequestKey) -> Option<ApproverName> {
         self.rows.rejected_by(key)
     }
 
@@ -201,8 +201,8 @@ impl Journal {
     }
 
     /// The stored reservations of a limit bucket.
-    pub fn line(&self, line: &LineId) -> LineMemory {
-        self.rows.lines.get(line).cloned().unwrap_or_default()
+    pub fn bucket(&self, bucket: &BucketId) -> BucketLedger {
+        self.rows.buckets.get(bucket).cloned().unwrap_or_default()
     }
 
     /// The last start.
@@ -211,7 +211,7 @@ impl Journal {
     }
 
     /// The audit log.
-    pub fn leaves(&self) -> &[Vec<u8>] {
-        &self.rows.leaves
+    pub fn entries(&self) -> &[Vec<u8>] {
+        &self.rows.entries
     }
 }

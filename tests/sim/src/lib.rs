@@ -63,7 +63,7 @@ mod tasks;
 
 pub use byzantine::Behaviour;
 pub use cluster::Cluster;
-pub use evil::Lie;
+pub use evil::Attack;
 pub use faults::Faults;
 pub use genesis::{Genesis, Silence};
 pub use guards::Guard;

@@ -8,12 +8,12 @@ use crate::world::{World, machine_identity};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{ClusterId, Incarnation, KeyName, NodeName, SecretBytes, UnixMillis};
 use tally_mpc::KeyShare;
-use tally_signer::boot::{BootIdentity, Uncertified};
+use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::claims::holds::Holds;
 use tally_signer::hand_over;
 pub(crate) use tally_signer::host::SessionKey;
@@ -27,13 +27,13 @@ pub(crate) struct Node {
     pub(crate) journal: Journal,
     /// The journal state that survives a crash, if some writes are not flushed.
     pub(crate) flushed: Option<Journal>,
-    pub(crate) live: Option<Live>,
+    pub(crate) live: Option<RunningNode>,
 }
 
 /// The state that is lost in a crash.
-pub(crate) struct Live {
+pub(crate) struct RunningNode {
     pub(crate) boot: Arc<BootIdentity>,
-    keys: BTreeMap<KeyName, Held>,
+    keys: BTreeMap<KeyName, LoadedKey>,
     pub(crate) tasks: Vec<Task>,
     /// Requests that are being worked on, for as long as their guards live.
     guards: BTreeMap<RequestKey, Weak<()>>,
@@ -41,20 +41,20 @@ pub(crate) struct Live {
     pub(crate) pool: Arc<Pool>,
     /// Bans of this start, which may not be on the disk yet.
     pub(crate) bans: BTreeSet<(KeyName, NodeName)>,
-    pub(crate) seats: BTreeMap<SessionKey, Weak<Inbox>>,
+    pub(crate) inboxes: BTreeMap<SessionKey, Weak<Inbox>>,
     /// Messages that arrived before their session began.
-    pub(crate) strays: BTreeMap<SessionKey, Vec<(NodeName, Vec<u8>)>>,
+    pub(crate) early_messages: BTreeMap<SessionKey, Vec<(NodeName, Vec<u8>)>>,
     /// The first response from each peer to each of this node's requests.
     pub(crate) replies: BTreeMap<(u64, NodeName), Body>,
     /// The peers that failed to respond to a request and have sent nothing since.
     pub(crate) unreachable: BTreeSet<NodeName>,
     /// Whether a state sync task is running.
-    pub(crate) learns: bool,
+    pub(crate) is_syncing: bool,
 }
 
 /// A key with this node's share; a witness has none.
 #[derive(Clone)]
-pub(crate) struct Held {
+pub(crate) struct LoadedKey {
     pub(crate) record: Arc<KeyRecord>,
     pub(crate) state: KeyState,
     pub(crate) share: Option<Arc<KeyShare>>,
@@ -76,15 +76,15 @@ impl Node {
 
     /// Starts: a new incarnation, a new boot key, everything else from the journal.
     pub(crate) fn boot(&mut self, world: &World, name: &NodeName, seed: &[u8; 32], now: UnixMillis) {
-        let boot = Arc::new(incarnate(&mut self.journal, world, name, seed, now));
-        let held = |record: &[u8], share: &[u8], state| {
+        let boot = Arc::new(next_incarnation(&mut self.journal, world, name, seed, now));
+        let load = |record: &[u8], share: &[u8], state| {
             let record = Arc::new(KeyRecord::from_bytes(record).expect("an own record"));
             let own = |bytes: &[u8]| KeyShare::from_bytes(&SecretBytes::new(bytes.to_vec())).expect("an own share");
             let share = (!share.is_empty()).then(|| Arc::new(own(share)));
-            Held { record, state, share }
+            LoadedKey { record, state, share }
         };
-        let keys = self.journal.keys().map(|(name, k)| (name.clone(), held(&k.record, &k.share, k.state))).collect();
-        self.live = Some(Live {
+        let keys = self.journal.keys().map(|(name, k)| (name.clone(), load(&k.record, &k.share, k.state))).collect();
+        self.live = Some(RunningNode {
             boot,
             keys,
             tasks: Vec::new(),
@@ -92,46 +92,46 @@ impl Node {
             holds: Arc::default(),
             pool: Arc::new(Pool::new(name.clone(), 0)),
             bans: BTreeSet::new(),
-            seats: BTreeMap::new(),
-            strays: BTreeMap::new(),
+            inboxes: BTreeMap::new(),
+            early_messages: BTreeMap::new(),
             replies: BTreeMap::new(),
             unreachable: BTreeSet::new(),
-            learns: false,
+            is_syncing: false,
         });
     }
 
     /// Whether a peer is banned for a key, on the disk or in memory.
     pub(crate) fn has_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
-        let in_memory = |live: &Live| live.bans.iter().any(|(k, p)| (k, p) == (key, peer));
+        let in_memory = |live: &RunningNode| live.bans.iter().any(|(k, p)| (k, p) == (key, peer));
         self.journal.banned(key, peer) || self.live.as_ref().is_some_and(in_memory)
     }
 }
 
-impl Live {
+impl RunningNode {
     /// Takes a request, unless another task has it.
-    pub(crate) fn try_take(&mut self, request: RequestKey) -> Option<Rc<()>> {
+    pub(crate) fn try_lock(&mut self, request: RequestKey) -> Option<Rc<()>> {
         let holder = self.guards.entry(request).or_default();
         (holder.strong_count() == 0).then(|| Rc::new(())).inspect(|guard| *holder = Rc::downgrade(guard))
     }
 
     /// Notes a key of which this node has no share.
     pub(crate) fn note_key(&mut self, record: KeyRecord) {
-        self.keys.insert(record.name.clone(), Held { record: Arc::new(record), state: KeyState::Active, share: None });
+        self.keys.insert(record.name.clone(), LoadedKey { record: Arc::new(record), state: KeyState::Active, share: None });
     }
 
     /// All keys.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Held> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &LoadedKey> {
         self.keys.values()
     }
 
     /// The key of that name.
-    pub(crate) fn key(&self, name: &KeyName) -> Option<Held> {
+    pub(crate) fn key(&self, name: &KeyName) -> Option<LoadedKey> {
         self.keys.get(name).cloned()
     }
 }
 
 /// Starts a node's next incarnation and stores it.
-pub(crate) fn incarnate(
+pub(crate) fn next_incarnation(
     journal: &mut Journal,
     world: &World,
     name: &NodeName,
@@ -140,14 +140,14 @@ pub(crate) fn incarnate(
 ) -> BootIdentity {
     let cluster: ClusterId = world.bundle.roster().cluster.clone();
     let incarnation = Incarnation(journal.incarnation().0 + 1);
-    let uncertified = Uncertified::new(cluster, name.clone(), incarnation, seed);
+    let uncertified = UncertifiedBootKey::new(cluster, name.clone(), incarnation, seed);
     let identity = machine_identity(name, journal.machine);
     let bundle = world.active_on(journal);
     let signature = identity.sign(&uncertified.to_sign());
-    let boot = uncertified.certified(identity.verifying_key().to_string(), signature);
-    let what = What::Boot { boot_cert: boot.cert().clone(), bundle: bundle.digest(), version: "sim".into() };
+    let boot = uncertified.certify(identity.verifying_key().to_string(), signature);
+    let event = EventBody::Boot { boot_cert: boot.cert().clone(), bundle: bundle.digest(), version: "sim".into() };
     let writes = [Write::Incarnation(incarnation)].into_iter().chain(hand_over::begin(bundle.roster(), name)).collect();
-    let step = Step { writes, leaves: vec![boot.leaf(now, what)] };
-    journal.commit(step).expect("the next start follows the last");
+    let batch = WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] };
+    journal.commit(batch).expect("the next start follows the last");
     boot
 }

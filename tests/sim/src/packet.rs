@@ -2,12 +2,12 @@
 
 use crate::node::SessionKey;
 use std::sync::Arc;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::{Digest, NodeName, Refusal};
-use tally_signer::member::{Proposal, ProposalAnswer, Reports, VoteAnswer};
-use tally_signer::presign::Order;
+use tally_signer::member::{Proposal, ProposalResponse, Reports, VoteOutcome};
+use tally_signer::presign::PresignParams;
 
 /// A proposal to sign together, with its request.
 #[derive(Clone)]
@@ -15,7 +15,7 @@ pub(crate) struct ProposeRequest {
     pub(crate) envelope: Envelope,
     pub(crate) bundle: Digest,
     /// The approvals, sorted by approver.
-    pub(crate) statements: Vec<Envelope>,
+    pub(crate) verdicts: Vec<Envelope>,
     pub(crate) proposal: Proposal,
 }
 
@@ -24,21 +24,21 @@ pub(crate) struct ProposeRequest {
 pub(crate) enum Body {
     Session { key: SessionKey, bytes: Vec<u8> },
     Propose { rpc: u64, request: Arc<ProposeRequest> },
-    Proposed { rpc: u64, answer: Result<ProposalAnswer, Refusal> },
-    Order { rpc: u64, order: Order },
-    Ordered { rpc: u64, answer: Result<(), Refusal> },
-    Vote { key: SessionKey, envelope: Arc<Envelope>, statements: Arc<Vec<Envelope>>, body: Arc<Vec<u8>> },
-    Voted { key: SessionKey, answer: Result<VoteAnswer, Refusal> },
+    ProposeReply { rpc: u64, response: Result<ProposalResponse, Refusal> },
+    Presign { rpc: u64, params: PresignParams },
+    PresignReply { rpc: u64, response: Result<(), Refusal> },
+    Vote { key: SessionKey, envelope: Arc<Envelope>, verdicts: Arc<Vec<Envelope>>, body: Arc<Vec<u8>> },
+    VoteReply { key: SessionKey, response: Result<VoteOutcome, Refusal> },
     Recover { rpc: u64, envelope: Arc<Envelope> },
-    Recovered { rpc: u64, answer: Result<Reports, Refusal> },
+    RecoverReply { rpc: u64, response: Result<Reports, Refusal> },
     Probe { rpc: u64 },
-    Probed { rpc: u64 },
-    HandOver { rpc: u64, cursor: Vec<u8> },
-    HandedOver { rpc: u64, answer: Result<Vec<u8>, Refusal> },
+    ProbeReply { rpc: u64 },
+    SyncPage { rpc: u64, cursor: Vec<u8> },
+    SyncPageReply { rpc: u64, response: Result<Vec<u8>, Refusal> },
     Complete { envelope: Arc<Envelope>, result: Vec<u8> },
-    Statements { envelope: Arc<Envelope>, owner: NodeName, statements: Arc<Vec<Envelope>> },
-    Freeze { statement: Arc<Statement> },
-    Lift { certificate: Arc<UnfreezeCertificate> },
+    Verdicts { envelope: Arc<Envelope>, owner: NodeName, verdicts: Arc<Vec<Envelope>> },
+    Freeze { message: Arc<SignedMessage> },
+    Unfreeze { certificate: Arc<UnfreezeCertificate> },
 }
 
 /// A packet in flight.

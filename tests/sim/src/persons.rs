@@ -4,15 +4,15 @@
 use crate::world::World;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use tally_audit::verify::Approvers;
+use tally_audit::verify::BundleRules;
 use tally_domain::approval::Verdict;
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::key::{KeyRecord, KeyState};
-use tally_domain::passkey::PersonKey;
-use tally_domain::{Approval, ClientId, Digest, Intent, PersonName, UnixMillis};
+use tally_domain::passkey::ApproverKey;
+use tally_domain::{Approval, ClientId, Digest, Intent, ApproverName, UnixMillis};
 use tally_policy::Bundle;
 use tally_signer::admit;
-use tally_signer::approval::Question;
+use tally_signer::approval::ApprovalQuery;
 
 /// The client whose requests need approval.
 pub const DESK: &str = "desk";
@@ -21,7 +21,7 @@ pub const DESK: &str = "desk";
 pub const NEEDED: usize = 2;
 
 /// The treasury without carol, who operates the desk.
-const COUNTING: [&str; 2] = ["alice", "bob"];
+const ELIGIBLE: [&str; 2] = ["alice", "bob"];
 
 /// The names of each approver's keys. Alice has two.
 const KEYS: [(&str, &[&str]); 4] =
@@ -45,61 +45,61 @@ pub(crate) fn groups() -> String {
 }
 
 /// Whether these approvals are sufficient, checked independently of the nodes' decision code.
-pub(crate) fn enough<'a>(intent: Digest, statements: impl Iterator<Item = &'a Envelope>) -> bool {
-    let mut persons = BTreeSet::new();
-    for statement in statements {
-        for (name, keys) in KEYS.iter().filter(|(name, _)| COUNTING.contains(name)) {
+pub(crate) fn enough<'a>(intent: Digest, verdicts: impl Iterator<Item = &'a Envelope>) -> bool {
+    let mut approvers = BTreeSet::new();
+    for verdict in verdicts {
+        for (name, keys) in KEYS.iter().filter(|(name, _)| ELIGIBLE.contains(name)) {
             let keys: Vec<_> = keys.iter().map(|key| key_of(key).verifying_key()).collect();
-            let signed = Approval::open(statement, &keys);
+            let signed = Approval::verify(verdict, &keys);
             let counts =
-                |a: &Approval| a.person.as_str() == *name && a.verdict == Verdict::Approve && a.intent_digest == intent;
+                |a: &Approval| a.approver.as_str() == *name && a.verdict == Verdict::Approve && a.intent_digest == intent;
             if signed.is_ok_and(|approval| counts(&approval)) {
-                persons.insert(*name);
+                approvers.insert(*name);
             }
         }
     }
-    persons.len() >= NEEDED
+    approvers.len() >= NEEDED
 }
 
 impl World {
-    /// Returns an approval or rejection of a request, signed with the key named `with`.
-    pub fn says(&self, record: &KeyRecord, request: &Envelope, said: (&str, Verdict), with: &str) -> Envelope {
-        let opened = admit::open(&self.bundle, request.clone()).expect("clients are honest");
-        let subject = admit::subject(opened, Some((record, KeyState::Active))).expect("an honest intent");
+    /// Returns an approval or rejection of a request, signed with the key named `key_name`.
+    pub fn sign_verdict(&self, record: &KeyRecord, request: &Envelope, decision: (&str, Verdict), key_name: &str) -> Envelope {
+        let verified = admit::verify_intent(&self.bundle, request.clone()).expect("clients are honest");
+        let subject = admit::subject(verified, Some((record, KeyState::Active))).expect("an honest intent");
         let intent = subject.intent();
-        let shown = Question::new(subject.opened(), subject.facts()).summary(&self.bundle);
+        let text = ApprovalQuery::new(subject.verified(), subject.facts()).summary(&self.bundle);
         let approval = Approval {
             cluster: intent.cluster.clone(),
             tenant: intent.tenant.clone(),
             request_id: intent.request_id,
-            intent_digest: subject.opened().digest(),
-            summary_digest: shown.digest,
+            intent_digest: subject.verified().digest(),
+            summary_digest: text.digest,
             bundle: self.bundle.digest(),
-            verdict: said.1,
-            person: PersonName::parse(said.0).expect("a name"),
+            verdict: decision.1,
+            approver: ApproverName::parse(decision.0).expect("a name"),
             expires_at: intent.expires_at,
         };
-        approval.sign(&key_of(with))
+        approval.sign(&key_of(key_name))
     }
 }
 
 /// The bundle's approvers, for verifying audit logs.
-pub(crate) struct OfBundle<'a>(pub(crate) &'a Bundle);
+pub(crate) struct BundleApprovers<'a>(pub(crate) &'a Bundle);
 
-impl Approvers for OfBundle<'_> {
+impl BundleRules for BundleApprovers<'_> {
     fn bundle(&self) -> Digest {
         self.0.digest()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
-        self.0.keys_of(person)
+    fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
+        self.0.keys_of(approver)
     }
 
-    fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
-        self.0.enough(rule, client, persons)
+    fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {
+        self.0.has_enough_approvals(rule, client, approvers)
     }
 
-    fn statements(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
-        self.0.audit_statements(rule, intent, at).map_err(|why| why.to_string())
+    fn attestations(&self, rule: &str, intent: &Intent, at: UnixMillis) -> Result<Vec<String>, String> {
+        self.0.audit_attestations(rule, intent, at).map_err(|why| why.to_string())
     }
 }

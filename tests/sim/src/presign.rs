@@ -1,7 +1,7 @@
 //! Presignatures that are made ahead of time, by the shipped pool and sessions. Only in runs that ask for it.
 
 use crate::cluster::Cluster;
-use crate::drive::{Seat, drive_presigning};
+use crate::drive::{InboxHandle, drive_presigning};
 use crate::faults::Faults;
 use crate::packet::Body;
 use crate::tasks::SimHost;
@@ -9,11 +9,11 @@ use std::sync::Arc;
 use tally_domain::{NodeName, Refusal};
 use tally_signer::host::Host as _;
 use tally_signer::lead::LeaderHost as _;
-use tally_signer::presign::{self, Order, Pool, PresignHost, Start};
-use tally_signer::session::Failed;
+use tally_signer::presign::{self, PresignParams, Pool, PresignHost, PresignInputs};
+use tally_signer::session::FailedSession;
 
 /// Presignatures of a key at each leader: few, so that pools run empty and are filled again within a run.
-const OF_A_KEY_MAX: usize = 2;
+const PER_KEY_MAX: usize = 2;
 
 impl Cluster {
     /// From now on nodes make presignatures after each call. Each signer that is up fills its pool now, undisturbed.
@@ -21,12 +21,12 @@ impl Cluster {
         self.presigns = true;
         let (faults, names) = (std::mem::replace(&mut self.faults, Faults::NONE), self.world.names.clone());
         let up: Vec<_> = names.into_iter().filter(|name| self.is_up(name)).collect();
-        up.iter().for_each(|name| self.give_pool(name));
+        up.iter().for_each(|name| self.init_pool(name));
         for name in &up {
             let now = self.clock(name);
             let live = self.live(name);
             for held in live.keys().filter(|held| held.share.is_some()) {
-                (0..OF_A_KEY_MAX).for_each(|_| live.pool.note_demand(&held.record, now));
+                (0..PER_KEY_MAX).for_each(|_| live.pool.note_demand(&held.record, now));
             }
             self.spawn(name, async |host| host.refill().await);
         }
@@ -37,14 +37,14 @@ impl Cluster {
 
     /// How many presignatures a node has for its own requests, and for other leaders.
     pub fn presignatures(&mut self, at: &NodeName) -> (usize, usize) {
-        let stocks = self.live(at).pool.stocks();
-        stocks.values().fold((0, 0), |(own, others), stock| (own + stock.ready, others + stock.for_peers))
+        let levels = self.live(at).pool.levels();
+        levels.values().fold((0, 0), |(own, others), level| (own + level.ready, others + level.for_peers))
     }
 
     /// Gives a node that has started its empty pool.
-    pub(crate) fn give_pool(&mut self, at: &NodeName) {
-        let most = if self.presigns { OF_A_KEY_MAX } else { 0 };
-        self.live(at).pool = Arc::new(Pool::new(at.clone(), most));
+    pub(crate) fn init_pool(&mut self, at: &NodeName) {
+        let per_key_max = if self.presigns { PER_KEY_MAX } else { 0 };
+        self.live(at).pool = Arc::new(Pool::new(at.clone(), per_key_max));
     }
 }
 
@@ -52,12 +52,12 @@ impl SimHost {
     /// Requests one batch for each key that lacks presignatures.
     pub(crate) async fn refill(&self) {
         presign::sweep(self);
-        for (key, count) in self.pool().lacking(self.now()) {
+        for (key, count) in self.pool().shortfalls(self.now()) {
             let Ok(record) = presign::signing_key(self, &key) else { continue };
             let mut peers = self.peers();
-            peers.retain(|peer| presign::can_order(self, &record, peer));
+            peers.retain(|peer| presign::can_request(self, &record, peer));
             let Some(peers) = peers.get(..usize::from(record.threshold.t()) - 1) else { continue };
-            if presign::make(self, record, peers, count).await.is_ok() {
+            if presign::generate(self, record, peers, count).await.is_ok() {
                 self.with(|cluster, _| cluster.history.count("order of presignatures"));
             }
         }
@@ -65,15 +65,15 @@ impl SimHost {
 }
 
 impl PresignHost for SimHost {
-    async fn order(&self, peers: &[NodeName], order: &Order) -> Vec<Result<(), Refusal>> {
+    async fn request_presignatures(&self, peers: &[NodeName], params: &PresignParams) -> Vec<Result<(), Refusal>> {
         let read = |reply| match reply {
-            Body::Ordered { answer, .. } => answer,
+            Body::PresignReply { response, .. } => response,
             _ => panic!("unexpected response type"),
         };
-        self.call(peers, |rpc| Body::Order { rpc, order: order.clone() }, read).await
+        self.call(peers, |rpc| Body::Presign { rpc, params: params.clone() }, read).await
     }
 
-    async fn run_presigning(&self, seat: Seat, start: Start) -> Result<(), Failed> {
-        drive_presigning(self, seat, start).await
+    async fn run_presigning(&self, inbox: InboxHandle, start: PresignInputs) -> Result<(), FailedSession> {
+        drive_presigning(self, inbox, start).await
     }
 }

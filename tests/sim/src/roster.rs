@@ -11,8 +11,8 @@ use prost::Message as _;
 use rand::RngExt as _;
 use std::sync::Arc;
 use tally_domain::activation::BundleName;
-use tally_domain::ports::store::{BundleWrite, Step, Write};
-use tally_domain::quorum::{BadChange, Change, may_follow};
+use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::quorum::{BadRosterChange, RosterChange, check_successor};
 use tally_domain::roster::{NodeRole, RosterNode};
 use tally_domain::{Digest, NodeName};
 use tally_policy::Bundle;
@@ -24,8 +24,8 @@ fn name_of(bundle: &Bundle) -> BundleName {
     BundleName { version: bundle.version(), digest: bundle.digest() }
 }
 
-fn step(write: Write) -> Step {
-    Step { writes: vec![write], leaves: Vec::new() }
+fn batch(write: Write) -> WriteBatch {
+    WriteBatch { writes: vec![write], log_entries: Vec::new() }
 }
 
 impl Cluster {
@@ -34,7 +34,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The roster is not a valid successor. Nothing has changed.
-    pub fn seat(&mut self, name: &NodeName) -> Result<(), BadChange> {
+    pub fn assign_machine(&mut self, name: &NodeName) -> Result<(), BadRosterChange> {
         let machine = self.world.bundle.version();
         let roster = self.world.bundle.roster();
         let role = roster.node(name).map_or(NodeRole::Witness, |old| old.role);
@@ -52,24 +52,24 @@ impl Cluster {
         let mut journal = Journal::default();
         journal.machine = machine;
         let begin = BundleWrite::Begin { bundle: name_of(&self.world.bundle), envelope: None, at: self.now };
-        journal.commit(step(Write::Bundle(begin))).expect("an empty disk");
-        self.plug_in(name, journal);
+        journal.commit(batch(Write::Bundle(begin))).expect("an empty disk");
+        self.install_machine(name, journal);
         Ok(())
     }
 
     /// Publishes a bundle that removes a node from the roster. Its machine keeps running.
     ///
     /// # Errors
-    /// As [`Self::seat`].
-    pub fn unseat(&mut self, name: &NodeName) -> Result<(), BadChange> {
+    /// As [`Self::assign_machine`].
+    pub fn remove_node(&mut self, name: &NodeName) -> Result<(), BadRosterChange> {
         let nodes = self.world.bundle.roster().nodes.iter().filter(|node| node.name != *name);
         self.publish(&nodes.cloned().collect::<Vec<_>>())
     }
 
-    fn publish(&mut self, nodes: &[RosterNode]) -> Result<(), BadChange> {
+    fn publish(&mut self, nodes: &[RosterNode]) -> Result<(), BadRosterChange> {
         let next = Arc::new(self.world.followed_by(nodes));
-        if self.off != Some(Guard::MayFollow) {
-            may_follow(self.world.bundle.roster(), next.bundle.roster())?;
+        if self.disabled_guard != Some(Guard::MayFollow) {
+            check_successor(self.world.bundle.roster(), next.bundle.roster())?;
         }
         (self.history.world, self.world) = (next.clone(), next);
         Ok(())
@@ -77,21 +77,21 @@ impl Cluster {
 
     /// Reconnects a node's previous machine in place of its current one, as if the previous one had never been lost.
     pub fn swap_machines(&mut self, name: &NodeName) {
-        let at = self.unplugged.iter().rposition(|(of, _)| of == name).expect("a seat that has had two machines");
-        let (_, journal) = self.unplugged.remove(at);
-        self.plug_in(name, journal);
+        let at = self.replaced_disks.iter().rposition(|(of, _)| of == name).expect("a seat that has had two machines");
+        let (_, journal) = self.replaced_disks.remove(at);
+        self.install_machine(name, journal);
     }
 
-    fn plug_in(&mut self, name: &NodeName, journal: Journal) {
+    fn install_machine(&mut self, name: &NodeName, journal: Journal) {
         let old = self.nodes.insert(name.clone(), Node::new(journal));
-        self.unplugged.extend(old.map(|old| (name.clone(), old.journal)));
+        self.replaced_disks.extend(old.map(|old| (name.clone(), old.journal)));
         self.net.retain(|packet| packet.from != *name && packet.to != *name);
-        self.history.changes_machine(name);
+        self.history.record_replacement(name);
         self.start(name);
     }
 
     /// Installs the node's share on its new machine, in place of a repair, and restarts it.
-    pub fn give_share(&mut self, name: &NodeName, genesis: &Genesis) {
+    pub fn install_share(&mut self, name: &NodeName, genesis: &Genesis) {
         let (key, stored) = genesis.journals[name].keys().next().expect("the one key");
         let write = Write::PutKey {
             name: key.clone(),
@@ -101,7 +101,7 @@ impl Cluster {
             sealed_share: stored.share,
             at: self.now,
         };
-        self.write(name, step(write)).expect("the key that it was told of, or none");
+        self.write(name, batch(write)).expect("the key that it was told of, or none");
         self.crash(name);
         self.start(name);
     }
@@ -115,25 +115,25 @@ impl Cluster {
     pub fn activate_next(&mut self, at: &NodeName) -> bool {
         let (world, active) = (self.world.clone(), self.bundle_at(at));
         let Some(next) = world.bundles().find(|next| next.version() > active.version()) else { return false };
-        let gone = Change::between(active.roster(), next.roster()).gone;
+        let gone = RosterChange::between(active.roster(), next.roster()).removed;
         if gone.contains(at) {
             return false;
         }
         let (bundle, previous, (envelope, certificate)) = (name_of(next), active.digest(), Default::default());
         let write = BundleWrite::Activate { bundle, previous, envelope, certificate, at: self.now };
-        self.write(at, step(Write::Bundle(write))).expect("the next bundle");
+        self.write(at, batch(Write::Bundle(write))).expect("the next bundle");
         self.nodes.get_mut(at).expect("a node").journal.peers.retain(|peer, _| !gone.contains(peer));
         true
     }
 
     /// From now on, nodes activate the next bundle and new machines run state sync at random moments.
-    pub fn catch_up_by_chance(&mut self) {
+    pub fn enable_catch_up(&mut self) {
         self.catches_up = true;
     }
 
     pub(crate) fn maybe_catch_up(&mut self, at: &NodeName) {
         if self.catches_up && self.is_up(at) && self.rng.random_bool(CATCH_UP) && !self.activate_next(at) {
-            self.begin_learning(at);
+            self.begin_sync(at);
         }
     }
 

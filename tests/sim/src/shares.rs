@@ -5,9 +5,9 @@
 //! record that was ever prepared, and quorum certificates that are withheld and shown to some nodes much later.
 
 use crate::Genesis;
-use crate::genesis::claim;
+use crate::genesis::reserve_id;
 use crate::journal::Journal;
-use crate::node::incarnate;
+use crate::node::next_incarnation;
 use crate::world::{START_OF_TIME as NOW, World};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -16,54 +16,54 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::{ShareChange, ShareOrder};
-use tally_domain::ports::store::{EpochWrite, Step, Store as _, Write};
+use tally_domain::key::change::{ShareChange, ShareChangeParams};
+use tally_domain::ports::store::{EpochWrite, WriteBatch, Store as _, Write};
 use tally_domain::{NodeName, SecretBytes};
 use tally_mpc::BareShare;
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::Freezes;
 use tally_signer::judge::KeyView;
-use tally_signer::request::Started;
+use tally_signer::request::ClearedPermit;
 use tally_signer::session::Action;
-use tally_signer::shares::plan::{Next, Report, Reports};
-use tally_signer::shares::session::{Prepared, SharesSession, Start};
-use tally_signer::shares::switch::Certified;
+use tally_signer::shares::plan::{NextAction, Report, Reports};
+use tally_signer::shares::session::{PreparedRecord, SharesSession, SharesInputs};
+use tally_signer::shares::switch::CertifiedEpoch;
 use tally_signer::shares::{ChangeShares, admit_change};
 use tally_signer::sign_session::Event;
 
 /// The probability that a node misses a call (`AWAY`), and that a session's message or write is lost or corrupted
 /// (`MISHAP`).
-const AWAY: f64 = 0.06;
-const MISHAP: f64 = 0.01;
+const MISS_RATE: f64 = 0.06;
+const FAULT_RATE: f64 = 0.01;
 
-type Letter = (NodeName, NodeName, Vec<u8>);
+type Packet = (NodeName, NodeName, Vec<u8>);
 
 /// One run. The first node is restored from older disks. The last one corrupts messages, hides its votes and votes
 /// twice.
-pub struct Changes {
+pub struct ShareChangeRun {
     world: Arc<World>,
     disks: BTreeMap<NodeName, Journal>,
     boots: BTreeMap<NodeName, Arc<BootIdentity>>,
     first: KeyRecord,
     copies: Vec<Journal>,
-    orders: u8,
+    request_count: u8,
     prepared: Vec<(Envelope, KeyRecord)>,
     is_healed: bool,
     rng: StdRng,
     /// Disables the guard, so that no node stores its vote.
     pub forgets_votes: bool,
     /// Every quorum certificate that was made, whether or not a node has seen it.
-    pub certified: Vec<Certified>,
+    pub certified: Vec<CertifiedEpoch>,
 }
 
-impl Changes {
+impl ShareChangeRun {
     /// Begins with the key of a [`World::with_new_shares`].
     pub fn new(genesis: &Genesis, seed: u64) -> Self {
         let (world, mut disks, mut rng) =
             (genesis.world.clone(), genesis.journals.clone(), StdRng::seed_from_u64(seed));
         let boot =
-            |(name, disk): (&NodeName, _)| (name.clone(), Arc::new(incarnate(disk, &world, name, &rng.random(), NOW)));
+            |(name, disk): (&NodeName, _)| (name.clone(), Arc::new(next_incarnation(disk, &world, name, &rng.random(), NOW)));
         let (boots, first) = (disks.iter_mut().map(boot).collect(), genesis.created.record.clone());
         let (copies, prepared, certified) = (vec![disks[&world.names[0]].clone()], Vec::new(), Vec::new());
         Self {
@@ -72,7 +72,7 @@ impl Changes {
             boots,
             first,
             copies,
-            orders: 0,
+            request_count: 0,
             prepared,
             is_healed: false,
             rng,
@@ -116,7 +116,7 @@ impl Changes {
             (4..=6, _, Some(certified)) => self.switch(&node, &certified),
             (7, Some((_, record)), _) => {
                 let writes = vec![Write::Epoch(Box::new(record), EpochWrite::Discard)];
-                self.commit(&node, Step { writes, leaves: Vec::new() });
+                self.commit(&node, WriteBatch { writes, log_entries: Vec::new() });
             }
             (8, ..) => {
                 let older = self.copies.choose(&mut self.rng).expect("a copy").clone();
@@ -132,14 +132,14 @@ impl Changes {
     /// Checks that each epoch has one record, and that the latest epoch's shares reconstruct the key without the
     /// restored node's share.
     fn check(&self) -> Result<(), String> {
-        let records = || self.certified.iter().map(Certified::record).chain([&self.first]);
+        let records = || self.certified.iter().map(CertifiedEpoch::record).chain([&self.first]);
         if records().any(|one| records().any(|other| one.epoch == other.epoch && one != other)) {
             return Err("two records of one epoch are certified".into());
         }
         let latest = records().max_by_key(|record| record.epoch).expect("the first");
         let holders = latest.participants.iter().filter(|holder| **holder != self.world.names[0]);
         let shares: Option<Vec<_>> = holders.map(|holder| self.share(holder, latest)).collect();
-        tally_mpc::join(latest, &shares.ok_or("a holder has lost its share of the latest epoch")?)
+        tally_mpc::reconstruct_key(latest, &shares.ok_or("a holder has lost its share of the latest epoch")?)
             .map_err(|e| e.to_string())?;
         if latest.identity() == self.first.identity() { Ok(()) } else { Err("the key's identity has changed".into()) }
     }
@@ -148,12 +148,12 @@ impl Changes {
         !self.is_healed && self.rng.random_bool(chance)
     }
 
-    fn lies(&self, node: &NodeName) -> bool {
+    fn is_malicious(&self, node: &NodeName) -> bool {
         !self.is_healed && self.world.names.last() == Some(node)
     }
 
-    fn commit(&mut self, node: &NodeName, step: Step) -> bool {
-        self.disks.get_mut(node).expect("a node").commit(step).is_ok()
+    fn commit(&mut self, node: &NodeName, batch: WriteBatch) -> bool {
+        self.disks.get_mut(node).expect("a node").commit(batch).is_ok()
     }
 
     fn active(&self, node: &NodeName) -> KeyRecord {
@@ -163,19 +163,19 @@ impl Changes {
     fn share(&self, node: &NodeName, record: &KeyRecord) -> Option<BareShare> {
         let open = self.disks[node].as_store().key_epochs(&record.name).expect("rows");
         let stored = self.disks[node].keys().map(|(_, key)| key.share);
-        let mut stored = stored.chain(open.iter().filter_map(|row| Some(row.open_share()?.to_vec())));
+        let mut stored = stored.chain(open.iter().filter_map(|row| Some(row.pending_share()?.to_vec())));
         stored.find_map(|bytes| BareShare::from_bytes(record, record.party(node)?, &SecretBytes::new(bytes)).ok())
     }
 
     fn reachable(&mut self) -> Vec<NodeName> {
-        self.world.names.clone().into_iter().filter(|_| !self.happens(AWAY)).collect()
+        self.world.names.clone().into_iter().filter(|_| !self.happens(MISS_RATE)).collect()
     }
 
     fn reports(&mut self) -> Reports {
         let reachable = self.reachable();
         let report = |node: NodeName| {
             let own = Report::own(&self.disks[&node].as_store(), &self.first.name, None).expect("rows");
-            (node.clone(), if self.lies(&node) { Report { last: 0, has_share: true, ..own } } else { own })
+            (node.clone(), if self.is_malicious(&node) { Report { last: 0, has_share: true, ..own } } else { own })
         };
         reachable.into_iter().map(report).collect()
     }
@@ -184,31 +184,31 @@ impl Changes {
         let (mut reports, own) = (self.reports(), self.active(node));
         // Skip verifying reports that contain nothing new.
         reports.retain(|_, report| {
-            report.certificate.as_ref().and_then(|shown| shown.holders.claimed()).is_some_and(|record| record != own)
+            report.certificate.as_ref().and_then(|certificate| certificate.holders.claimed()).is_some_and(|record| record != own)
         });
         let rows = self.disks[node].as_store().key_epochs(&own.name).expect("rows");
-        if let Some(newest) = Certified::newest(&own.name, &reports, &rows, self.world.bundle.roster()) {
+        if let Some(newest) = CertifiedEpoch::newest(&own.name, &reports, &rows, self.world.bundle.roster()) {
             self.switch(node, &newest);
         }
     }
 
-    fn switch(&mut self, node: &NodeName, certified: &Certified) {
-        if let Some(step) = certified.step(&self.disks[node].as_store(), &self.boots[node], NOW).expect("rows") {
-            assert!(self.commit(node, step), "a store refuses a certified epoch");
+    fn switch(&mut self, node: &NodeName, certified: &CertifiedEpoch) {
+        if let Some(batch) = certified.batch(&self.disks[node].as_store(), &self.boots[node], NOW).expect("rows") {
+            assert!(self.commit(node, batch), "a store refuses a certified epoch");
         }
     }
 
-    fn admit(&mut self, node: &NodeName, order: &Envelope) -> Option<Arc<Started<ChangeShares>>> {
+    fn admit(&mut self, node: &NodeName, request: &Envelope) -> Option<Arc<ClearedPermit<ChangeShares>>> {
         let (bundle, active) = (&self.world.bundle, self.active(node));
-        let opened = admit::open(bundle, order.clone()).expect("an honest intent");
-        let permit = admit_change(opened, KeyView::Threshold(&active), &Freezes::default(), node, bundle, NOW).ok()?;
-        self.commit(node, claim(&permit, &self.boots[node]));
+        let verified = admit::verify_intent(bundle, request.clone()).expect("an honest intent");
+        let permit = admit_change(verified, KeyView::Threshold(&active), &Freezes::default(), node, bundle, NOW).ok()?;
+        self.commit(node, reserve_id(&permit, &self.boots[node]));
         permit.start_uncharged().ok().map(Arc::new)
     }
 
     /// Builds the request that an operator would make: a repair if one is needed, otherwise a refresh or a reshare that
     /// leaves a share to spare.
-    fn order(&mut self, active: &KeyRecord) -> Envelope {
+    fn request(&mut self, active: &KeyRecord) -> Envelope {
         let lost: BTreeSet<_> =
             active.participants.iter().filter(|holder| self.share(holder, active).is_none()).cloned().collect();
         let n = self.rng.random_range(3..=self.world.signers);
@@ -218,88 +218,88 @@ impl Changes {
             true => ShareChange::Refresh,
             false => ShareChange::Reshare { t: n as u32 / 2 + 1, nodes },
         };
-        self.orders += 1;
-        self.world.new_shares(self.orders, &active.name, &ShareOrder { from: active.epoch, change })
+        self.request_count += 1;
+        self.world.new_shares(self.request_count, &active.name, &ShareChangeParams { from: active.epoch, change })
     }
 
     /// Runs a session. A node that crashes in it takes no further part.
     fn prepare(&mut self, leader: &NodeName) -> Option<(Envelope, KeyRecord)> {
         self.reachable().iter().for_each(|node| self.catch_up(node));
-        let (order, reports) = (self.order(&self.active(leader)), self.reports());
-        let led = self.admit(leader, &order)?;
-        let next = led.ask().next(leader, &reports, &BTreeSet::new(), self.world.bundle.roster(), NOW).ok()?;
-        let Next::Deal(mut proposal) = next else { panic!("shares of a new request") };
-        if self.lies(leader) {
-            proposal.epoch.0 = led.ask().from().epoch.0 + 1;
+        let (request, reports) = (self.request(&self.active(leader)), self.reports());
+        let leader_permit = self.admit(leader, &request)?;
+        let next = leader_permit.operation().next(leader, &reports, &BTreeSet::new(), self.world.bundle.roster(), NOW).ok()?;
+        let NextAction::Deal(mut proposal) = next else { panic!("shares of a new request") };
+        if self.is_malicious(leader) {
+            proposal.epoch.0 = leader_permit.operation().from().epoch.0 + 1;
         }
-        let (mut sessions, mut letters, mut ready) = (BTreeMap::new(), Vec::new(), None);
-        for node in led.ask().members(&proposal, leader, NOW).expect("a shipped plan").names() {
-            let permit = self.admit(&node, &order)?;
-            let members = permit.ask().members(&proposal, &node, NOW).ok()?;
-            let share = self.share(&node, permit.ask().from()).filter(|_| proposal.dealers.contains(&node));
-            let start = Start { permit, boot: self.boots[&node].clone(), proposal: proposal.clone(), members, share };
+        let (mut sessions, mut packets, mut ready) = (BTreeMap::new(), Vec::new(), None);
+        for node in leader_permit.operation().members(&proposal, leader, NOW).expect("a shipped plan").names() {
+            let permit = self.admit(&node, &request)?;
+            let members = permit.operation().members(&proposal, &node, NOW).ok()?;
+            let share = self.share(&node, permit.operation().from()).filter(|_| proposal.dealers.contains(&node));
+            let start = SharesInputs { permit, boot: self.boots[&node].clone(), proposal: proposal.clone(), members, share };
             let (mut session, first) = SharesSession::start(start, &mut self.rng);
-            self.act(&node, &mut session, first, &mut letters)?;
+            self.run_actions(&node, &mut session, first, &mut packets)?;
             sessions.insert(node, session);
         }
-        while !letters.is_empty() {
-            let (from, to, bytes) = letters.swap_remove(self.rng.random_range(0..letters.len()));
-            let Some(mut session) = sessions.remove(&to).filter(|_| !self.happens(MISHAP / 2.0)) else { continue };
+        while !packets.is_empty() {
+            let (from, to, bytes) = packets.swap_remove(self.rng.random_range(0..packets.len()));
+            let Some(mut session) = sessions.remove(&to).filter(|_| !self.happens(FAULT_RATE / 2.0)) else { continue };
             match session.handle(Event::Message { from: &from, bytes: &bytes }, &mut self.rng) {
                 Ok(actions) => {
-                    let Some(done) = self.act(&to, &mut session, actions, &mut letters) else { continue };
+                    let Some(done) = self.run_actions(&to, &mut session, actions, &mut packets) else { continue };
                     ready = ready.or(done);
                     sessions.insert(to, session);
                 }
-                Err(error) => assert!(session.fail(&error, NOW).culprits.iter().all(|c| self.lies(c)), "{error:?}"),
+                Err(error) => assert!(session.fail(&error, NOW).culprits.iter().all(|c| self.is_malicious(c)), "{error:?}"),
             }
         }
-        Some((order, ready?))
+        Some((request, ready?))
     }
 
     /// Carries out a session's actions; `None` if the node crashes, or its store refuses.
-    fn act(
+    fn run_actions(
         &mut self,
         at: &NodeName,
         session: &mut SharesSession,
-        first: Vec<Action<Prepared>>,
-        letters: &mut Vec<Letter>,
-    ) -> Option<Prepared> {
+        first: Vec<Action<PreparedRecord>>,
+        packets: &mut Vec<Packet>,
+    ) -> Option<PreparedRecord> {
         let mut actions = VecDeque::from(first);
         while let Some(action) = actions.pop_front() {
             match action {
                 Action::Send { to, mut bytes } => {
-                    let spoilt = self.rng.random_range(0..bytes.len());
-                    bytes[spoilt] ^= u8::from(self.lies(at) && self.happens(3.0 * MISHAP));
-                    letters.push((at.clone(), to, bytes));
+                    let flipped = self.rng.random_range(0..bytes.len());
+                    bytes[flipped] ^= u8::from(self.is_malicious(at) && self.happens(3.0 * FAULT_RATE));
+                    packets.push((at.clone(), to, bytes));
                 }
-                Action::Seal(request) => actions.extend(session.sealed(request.share.expose().to_vec(), NOW)),
-                Action::Persist { id, step } => {
-                    (!self.happens(MISHAP) && self.commit(at, step) && !self.happens(MISHAP)).then_some(())?;
+                Action::Seal(request) => actions.extend(session.on_sealed(request.share.expose().to_vec(), NOW)),
+                Action::Persist { id, batch } => {
+                    (!self.happens(FAULT_RATE) && self.commit(at, batch) && !self.happens(FAULT_RATE)).then_some(())?;
                     actions.extend(session.handle(Event::Persisted(id), &mut self.rng).ok()?);
                 }
-                Action::Canvass { .. } => panic!("a share change is not charged to a limit"),
+                Action::RequestVotes { .. } => panic!("a share change is not charged to a limit"),
                 Action::Done(prepared) => return Some(prepared),
             }
         }
         Some(None)
     }
 
-    fn vote(&mut self, (order, record): &(Envelope, KeyRecord)) {
-        let (mut answers, mut any) = (BTreeMap::new(), None);
+    fn vote(&mut self, (request, record): &(Envelope, KeyRecord)) {
+        let (mut responses, mut any) = (BTreeMap::new(), None);
         for node in self.reachable() {
-            let Some(permit) = self.admit(&node, order) else { continue };
-            let Ok((assent, step)) = permit.assent(record, &self.boots[&node], NOW) else { continue };
+            let Some(permit) = self.admit(&node, request) else { continue };
+            let Ok((vote, batch)) = permit.sign_vote(record, &self.boots[&node], NOW) else { continue };
             let is_written = if self.forgets_votes {
-                self.disks[&node].clone().commit(step).is_ok()
+                self.disks[&node].clone().commit(batch).is_ok()
             } else {
-                self.commit(&node, step)
+                self.commit(&node, batch)
             };
-            if (is_written || (self.lies(&node) && assent.holder.is_none())) && !self.happens(AWAY) {
-                answers.insert(node, assent);
+            if (is_written || (self.is_malicious(&node) && vote.holder.is_none())) && !self.happens(MISS_RATE) {
+                responses.insert(node, vote);
             }
             any = Some(permit);
         }
-        self.certified.extend(any.and_then(|permit| permit.certify(record, answers, self.world.bundle.roster()).ok()));
+        self.certified.extend(any.and_then(|permit| permit.certify(record, responses, self.world.bundle.roster()).ok()));
     }
 }

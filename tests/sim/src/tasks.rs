@@ -1,7 +1,7 @@
 //! Runs the nodes' futures without a runtime. After each event all tasks are polled in a fixed order until none makes
 //! progress. A task waits only for events that the scheduler picks: a packet, a timeout or the end of a pause.
 
-use crate::cluster::{Cluster, Stop};
+use crate::cluster::{Cluster, Interruption};
 use rand::RngExt as _;
 use std::cell::RefCell;
 use std::future::{pending, poll_fn};
@@ -17,9 +17,9 @@ pub(crate) type Task = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Holds the cluster while tasks are polled, so that they can reach it.
 #[derive(Clone, Default)]
-pub(crate) struct Loan(Rc<RefCell<Option<Cluster>>>);
+pub(crate) struct SharedCluster(Rc<RefCell<Option<Cluster>>>);
 
-impl Loan {
+impl SharedCluster {
     fn with<T>(&self, work: impl FnOnce(&mut Cluster) -> T) -> T {
         work(self.0.borrow_mut().as_mut().expect("tasks run only while the cluster is lent"))
     }
@@ -60,13 +60,13 @@ impl Timer {
 #[derive(Clone)]
 pub(crate) struct SimHost {
     pub(crate) boot: Arc<BootIdentity>,
-    loan: Loan,
+    shared: SharedCluster,
 }
 
 impl SimHost {
     /// Gives `work` the cluster and this node's name.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Cluster, &NodeName) -> T) -> T {
-        self.loan.with(|cluster| work(cluster, &self.boot.node))
+        self.shared.with(|cluster| work(cluster, &self.boot.node))
     }
 
     /// Waits until `ready` returns a value.
@@ -77,7 +77,7 @@ impl SimHost {
     }
 
     /// As [`Self::until`]; `None` if the scheduler draws the time-out first.
-    pub(crate) async fn in_time<T>(&self, mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>) -> Option<T> {
+    pub(crate) async fn until_or_timeout<T>(&self, mut ready: impl FnMut(&mut Cluster, &NodeName) -> Option<T>) -> Option<T> {
         let timer = self.with(|cluster, _| cluster.timeouts.set());
         self.until(|cluster, at| ready(cluster, at).map(Some).or(timer.has_fired().then_some(None))).await
     }
@@ -91,15 +91,15 @@ impl SimHost {
     /// Does work that writes to the disk, which may be slow. If the node crashes at a write, this never returns.
     pub(crate) async fn write<T>(
         &self,
-        work: impl FnOnce(&mut Cluster, &NodeName) -> Result<T, Stop>,
+        work: impl FnOnce(&mut Cluster, &NodeName) -> Result<T, Interruption>,
     ) -> Result<T, Refusal> {
         if self.with(|cluster, _| cluster.rng.random_bool(cluster.faults.slow_write)) {
             self.sleep().await;
         }
         match self.with(work) {
             Ok(done) => Ok(done),
-            Err(Stop::Refused(refusal)) => Err(refusal),
-            Err(Stop::Crashed) => pending().await,
+            Err(Interruption::Refused(refusal)) => Err(refusal),
+            Err(Interruption::Crashed) => pending().await,
         }
     }
 }
@@ -107,33 +107,33 @@ impl SimHost {
 impl Cluster {
     /// Starts a task at a node that is up.
     pub(crate) fn spawn(&mut self, at: &NodeName, work: impl AsyncFnOnce(SimHost) + 'static) {
-        let host = SimHost { boot: self.live(at).boot.clone(), loan: self.loan.clone() };
+        let host = SimHost { boot: self.live(at).boot.clone(), shared: self.shared.clone() };
         self.live(at).tasks.push(Box::pin(work(host)));
         self.progress = true;
     }
 
     /// Polls all tasks until each has ended or waits.
     pub(crate) fn run_tasks(&mut self) {
-        let (loan, world) = (self.loan.clone(), self.world.clone());
-        loan.0.replace(Some(std::mem::replace(self, Self::without_nodes(world.clone(), 0))));
+        let (shared, world) = (self.shared.clone(), self.world.clone());
+        shared.0.replace(Some(std::mem::replace(self, Self::without_nodes(world.clone(), 0))));
         loop {
-            loan.with(|cluster| cluster.progress = false);
-            world.names.iter().for_each(|at| poll_node(&loan, at));
-            if !loan.with(|cluster| cluster.progress) {
+            shared.with(|cluster| cluster.progress = false);
+            world.names.iter().for_each(|at| poll_node(&shared, at));
+            if !shared.with(|cluster| cluster.progress) {
                 break;
             }
         }
-        *self = loan.0.take().expect("the cluster that was lent");
+        *self = shared.0.take().expect("the cluster that was lent");
     }
 }
 
-fn poll_node(loan: &Loan, at: &NodeName) {
-    let tasks = loan.with(|cluster| cluster.is_up(at).then(|| std::mem::take(&mut cluster.live(at).tasks)));
+fn poll_node(shared: &SharedCluster, at: &NodeName) {
+    let tasks = shared.with(|cluster| cluster.is_up(at).then(|| std::mem::take(&mut cluster.live(at).tasks)));
     for mut task in tasks.into_iter().flatten() {
         let waits = task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
-        if !loan.with(|cluster| cluster.is_up(at)) {
+        if !shared.with(|cluster| cluster.is_up(at)) {
             return;
         }
-        loan.with(|cluster| if waits { cluster.live(at).tasks.push(task) } else { cluster.progress = true });
+        shared.with(|cluster| if waits { cluster.live(at).tasks.push(task) } else { cluster.progress = true });
     }
 }

@@ -10,15 +10,15 @@ use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::facts::Amount;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::intent::PAYLOAD_TYPE;
-use tally_domain::key::change::ShareOrder;
+use tally_domain::key::change::ShareChangeParams;
 use tally_domain::roster::RosterNode;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{
     Action, Charge, ClientId, ClusterId, ContentKind, DerivationPath, Digest, FreezeName, Intent, KeyName, KeySpec,
-    LimitId, LineId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
+    LimitId, BucketId, NodeName, Purpose, Reason, Refusal, RequestId, Scheme, Scope, Tenant, Threshold, UnixMillis,
 };
 use tally_policy::Bundle;
-use tally_signer::admit::Subject;
+use tally_signer::admit::SignRequest;
 
 /// The message key.
 pub const NOTES: &str = "notes";
@@ -177,9 +177,9 @@ impl World {
     }
 
     /// A request for new shares.
-    pub(crate) fn new_shares(&self, id: u8, key: &KeyName, order: &ShareOrder) -> Envelope {
-        let (action, kind) = (order.change.action(), ContentKind::ShareOrder);
-        self.seal(&Intent { action, kind, content: order.to_bytes(), ..blank(id, key.as_str()) })
+    pub(crate) fn new_shares(&self, id: u8, key: &KeyName, params: &ShareChangeParams) -> Envelope {
+        let (action, kind) = (params.change.action(), ContentKind::ShareOrder);
+        self.sign_intent(&Intent { action, kind, content: params.to_bytes(), ..blank(id, key.as_str()) })
     }
 
     /// All bundles, oldest first.
@@ -197,14 +197,14 @@ impl World {
     ///
     /// # Errors
     /// `VELOCITY_LIMIT` when it is longer than the limit by itself.
-    pub fn charges(&self, subject: &Subject) -> Result<Vec<Charge>, Refusal> {
+    pub fn charges(&self, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
         let Some(Limit { max, window_ms }) = self.limit else { return Ok(Vec::new()) };
         let amount = subject.intent().content.len() as u128;
         if amount > max {
             return Err(Reason::VelocityLimit.into());
         }
         let limit = self.limit_id();
-        Ok(vec![Charge { line: LineId::of(&limit, &[]), limit, max, window_ms, amount }])
+        Ok(vec![Charge { bucket: BucketId::of(&limit, &[]), limit, max, window_ms, amount }])
     }
 
     /// The limit's name.
@@ -221,15 +221,15 @@ impl World {
                 merkle_root: (child == 1).then_some(Digest([id; 32])),
             };
             let (kind, content) = (ContentKind::RawDigests, RawDigest::encode_list(&[0, 1, 2].map(raw)));
-            return self.seal(&Intent { kind, content, purpose: Purpose::Raw, ..blank(id, NOTES) });
+            return self.sign_intent(&Intent { kind, content, purpose: Purpose::Raw, ..blank(id, NOTES) });
         }
         let steps = if id.is_multiple_of(2) { Vec::new() } else { vec![0, id.into()] };
         let path = DerivationPath::new(steps).expect("a short path");
-        self.seal(&Intent { path, content: text.as_bytes().to_vec(), ..blank(id, NOTES) })
+        self.sign_intent(&Intent { path, content: text.as_bytes().to_vec(), ..blank(id, NOTES) })
     }
 
     /// A request from the client `desk` to sign a message, which needs approval.
-    pub fn asked(&self, id: u8, text: &str) -> Envelope {
+    pub fn note_needing_approval(&self, id: u8, text: &str) -> Envelope {
         let client = ClientId::parse(DESK).expect("a name");
         let intent = Intent { client, content: text.as_bytes().to_vec(), ..blank(id, NOTES) };
         self.desk.seal(PAYLOAD_TYPE, intent.to_bytes())
@@ -249,7 +249,7 @@ impl World {
             value: Amount(amount),
             input: Vec::new(),
         });
-        self.seal(&Intent {
+        self.sign_intent(&Intent {
             kind: ContentKind::EvmTransaction,
             purpose: Purpose::Transaction,
             chain: "eip155:1".into(),
@@ -266,7 +266,7 @@ impl World {
             Scheme::Taproot if self.signs_lists => (NOTES, Purpose::Raw),
             Scheme::Ed25519 | Scheme::Taproot => (NOTES, Purpose::Message),
         };
-        self.seal(&Intent {
+        self.sign_intent(&Intent {
             action: Action::CreateKey,
             kind: ContentKind::KeySpec,
             purpose,
@@ -277,7 +277,7 @@ impl World {
 
     /// A request to freeze.
     pub fn freeze(&self, id: u8, scope: &Scope) -> Envelope {
-        self.seal(&Intent {
+        self.sign_intent(&Intent {
             action: Action::Freeze,
             kind: ContentKind::FreezeSpec,
             content: FreezeSpec { scope: scope.clone() }.to_bytes(),
@@ -288,7 +288,7 @@ impl World {
 
     /// A request to lift freezes.
     pub fn unfreeze(&self, id: u8, scope: &Scope, lifts: BTreeSet<FreezeName>) -> Envelope {
-        self.seal(&Intent {
+        self.sign_intent(&Intent {
             action: Action::Unfreeze,
             kind: ContentKind::UnfreezeSpec,
             content: UnfreezeSpec { scope: scope.clone(), lifts }.to_bytes(),
@@ -297,7 +297,7 @@ impl World {
         })
     }
 
-    fn seal(&self, intent: &Intent) -> Envelope {
+    fn sign_intent(&self, intent: &Intent) -> Envelope {
         self.client.seal(PAYLOAD_TYPE, intent.to_bytes())
     }
 }

@@ -12,7 +12,7 @@ use super::tree::{SourceFile, files};
 const REQUIREMENTS: &str = "docs/internals/requirements.md";
 
 /// Paths that begin like this need not exist here: they name build output, or the files of a user's policy bundle.
-const OTHERS: [&str; 3] = ["target/", "policy/", "tests/*.case.toml"];
+const EXEMPT_PREFIXES: [&str; 3] = ["target/", "policy/", "tests/*.case.toml"];
 
 /// Checks the paths in backticks of every `*.md` at the root and under `docs/`.
 pub fn check_paths(root: &Path) -> anyhow::Result<Vec<Finding>> {
@@ -87,7 +87,7 @@ fn alternatives(name: &str) -> Vec<String> {
 fn is_path(root: &Path, name: &str) -> bool {
     let below = name.split_once('/').is_some_and(|(folder, _)| {
         !["", ".", ".."].contains(&folder)
-            && !OTHERS.iter().any(|other| name.starts_with(other))
+            && !EXEMPT_PREFIXES.iter().any(|other| name.starts_with(other))
             && root.join(folder).is_dir()
     });
     !name.contains(char::is_whitespace) && (below || name.ends_with(".rs"))
@@ -101,14 +101,14 @@ fn exists(root: &Path, name: &str) -> bool {
     };
     let record = format!("{last}-");
     let (start, end) = last.split_once('*').unwrap_or((record.as_str(), ""));
-    let fits = |other: &str| other.starts_with(start) && other.ends_with(end);
-    let mut beside = fs::read_dir(folder).into_iter().flatten().flatten();
-    path.exists() || beside.any(|entry| entry.file_name().to_str().is_some_and(fits))
+    let is_match = |other: &str| other.starts_with(start) && other.ends_with(end);
+    let mut siblings = fs::read_dir(folder).into_iter().flatten().flatten();
+    path.exists() || siblings.any(|entry| entry.file_name().to_str().is_some_and(is_match))
 }
 
 /// The requirement that `word` begins with: `S-3.4` for `S-3.4.` and, with the marks of names, for `s_3_4_what_holds`.
-fn id(word: &str, mark: &str, dot: char) -> Option<String> {
-    let (chapter, rest) = word.strip_prefix(mark)?.split_once(dot)?;
+fn id(word: &str, prefix: &str, dot: char) -> Option<String> {
+    let (chapter, rest) = word.strip_prefix(prefix)?.split_once(dot)?;
     let item: String = rest.chars().take_while(char::is_ascii_digit).collect();
     let is_id = !item.is_empty() && !chapter.is_empty() && chapter.chars().all(|c| c.is_ascii_digit());
     is_id.then(|| format!("S-{chapter}.{item}"))

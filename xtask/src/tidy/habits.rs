@@ -21,7 +21,7 @@ pub fn check(file: &SourceFile) -> Vec<Finding> {
         findings.push(finding(line, "a test that does not run proves nothing: make it run or delete it"));
     }
     for comment in &file.lexed.comments {
-        for line in nameless_todos(comment) {
+        for line in todos_without_issue(comment) {
             findings.push(finding(line, "write `TODO(#<issue>): …` with an issue that exists, or do it now"));
         }
     }
@@ -60,7 +60,7 @@ fn ignored_tests(tokens: &[Token]) -> Vec<usize> {
 }
 
 /// Lines of `comment` with a note to self that names no issue.
-fn nameless_todos(comment: &Comment) -> Vec<usize> {
+fn todos_without_issue(comment: &Comment) -> Vec<usize> {
     let named = |rest: &str| {
         let issue = rest.strip_prefix("(#").and_then(|rest| rest.split_once(')')).map(|(issue, _)| issue);
         issue.is_some_and(|issue| !issue.is_empty() && issue.chars().all(|c| c.is_ascii_digit()))

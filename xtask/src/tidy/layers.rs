@@ -128,10 +128,10 @@ pub fn check(members: &[Member]) -> Vec<Finding> {
             });
         }
         for dependency in member.dependencies.iter().filter(|d| d.kind != DependencyKind::Development) {
-            let ours = dependency.path.is_some();
+            let is_workspace_crate = dependency.path.is_some();
             let problem = match allowed {
-                Some(allowed) if ours => check_direction(&member.short_name, &dependency.name, allowed),
-                _ => foreign(&member.short_name, dependency),
+                Some(allowed) if is_workspace_crate => check_direction(&member.short_name, &dependency.name, allowed),
+                _ => check_external(&member.short_name, dependency),
             };
             findings.extend(problem.map(|advice| Finding {
                 path: member.manifest.clone(),
@@ -153,9 +153,9 @@ fn check_direction(from: &str, to: &str, allowed: &[&str]) -> Option<String> {
     })
 }
 
-fn foreign(from: &str, dependency: &Dependency) -> Option<String> {
+fn check_external(from: &str, dependency: &Dependency) -> Option<String> {
     let name = dependency.name.as_str();
-    let confined = CONFINED.iter().find(|(family, _)| is_of(name, family) && !BUILD_TOOLS.contains(&name));
+    let confined = CONFINED.iter().find(|(family, _)| is_in_family(name, family) && !BUILD_TOOLS.contains(&name));
     if let Some((family, crates)) = confined
         && !crates.contains(&from)
     {
@@ -167,7 +167,7 @@ fn foreign(from: &str, dependency: &Dependency) -> Option<String> {
     if !PURE.contains(&from) {
         return None;
     }
-    if name == FUTURES || IMPURE.iter().any(|family| is_of(name, family)) {
+    if name == FUTURES || IMPURE.iter().any(|family| is_in_family(name, family)) {
         return Some(format!("`{name}` performs I/O, but `{from}` is a pure crate: pass the data in as an argument"));
     }
     os_randomness(dependency)
@@ -188,7 +188,7 @@ fn os_randomness(dependency: &Dependency) -> Option<String> {
     ))
 }
 
-fn is_of(name: &str, family: &str) -> bool {
+fn is_in_family(name: &str, family: &str) -> bool {
     name.strip_prefix(family).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
 }
 

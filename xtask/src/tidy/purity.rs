@@ -9,10 +9,10 @@ pub const PURE: [&str; 9] =
     ["domain", "policy", "chains", "mpc", "audit", "tokenization", "recovery", "events", "signer"];
 
 /// The modules of `std` that reach outside the program.
-const WORLD: [&str; 5] = ["fs", "net", "process", "env", "thread"];
+const IMPURE_MODULES: [&str; 5] = ["fs", "net", "process", "env", "thread"];
 
 /// Names that are the clock or the system's randomness wherever they were imported from.
-const NAMES: [&str; 5] = ["SystemTime", "OsRng", "SysRng", "ThreadRng", "thread_rng"];
+const IMPURE_NAMES: [&str; 5] = ["SystemTime", "OsRng", "SysRng", "ThreadRng", "thread_rng"];
 
 /// Keywords that begin an item, as against a field, a variant or an expression.
 const ITEM_WORDS: [&str; 10] = ["mod", "fn", "use", "struct", "enum", "impl", "const", "static", "type", "trait"];
@@ -46,14 +46,14 @@ fn is_test_file(file: &SourceFile) -> bool {
 /// The forbidden name at the start of `tokens`, if there is one.
 fn impure(tokens: &[Token]) -> Option<String> {
     let word = tokens.first()?.text.as_str();
-    if word == "unsafe" || NAMES.contains(&word) {
+    if word == "unsafe" || IMPURE_NAMES.contains(&word) {
         return Some(word.to_owned());
     }
     let path = |index: usize| tokens.get(index).map_or("", |token| token.text.as_str());
     let next = if (path(1), path(2)) == (":", ":") { path(3) } else { "" };
     match word {
         "Instant" if next == "now" => Some("Instant::now".to_owned()),
-        "std" if WORLD.contains(&next) => Some(format!("std::{next}")),
+        "std" if IMPURE_MODULES.contains(&next) => Some(format!("std::{next}")),
         "std" if next == "*" => Some("std::*".to_owned()),
         "std" if next == "{" => grouped(tokens.get(4..)?).map(|module| format!("std::{module}")),
         // Another name for `std` would hide the rest.
@@ -71,7 +71,7 @@ fn grouped(tokens: &[Token]) -> Option<&'static str> {
             "}" if depth == 0 => return None,
             "}" => depth -= 1,
             word if depth == 0 && at_start => {
-                if let Some(module) = WORLD.into_iter().find(|module| *module == word) {
+                if let Some(module) = IMPURE_MODULES.into_iter().find(|module| *module == word) {
                     return Some(module);
                 }
             }
@@ -84,17 +84,17 @@ fn grouped(tokens: &[Token]) -> Option<&'static str> {
 
 /// The tokens without the items that exist only under `cfg(test)`.
 pub(super) fn without_tests(tokens: &[Token]) -> Vec<Token> {
-    let (mut kept, mut at) = (Vec::new(), 0);
+    let (mut remaining, mut at) = (Vec::new(), 0);
     while let Some(token) = tokens.get(at) {
         if let Some(after) = tokens.get(at..).and_then(test_attribute_len) {
             at += after;
             at += item_len(tokens.get(at..).unwrap_or_default());
         } else {
-            kept.push(token.clone());
+            remaining.push(token.clone());
             at += 1;
         }
     }
-    kept
+    remaining
 }
 
 /// The length of `#[cfg(test)]` or `#[cfg(all(test, …))]` at the start of `tokens`.

@@ -7,11 +7,11 @@ use super::lexer::Token;
 use super::tree::SourceFile;
 
 /// The recommended maximum of lines in a file, tests included.
-const FILE_AIM: usize = 400;
+const FILE_RECOMMENDED: usize = 400;
 /// A file with more lines than this has more than one subject.
 const FILE_LIMIT: usize = 600;
 /// The recommended maximum of lines in a function: one screen.
-const FUNCTION_AIM: usize = 70;
+const FUNCTION_RECOMMENDED: usize = 70;
 /// A function with more lines than this is too hard to follow.
 const FUNCTION_LIMIT: usize = 100;
 
@@ -41,7 +41,7 @@ impl Sizes {
         self.lines += lines;
         if lines > FILE_LIMIT {
             findings.push(finding(1, format!("{lines} lines; the limit is {FILE_LIMIT}: split it by subject")));
-        } else if lines > FILE_AIM {
+        } else if lines > FILE_RECOMMENDED {
             self.long_files.push((file.path.clone(), lines));
         }
         for function in functions(&file.lexed.tokens) {
@@ -49,7 +49,7 @@ impl Sizes {
             if *lines > FUNCTION_LIMIT {
                 let advice = format!("`{name}` has {lines} lines; the limit is {FUNCTION_LIMIT}: split it into smaller functions");
                 findings.push(finding(*line, advice));
-            } else if *lines > FUNCTION_AIM {
+            } else if *lines > FUNCTION_RECOMMENDED {
                 self.long_functions.push((file.path.clone(), function));
             }
         }
@@ -62,7 +62,7 @@ impl Sizes {
         let functions =
             self.long_functions.iter().map(|(path, f)| format!("{}:{} {} {}", path.display(), f.line, f.name, f.lines));
         format!(
-            "{} files, {} lines; over {FILE_AIM} lines: {}; functions over {FUNCTION_AIM}: {}",
+            "{} files, {} lines; over {FILE_RECOMMENDED} lines: {}; functions over {FUNCTION_RECOMMENDED}: {}",
             self.files,
             self.lines,
             list(files.collect()),

@@ -7,7 +7,7 @@ use super::tree::SourceFile;
 
 /// The files that may run SQL directly: `sql.rs`, the migrations, and the code with which a replica applies the
 /// journal, records its position and reads whole tables.
-const DOORS: [&str; 5] =
+const ALLOWED_FILES: [&str; 5] =
     ["src/sql.rs", "src/migrate.rs", "src/replica/changes.rs", "src/replica/history.rs", "src/replica/copy.rs"];
 
 /// Methods of `rusqlite` that run a statement or prepare one.
@@ -15,7 +15,7 @@ const METHODS: [&str; 6] = ["execute", "execute_batch", "prepare", "prepare_cach
 
 /// Checks one file of `libs/store/src`.
 pub fn check(file: &SourceFile) -> Vec<Finding> {
-    let may_run_sql = DOORS.iter().any(|door| file.inner.as_path() == Path::new(door));
+    let may_run_sql = ALLOWED_FILES.iter().any(|allowed| file.inner.as_path() == Path::new(allowed));
     if file.short_name != "store" || !file.inner.starts_with("src") || may_run_sql {
         return Vec::new();
     }

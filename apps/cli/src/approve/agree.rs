@@ -5,7 +5,7 @@ use crate::output::field;
 use anyhow::{bail, ensure};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
-use tally_client::{Client, ClientError, PendingInfo, Refused, SaidInfo};
+use tally_client::{Client, ClientError, PendingInfo, Refused, ApprovalInfo};
 use tally_domain::{Reason, RequestId};
 use tally_policy::summary_digest;
 
@@ -13,21 +13,21 @@ use tally_policy::summary_digest;
 const SCREEN_LINES: usize = 24;
 
 /// The view of a request that all responding nodes share.
-pub struct Agreed {
+pub struct AgreedView {
     /// The request as the first node reports it.
-    pub shown: PendingInfo,
+    pub request: PendingInfo,
     /// That node's endpoint.
     pub endpoint: String,
     /// The approvers' decisions, merged from all nodes, because one node may not have received them all yet.
-    pub said: Vec<SaidInfo>,
+    pub decisions: Vec<ApprovalInfo>,
     nodes: Vec<String>,
-    away: Vec<String>,
+    unavailable: Vec<String>,
 }
 
-impl Agreed {
+impl AgreedView {
     /// Returns the summary that the approver sees.
     pub fn text(&self) -> &str {
-        &self.shown.summary
+        &self.request.summary
     }
 
     /// How many nodes agree.
@@ -37,37 +37,37 @@ impl Agreed {
 
     /// Returns the lines to display to the approver.
     pub fn lines(&self) -> Vec<String> {
-        let mut lines = vec![field("request", self.shown.request_id)];
-        lines.extend(summary_lines(&self.shown.summary));
+        let mut lines = vec![field("request", self.request.request_id)];
+        lines.extend(summary_lines(&self.request.summary));
         if lines.len() > SCREEN_LINES {
             // Repeat the requester and the total, which have scrolled off the screen by the time of the prompt.
-            lines.extend(self.shown.summary.lines().take(2).map(|head| field("in short", head)));
+            lines.extend(self.request.summary.lines().take(2).map(|head| field("in short", head)));
         }
         lines.push(field("agreed by", self.nodes.join(", ")));
-        lines.extend((!self.away.is_empty()).then(|| field("not shown by", self.away.join("; "))));
+        lines.extend((!self.unavailable.is_empty()).then(|| field("not shown by", self.unavailable.join("; "))));
         lines
     }
 }
 
 /// An endpoint and its response.
-type Answer = (String, Result<PendingInfo, ClientError>);
+type NodeResponse = (String, Result<PendingInfo, ClientError>);
 
 /// Asks every endpoint.
-pub async fn agreed(client: &Client, id: RequestId) -> anyhow::Result<Agreed> {
+pub async fn agreed_view(client: &Client, id: RequestId) -> anyhow::Result<AgreedView> {
     let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
-    let asked = (0..endpoints.len()).filter_map(|i| client.only(i));
-    let answers = join_all(asked.map(async |one| one.once().summary(id).await)).await;
-    agree(endpoints.into_iter().zip(answers).collect())
+    let clients = (0..endpoints.len()).filter_map(|i| client.only(i));
+    let responses = join_all(clients.map(async |one| one.once().summary(id).await)).await;
+    agree(endpoints.into_iter().zip(responses).collect())
 }
 
 /// Requires identical responses from at least as many nodes as the key's signing threshold. For an HSM key, the home
 /// node must respond, because it alone decides.
-fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
-    let (mut shown, mut away) = (Vec::<PendingInfo>::new(), Vec::new());
+fn agree(responses: Vec<NodeResponse>) -> anyhow::Result<AgreedView> {
+    let (mut views, mut unavailable) = (Vec::<PendingInfo>::new(), Vec::new());
     let mut first_endpoint = None;
-    let (mut trouble, mut over) = (None::<ClientError>, None);
-    for (endpoint, answer) in answers {
-        match answer {
+    let (mut last_error, mut finished) = (None::<ClientError>, None);
+    for (endpoint, response) in responses {
+        match response {
             // No node's text may send control characters to the terminal.
             Ok(pending) if pending.summary.chars().any(|c| c.is_control() && c != '\n') => {
                 bail!(
@@ -76,57 +76,57 @@ fn agree(answers: Vec<Answer>) -> anyhow::Result<Agreed> {
                 )
             }
             Ok(pending) => {
-                shown.push(pending);
+                views.push(pending);
                 first_endpoint.get_or_insert(endpoint);
             }
             Err(error) => {
-                over = over.or(is_over(&error));
-                away.push(format!("{endpoint}: {error}"));
-                trouble = trouble.filter(|t| t.refused().is_some()).or(Some(error));
+                finished = finished.or(finished_error(&error));
+                unavailable.push(format!("{endpoint}: {error}"));
+                last_error = last_error.filter(|t| t.refused().is_some()).or(Some(error));
             }
         }
     }
-    let Some(first) = shown.first().cloned() else {
-        return Err(trouble.map_or_else(|| anyhow::anyhow!("the profile has no endpoint"), Into::into));
+    let Some(first) = views.first().cloned() else {
+        return Err(last_error.map_or_else(|| anyhow::anyhow!("the profile has no endpoint"), Into::into));
     };
-    for other in &shown {
+    for other in &views {
         ensure!(
             summary_digest(&other.summary) == other.summary_digest,
             "{} shows a summary that does not match its digest; do not approve, and notify its operator",
             other.node
         );
-        differs(&first, other)?;
+        ensure_same(&first, other)?;
     }
-    let nodes: BTreeSet<_> = shown.iter().map(|p| p.node.to_string()).collect();
-    let needed = shown.iter().map(|p| p.signers).max().unwrap_or(u32::MAX);
+    let nodes: BTreeSet<_> = views.iter().map(|p| p.node.to_string()).collect();
+    let needed = views.iter().map(|p| p.signers).max().unwrap_or(u32::MAX);
     let enough = u32::try_from(nodes.len()).is_ok_and(|have| have >= needed);
     let home = needed > 1 || nodes.contains(first.owner.as_str());
     let nodes: Vec<_> = nodes.into_iter().collect();
     if !enough || !home {
         // The request has ended, and the nodes that still show it are out of date.
-        if let Some(refused) = over {
+        if let Some(refused) = finished {
             return Err(ClientError::Refused(refused).into());
         }
         let from = if needed > 1 { format!("{needed} nodes") } else { format!("its home node {}", first.owner) };
-        let why = if away.is_empty() {
+        let explanation = if unavailable.is_empty() {
             "the profile has no other endpoint: add the endpoints of more nodes".to_owned()
         } else {
-            format!("other endpoints: {}", away.join("; "))
+            format!("other endpoints: {}", unavailable.join("; "))
         };
-        bail!("only {} reported the request, but {from} must decode and report it; {why}", nodes.join(", "));
+        bail!("only {} reported the request, but {from} must decode and report it; {explanation}", nodes.join(", "));
     }
-    let said = shown.into_iter().flat_map(|p| p.said).collect();
-    Ok(Agreed { shown: first, endpoint: first_endpoint.unwrap_or_default(), said, nodes, away })
+    let decisions = views.into_iter().flat_map(|p| p.said).collect();
+    Ok(AgreedView { request: first, endpoint: first_endpoint.unwrap_or_default(), decisions, nodes, unavailable })
 }
 
 /// Returns a node's error if it says that the request is no longer pending approval.
-fn is_over(error: &ClientError) -> Option<Box<Refused>> {
-    let over = |r: &&Refused| matches!(r.reason, Reason::NotWaiting | Reason::Rejected | Reason::Expired);
-    error.refused().filter(over).cloned().map(Box::new)
+fn finished_error(error: &ClientError) -> Option<Box<Refused>> {
+    let finished = |r: &&Refused| matches!(r.reason, Reason::NotWaiting | Reason::Rejected | Reason::Expired);
+    error.refused().filter(finished).cloned().map(Box::new)
 }
 
-fn differs(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
-    let what = if a.intent_digest != b.intent_digest {
+fn ensure_same(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
+    let difference = if a.intent_digest != b.intent_digest {
         "hold different intents under this id"
     } else if a.bundle != b.bundle {
         "have different policy bundles"
@@ -141,7 +141,7 @@ fn differs(a: &PendingInfo, b: &PendingInfo) -> anyhow::Result<()> {
         let lines: Vec<_> = p.summary.lines().skip(same.saturating_sub(SCREEN_LINES / 2)).take(SCREEN_LINES).collect();
         format!("{}:\n{}", p.node, lines.join("\n"))
     });
-    bail!("{} and {} {what}; do not approve, and notify their operators\n{}", a.node, b.node, texts.join("\n"))
+    bail!("{} and {} {difference}; do not approve, and notify their operators\n{}", a.node, b.node, texts.join("\n"))
 }
 
 #[cfg(test)]
@@ -150,8 +150,8 @@ pub mod tests {
     use tally_client::Code;
     use tally_domain::{ClientId, Digest, KeyName, NodeName, Tenant, UnixMillis};
 
-    pub fn told(node: &str, text: &str) -> Answer {
-        let shown = PendingInfo {
+    pub fn view_from(node: &str, text: &str) -> NodeResponse {
+        let views = PendingInfo {
             node: NodeName::parse(node).unwrap(),
             tenant: Tenant::parse("acme").unwrap(),
             request_id: RequestId([1; 16]),
@@ -173,56 +173,56 @@ pub mod tests {
             approvers: vec![],
             initiators: vec![],
         };
-        (format!("https://{node}"), Ok(shown))
+        (format!("https://{node}"), Ok(views))
     }
 
     /// Builds an agreed view from one node, for a key that only this node signs with.
-    pub fn agreed_on(answer: Answer, change: impl FnOnce(&mut PendingInfo)) -> Agreed {
+    pub fn agreed_on(response: NodeResponse, change: impl FnOnce(&mut PendingInfo)) -> AgreedView {
         let alone = |p: &mut PendingInfo| p.signers = 1;
-        agree(vec![changed(changed(answer, change), alone)]).unwrap()
+        agree(vec![changed(changed(response, change), alone)]).unwrap()
     }
 
-    fn changed(mut answer: Answer, change: impl FnOnce(&mut PendingInfo)) -> Answer {
-        change(answer.1.as_mut().unwrap());
-        answer
+    fn changed(mut response: NodeResponse, change: impl FnOnce(&mut PendingInfo)) -> NodeResponse {
+        change(response.1.as_mut().unwrap());
+        response
     }
 
-    fn away(node: &str) -> Answer {
+    fn unavailable(node: &str) -> NodeResponse {
         let endpoint = format!("https://{node}");
         (endpoint.clone(), Err(ClientError::Deadline { endpoint }))
     }
 
-    fn why(answers: Vec<Answer>) -> String {
-        agree(answers).map(|_| ()).unwrap_err().to_string()
+    fn explanation(responses: Vec<NodeResponse>) -> String {
+        agree(responses).map(|_| ()).unwrap_err().to_string()
     }
 
     #[test]
     fn approval_text_is_shown_only_if_enough_nodes_agree_on_it() {
-        let agreed = agree(vec![told("node-1", "pay bob"), away("node-2"), told("node-3", "pay bob")]).unwrap();
-        assert_eq!((agreed.text(), agreed.count()), ("pay bob", 2));
-        assert!(agreed.lines().iter().any(|line| line.contains("https://node-2")));
+        let agreed_view = agree(vec![view_from("node-1", "pay bob"), unavailable("node-2"), view_from("node-3", "pay bob")]).unwrap();
+        assert_eq!((agreed_view.text(), agreed_view.count()), ("pay bob", 2));
+        assert!(agreed_view.lines().iter().any(|line| line.contains("https://node-2")));
 
-        let two = why(vec![told("node-1", "pay bob"), told("node-2", "pay bob"), told("node-3", "pay eve")]);
+        let two = explanation(vec![view_from("node-1", "pay bob"), view_from("node-2", "pay bob"), view_from("node-3", "pay eve")]);
         assert!(two.contains("node-1 and node-3 decode it differently") && two.contains("pay eve"), "{two}");
-        let intent = changed(told("node-2", "pay bob"), |p| p.intent_digest = Digest([9; 32]));
-        assert!(why(vec![told("node-1", "pay bob"), intent]).contains("different intents"));
-        let bundle = changed(told("node-2", "pay bob"), |p| p.bundle = Digest([9; 32]));
-        assert!(why(vec![told("node-1", "pay bob"), bundle]).contains("different policy bundles"));
+        let intent = changed(view_from("node-2", "pay bob"), |p| p.intent_digest = Digest([9; 32]));
+        assert!(explanation(vec![view_from("node-1", "pay bob"), intent]).contains("different intents"));
+        let bundle = changed(view_from("node-2", "pay bob"), |p| p.bundle = Digest([9; 32]));
+        assert!(explanation(vec![view_from("node-1", "pay bob"), bundle]).contains("different policy bundles"));
         // The node shows a different text but reports the other nodes' digest.
-        let lie = changed(told("node-2", "pay eve"), |p| p.summary_digest = summary_digest("pay bob"));
+        let mismatched = changed(view_from("node-2", "pay eve"), |p| p.summary_digest = summary_digest("pay bob"));
         assert!(
-            why(vec![told("node-1", "pay bob"), lie]).contains("node-2 shows a summary that does not match its digest")
+            explanation(vec![view_from("node-1", "pay bob"), mismatched]).contains("node-2 shows a summary that does not match its digest")
         );
-        let steering = told("node-2", "pay bob\u{1b}[2K");
-        assert!(why(vec![told("node-1", "pay bob"), steering]).contains("control characters"));
+        let with_escape = view_from("node-2", "pay bob\u{1b}[2K");
+        assert!(explanation(vec![view_from("node-1", "pay bob"), with_escape]).contains("control characters"));
     }
 
     #[test]
     fn agreement_needs_as_many_distinct_nodes_as_signing_does() {
-        assert!(why(vec![told("node-1", "pay bob"), away("node-2")]).contains("2 nodes must"));
-        assert!(why(vec![told("node-1", "pay bob"), told("node-1", "pay bob")]).contains("only node-1 reported"));
-        assert!(why(vec![away("node-1"), away("node-2")]).contains("https://node-2"));
-        let alone = why(vec![told("node-1", "pay bob")]);
+        assert!(explanation(vec![view_from("node-1", "pay bob"), unavailable("node-2")]).contains("2 nodes must"));
+        assert!(explanation(vec![view_from("node-1", "pay bob"), view_from("node-1", "pay bob")]).contains("only node-1 reported"));
+        assert!(explanation(vec![unavailable("node-1"), unavailable("node-2")]).contains("https://node-2"));
+        let alone = explanation(vec![view_from("node-1", "pay bob")]);
         assert!(alone.ends_with("the profile has no other endpoint: add the endpoints of more nodes"), "{alone}");
         // Two nodes have signed the request and the third does not know yet. The error must say that the request is
         // done.
@@ -232,17 +232,17 @@ pub mod tests {
             let refused = Refused { endpoint: endpoint.clone(), reason, code, metadata, retry_after: None };
             (endpoint, Err(ClientError::Refused(Box::new(refused))))
         };
-        for answers in
-            [vec![told("node-1", "pay bob"), done("node-2"), away("node-3")], vec![done("node-1"), away("node-2")]]
+        for responses in
+            [vec![view_from("node-1", "pay bob"), done("node-2"), unavailable("node-3")], vec![done("node-1"), unavailable("node-2")]]
         {
-            let error = agree(answers).map(|_| ()).unwrap_err();
+            let error = agree(responses).map(|_| ()).unwrap_err();
             let refused = error.downcast_ref::<ClientError>().and_then(ClientError::refused).unwrap();
             assert_eq!(refused.reason, Reason::NotWaiting);
         }
         // One node that calls the request done cannot block a decision while enough others agree.
-        assert!(agree(vec![told("node-1", "pay bob"), done("node-2"), told("node-3", "pay bob")]).is_ok());
-        let in_hsm = |node| changed(told(node, "pay bob"), |p| p.signers = 1);
-        assert!(agree(vec![in_hsm("node-1"), away("node-2")]).is_ok());
-        assert!(why(vec![away("node-1"), in_hsm("node-2"), in_hsm("node-3")]).contains("its home node node-1 must"));
+        assert!(agree(vec![view_from("node-1", "pay bob"), done("node-2"), view_from("node-3", "pay bob")]).is_ok());
+        let in_hsm = |node| changed(view_from(node, "pay bob"), |p| p.signers = 1);
+        assert!(agree(vec![in_hsm("node-1"), unavailable("node-2")]).is_ok());
+        assert!(explanation(vec![unavailable("node-1"), in_hsm("node-2"), in_hsm("node-3")]).contains("its home node node-1 must"));
     }
 }

@@ -1,12 +1,12 @@
 //! Formats requests that are pending approval.
 
-use crate::output::{Out, Shown, field};
+use crate::output::{Printer, CommandOutput, field};
 use crate::policy::now;
-use crate::words::{lasting, utc};
+use crate::words::{remaining_time, utc};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use tally_client::{Client, PathInfo, PendingInfo, SaidInfo};
+use tally_client::{Client, PathInfo, PendingInfo, ApprovalInfo};
 use tally_domain::UnixMillis;
 
 /// `tally approvals`
@@ -19,68 +19,68 @@ pub struct Approvals {
 
 impl Approvals {
     /// Lists the requests known to any endpoint. JSON output also includes each request's summary and approvers.
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let now = crate::policy::now();
-        let (mut listed, over): (Vec<_>, Vec<_>) =
-            known(client, self.all).await?.into_iter().partition(|p| waits(p, now));
-        let left_out = if self.all { 0 } else { over.len() };
+        let (mut listed, finished): (Vec<_>, Vec<_>) =
+            all_requests(client, self.all).await?.into_iter().partition(|p| is_pending(p, now));
+        let omitted = if self.all { 0 } else { finished.len() };
         if self.all {
-            listed.extend(over);
+            listed.extend(finished);
         }
         if out.is_json() {
             for one in &mut listed {
                 // A request that has just ended is listed without these details.
-                if let Ok(whole) = client.summary(one.request_id).await {
-                    (one.summary, one.approvers) = (whole.summary, whole.approvers);
+                if let Ok(detailed) = client.summary(one.request_id).await {
+                    (one.summary, one.approvers) = (detailed.summary, detailed.approvers);
                 }
             }
         }
-        Ok(listing(&listed, left_out, now))
+        Ok(listing(&listed, omitted, now))
     }
 }
 
 /// Whether the request is still pending approval, or is approved but not yet signed.
-fn waits(p: &PendingInfo, now: UnixMillis) -> bool {
+fn is_pending(p: &PendingInfo, now: UnixMillis) -> bool {
     ["waiting", "approved"].contains(&p.state.as_str()) && now < p.expires_at
 }
 
-fn listing(listed: &[PendingInfo], left_out: usize, now: UnixMillis) -> Shown {
+fn listing(listed: &[PendingInfo], omitted: usize, now: UnixMillis) -> CommandOutput {
     let mut lines: Vec<_> = listed.iter().map(|p| line(p, now)).collect();
     if lines.is_empty() {
         lines.push("no requests are pending approval".into());
     }
-    if left_out > 0 {
-        lines.push(format!("{left_out} rejected, denied or expired: see them with --all"));
+    if omitted > 0 {
+        lines.push(format!("{omitted} rejected, denied or expired: see them with --all"));
     }
     let requests: Vec<_> = listed.iter().map(to_json).collect();
-    Shown::done(lines.join("\n"), json!({ "requests": requests, "left_out": left_out }))
+    CommandOutput::success(lines.join("\n"), json!({ "requests": requests, "left_out": omitted }))
 }
 
-async fn known(client: &Client, all: bool) -> anyhow::Result<Vec<PendingInfo>> {
+async fn all_requests(client: &Client, all: bool) -> anyhow::Result<Vec<PendingInfo>> {
     let nodes = (0..client.endpoints().count()).filter_map(|i| client.only(i));
-    let of = async |one: Client| if all { one.once().pending_and_ended().await } else { one.once().pending().await };
-    let answers = join_all(nodes.map(of)).await;
-    let (mut known, mut answered, mut trouble) = (BTreeMap::new(), false, None);
-    for answer in answers {
-        match answer {
+    let fetch = async |one: Client| if all { one.once().pending_and_ended().await } else { one.once().pending().await };
+    let responses = join_all(nodes.map(fetch)).await;
+    let (mut all_requests, mut answered, mut last_error) = (BTreeMap::new(), false, None);
+    for response in responses {
+        match response {
             Ok(pending) => {
                 answered = true;
                 for one in pending {
-                    known.entry((one.expires_at, one.request_id)).or_insert(one);
+                    all_requests.entry((one.expires_at, one.request_id)).or_insert(one);
                 }
             }
-            Err(error) => trouble = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
-    if let Some(error) = trouble.filter(|_| !answered) {
+    if let Some(error) = last_error.filter(|_| !answered) {
         return Err(error.into());
     }
-    Ok(known.into_values().collect())
+    Ok(all_requests.into_values().collect())
 }
 
 fn line(p: &PendingInfo, now: UnixMillis) -> String {
     let missing: Vec<_> = p.needs.iter().filter_map(|paths| paths.first()).map(missing).collect();
-    let why = why_not(p).map(|why| format!(", {why}")).unwrap_or_default();
+    let why = blocking_reason(p).map(|why| format!(", {why}")).unwrap_or_default();
     let state = if p.expires_at <= now {
         if ["rejected", "cancelled"].contains(&p.state.as_str()) { p.state.clone() } else { "expired".into() }
     } else if missing.is_empty() {
@@ -92,12 +92,12 @@ fn line(p: &PendingInfo, now: UnixMillis) -> String {
 }
 
 fn missing(path: &PathInfo) -> String {
-    let quorums: Vec<_> = path.missing.iter().map(|(group, persons)| format!("{persons} of {group}")).collect();
+    let quorums: Vec<_> = path.missing.iter().map(|(group, count)| format!("{count} of {group}")).collect();
     quorums.join(", ")
 }
 
 /// Explains why the request is denied, or not yet signed despite enough approvals.
-fn why_not(p: &PendingInfo) -> Option<String> {
+fn blocking_reason(p: &PendingInfo) -> Option<String> {
     let mut why = p.reason.clone()?;
     if p.state == "approved" {
         why.insert_str(0, "not signed yet: ");
@@ -106,7 +106,7 @@ fn why_not(p: &PendingInfo) -> Option<String> {
         why.push_str(&format!(", limit {limit} has too little budget left"));
     }
     if let Some(at) = p.room_at {
-        why.push_str(&format!("; available in {}", lasting(at.0.saturating_sub(now().0))));
+        why.push_str(&format!("; available in {}", remaining_time(at.0.saturating_sub(now().0))));
     }
     Some(why)
 }
@@ -143,7 +143,7 @@ pub fn summary_lines(summary: &str) -> Vec<String> {
 pub fn pending_lines(p: &PendingInfo) -> Vec<String> {
     let mut lines = summary_lines(&p.summary);
     lines.push(field("until", utc(p.expires_at)));
-    lines.extend(why_not(p).map(|why| field(&p.state, why)));
+    lines.extend(blocking_reason(p).map(|why| field(&p.state, why)));
     lines.extend(missing_lines(p));
     lines
 }
@@ -159,20 +159,20 @@ pub fn missing_lines(p: &PendingInfo) -> Vec<String> {
 }
 
 /// Formats the approvers' decisions.
-pub fn said_lines(said: &[SaidInfo]) -> Vec<String> {
-    said.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
+pub fn decision_lines(decisions: &[ApprovalInfo]) -> Vec<String> {
+    decisions.iter().map(|s| field(&s.verdict, format!("by {} at {}", s.person, utc(s.at)))).collect()
 }
 
 /// Returns the approvers' decisions as JSON.
-pub fn said_json(said: &[SaidInfo]) -> Value {
-    let one = |s: &SaidInfo| json!({ "person": s.person.as_str(), "verdict": s.verdict, "at": utc(s.at) });
-    said.iter().map(one).collect()
+pub fn decisions_json(decisions: &[ApprovalInfo]) -> Value {
+    let one = |s: &ApprovalInfo| json!({ "person": s.person.as_str(), "verdict": s.verdict, "at": utc(s.at) });
+    decisions.iter().map(one).collect()
 }
 
 /// Returns a pending request as JSON.
 pub fn to_json(p: &PendingInfo) -> Value {
     let quorums = |all: &[(String, u32)]| -> Value {
-        all.iter().map(|(group, persons)| json!({ "group": group, "persons": persons })).collect()
+        all.iter().map(|(group, count)| json!({ "group": group, "persons": count })).collect()
     };
     let path = |p: &PathInfo| json!({ "rule": p.rule, "needed": quorums(&p.needed), "missing": quorums(&p.missing) });
     let needs: Vec<Value> = p.needs.iter().map(|paths| paths.iter().map(path).collect()).collect();
@@ -182,22 +182,22 @@ pub fn to_json(p: &PendingInfo) -> Value {
         "limit": p.limit, "room_at_ms": p.room_at.map(|at| at.0), "summary": p.summary,
         "summary_digest": p.summary_digest.to_string(), "intent_digest": p.intent_digest.to_string(),
         "bundle": p.bundle.to_string(), "owner": p.owner.as_str(), "expires_at": utc(p.expires_at),
-        "expires_at_ms": p.expires_at.0, "needs": needs, "said": said_json(&p.said),
-        "approvers": p.approvers.iter().map(|(person, _)| person.as_str()).collect::<Vec<_>>(),
+        "expires_at_ms": p.expires_at.0, "needs": needs, "said": decisions_json(&p.said),
+        "approvers": p.approvers.iter().map(|(approver, _)| approver.as_str()).collect::<Vec<_>>(),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::agree::tests::{agreed_on, told};
+    use super::super::agree::tests::{agreed_on, view_from};
     use super::*;
 
     fn request(state: &str, expires_at: u64) -> PendingInfo {
-        agreed_on(told("node-1", "pay bob"), |p| {
+        agreed_on(view_from("node-1", "pay bob"), |p| {
             p.state = state.into();
             p.expires_at = UnixMillis(expires_at);
         })
-        .shown
+        .request
     }
 
     #[test]
@@ -210,11 +210,11 @@ mod tests {
             ("rejected", 11, false),
             ("denied", 11, false),
         ] {
-            assert_eq!(waits(&request(state, expires_at), now), expected, "{state} {expires_at}");
+            assert_eq!(is_pending(&request(state, expires_at), now), expected, "{state} {expires_at}");
         }
         assert!(line(&request("waiting", 10), now).ends_with("expired"));
         // When asked for ended requests, a node reports the `expired` state itself.
-        assert!(!waits(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
+        assert!(!is_pending(&request("expired", 11), now) && line(&request("expired", 11), now).ends_with("expired"));
         for state in ["rejected", "cancelled"] {
             assert!(line(&request(state, 10), now).ends_with(state));
         }
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn list_reports_number_of_omitted_entries() {
         let now = UnixMillis(0);
-        let text = |listed: &[PendingInfo], left_out| format!("{:?}", listing(listed, left_out, now));
+        let text = |listed: &[PendingInfo], omitted| format!("{:?}", listing(listed, omitted, now));
         assert!(text(&[], 0).contains("no requests are pending approval") && !text(&[], 0).contains("--all"));
         assert!(text(&[], 2).contains("2 rejected, denied or expired: see them with --all"));
         assert!(text(&[request("waiting", 1)], 0).contains("pay bob"));

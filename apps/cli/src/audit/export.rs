@@ -1,6 +1,6 @@
 //! `tally audit export`: every node's checkpoint at about one moment, then every log up to it.
 
-use crate::output::{Shown, Usage, sentence};
+use crate::output::{CommandOutput, UsageError, error_chain};
 use anyhow::{Context as _, anyhow};
 use futures_util::future::join_all;
 use serde_json::json;
@@ -13,7 +13,7 @@ use tally_client::{Client, ClientError, Exit, LogCheckpoint, NodeInfo};
 use tally_domain::NodeName;
 
 /// The result of exporting one node's log.
-pub struct Exported {
+pub struct ExportResult {
     endpoint: String,
     /// The name that the node reports, or that its peers have for this address. `None` if neither is known.
     node: Option<NodeName>,
@@ -22,36 +22,36 @@ pub struct Exported {
 }
 
 /// A node that answers, and the end of its log.
-struct Answered {
+struct LogSource {
     client: Client,
     info: NodeInfo,
     checkpoint: LogCheckpoint,
 }
 
 /// Exports the log of every reachable endpoint. Also reports unreachable endpoints and nodes without an endpoint.
-pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>> {
+pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<ExportResult>> {
     private_dir(out, true)?;
     if std::fs::read_dir(out).with_context(|| format!("cannot read {}", out.display()))?.next().is_some() {
         // Existing files may be evidence: do not overwrite them or mix others in.
-        return Err(Usage(format!("{} is not empty; export to a new directory", out.display())).into());
+        return Err(UsageError(format!("{} is not empty; export to a new directory", out.display())).into());
     }
     let endpoints = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.pinned(i)?)));
     // All checkpoints before any log: the logs are checked against each other, and then end at about the same moment.
-    let answers = join_all(endpoints.map(async |(endpoint, one)| (endpoint, ask(one).await))).await;
-    let nodes: Vec<(NodeName, String)> = answers.iter().flat_map(|(_, answer)| answer).flat_map(known).collect();
+    let responses = join_all(endpoints.map(async |(endpoint, one)| (endpoint, fetch_checkpoint(one).await))).await;
+    let nodes: Vec<(NodeName, String)> = responses.iter().flat_map(|(_, response)| response).flat_map(known_peers).collect();
     let mut logs = Vec::new();
-    for (endpoint, answer) in answers {
-        let (node, outcome) = match answer {
-            Ok(answered) => (Some(answered.info.node.clone()), write(&answered, out).await),
-            Err(error) => (at(&nodes, endpoint), Err(error.into())),
+    for (endpoint, response) in responses {
+        let (node, outcome) = match response {
+            Ok(source) => (Some(source.info.node.clone()), write(&source, out).await),
+            Err(error) => (node_at(&nodes, endpoint), Err(error.into())),
         };
-        logs.push(Exported { endpoint: endpoint.to_owned(), node, outcome });
+        logs.push(ExportResult { endpoint: endpoint.to_owned(), node, outcome });
     }
     let named: BTreeSet<_> = logs.iter().filter_map(|log| log.node.clone()).collect();
     let mut others: Vec<_> = nodes.into_iter().filter(|(node, _)| !named.contains(node)).collect();
     others.sort();
     others.dedup();
-    logs.extend(others.into_iter().map(|(node, address)| Exported {
+    logs.extend(others.into_iter().map(|(node, address)| ExportResult {
         endpoint: address,
         node: Some(node),
         outcome: Err(anyhow!("this node did not answer at any endpoint in the profile")),
@@ -59,35 +59,35 @@ pub async fn export(client: &Client, out: &Path) -> anyhow::Result<Vec<Exported>
     Ok(logs)
 }
 
-async fn ask(client: Client) -> Result<Answered, ClientError> {
+async fn fetch_checkpoint(client: Client) -> Result<LogSource, ClientError> {
     let info = client.node().await?;
     let checkpoint = client.checkpoint().await?;
-    Ok(Answered { client, info, checkpoint })
+    Ok(LogSource { client, info, checkpoint })
 }
 
 /// The nodes that a node knows of, with their addresses.
-fn known(answered: &Answered) -> impl Iterator<Item = (NodeName, String)> {
-    answered.info.peers.iter().map(|peer| (peer.node.clone(), peer.address.clone()))
+fn known_peers(source: &LogSource) -> impl Iterator<Item = (NodeName, String)> {
+    source.info.peers.iter().map(|peer| (peer.node.clone(), peer.address.clone()))
 }
 
 /// The node that the others know at an endpoint's address.
-fn at(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
+fn node_at(nodes: &[(NodeName, String)], endpoint: &str) -> Option<NodeName> {
     let address = endpoint.strip_prefix("https://")?;
-    nodes.iter().find(|(_, known)| known == address).map(|(node, _)| node.clone())
+    nodes.iter().find(|(_, peer_address)| peer_address == address).map(|(node, _)| node.clone())
 }
 
-async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
-    let Answered { client, info, checkpoint } = answered;
+async fn write(source: &LogSource, out: &Path) -> anyhow::Result<u64> {
+    let LogSource { client, info, checkpoint } = source;
     // The name comes from the node. `.` and `..` are valid node names but unsafe as directory names.
     if info.node.as_str().bytes().all(|b| b == b'.') {
-        return Err(Usage(format!("the node reports the name `{}`, which is not a valid directory name", info.node)).into());
+        return Err(UsageError(format!("the node reports the name `{}`, which is not a valid directory name", info.node)).into());
     }
     let mut entries = Vec::new();
     let mut too_large = Ok(());
     client
-        .read_log(checkpoint.size, |leaf| {
+        .read_log(checkpoint.size, |entry| {
             if too_large.is_ok() {
-                too_large = append_entry(&mut entries, &leaf);
+                too_large = append_entry(&mut entries, &entry);
             }
         })
         .await?;
@@ -101,8 +101,8 @@ async fn write(answered: &Answered, out: &Path) -> anyhow::Result<u64> {
 
 /// Creates a directory that only this user can read. A log reveals payees and amounts, and contains every signed JWT.
 fn private_dir(dir: &Path, recursive: bool) -> anyhow::Result<()> {
-    let made = std::fs::DirBuilder::new().recursive(recursive).mode(0o700).create(dir);
-    made.with_context(|| format!("cannot create {}", dir.display()))
+    let created = std::fs::DirBuilder::new().recursive(recursive).mode(0o700).create(dir);
+    created.with_context(|| format!("cannot create {}", dir.display()))
 }
 
 fn private_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
@@ -110,26 +110,26 @@ fn private_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
 }
 
 /// Formats one line per node. The exit code shows whether all logs were exported.
-pub fn shown(logs: &[Exported]) -> Shown {
+pub fn render(logs: &[ExportResult]) -> CommandOutput {
     let (mut lines, mut documents) = (Vec::new(), Vec::new());
     let mut exit = Exit::Done;
     for log in logs {
         let node = log.node.as_ref().map(NodeName::as_str);
         match &log.outcome {
-            Ok(leaves) => {
-                lines.push(format!("{}: {leaves} entries", node.unwrap_or(&log.endpoint)));
-                documents.push(json!({ "endpoint": log.endpoint, "node": node, "leaves": leaves }));
+            Ok(entry_count) => {
+                lines.push(format!("{}: {entry_count} entries", node.unwrap_or(&log.endpoint)));
+                documents.push(json!({ "endpoint": log.endpoint, "node": node, "leaves": entry_count }));
             }
             Err(error) => {
                 exit = Exit::Unavailable;
-                let who = node.map_or_else(|| log.endpoint.clone(), |node| format!("{node} ({})", log.endpoint));
-                lines.push(format!("{who}: NOT EXPORTED: {}", sentence(error)));
-                documents.push(json!({ "endpoint": log.endpoint, "node": node, "error": sentence(error) }));
+                let label = node.map_or_else(|| log.endpoint.clone(), |node| format!("{node} ({})", log.endpoint));
+                lines.push(format!("{label}: NOT EXPORTED: {}", error_chain(error)));
+                documents.push(json!({ "endpoint": log.endpoint, "node": node, "error": error_chain(error) }));
             }
         }
     }
     let complete = exit == Exit::Done;
-    Shown::with_exit(exit, lines.join("\n"), json!({ "complete": complete, "logs": documents }))
+    CommandOutput::with_exit(exit, lines.join("\n"), json!({ "complete": complete, "logs": documents }))
 }
 
 #[cfg(test)]
@@ -152,12 +152,12 @@ mod tests {
     fn unavailable_log_is_reported_by_node_name_and_exit_code() {
         let name = |n: &str| NodeName::parse(n).unwrap();
         let nodes = [(name("node-1"), "10.0.0.1:7101".to_owned()), (name("node-2"), "10.0.0.2:7101".to_owned())];
-        assert_eq!(at(&nodes, "https://10.0.0.2:7101"), Some(name("node-2")));
-        assert_eq!(at(&nodes, "https://balancer:7101"), None);
-        let log = |node: &str, outcome| Exported { endpoint: "https://e".into(), node: Some(name(node)), outcome };
-        let good = shown(&[log("node-1", Ok(7)), log("node-2", Ok(8))]);
+        assert_eq!(node_at(&nodes, "https://10.0.0.2:7101"), Some(name("node-2")));
+        assert_eq!(node_at(&nodes, "https://balancer:7101"), None);
+        let log = |node: &str, outcome| ExportResult { endpoint: "https://e".into(), node: Some(name(node)), outcome };
+        let good = render(&[log("node-1", Ok(7)), log("node-2", Ok(8))]);
         assert!(format!("{good:?}").contains("exit: Done"));
-        let bad = format!("{:?}", shown(&[log("node-1", Ok(7)), log("node-2", Err(anyhow!("away")))]));
+        let bad = format!("{:?}", render(&[log("node-1", Ok(7)), log("node-2", Err(anyhow!("away")))]));
         assert!(bad.contains("exit: Unavailable") && bad.contains("node-2 (https://e): NOT EXPORTED: away"), "{bad}");
     }
 }

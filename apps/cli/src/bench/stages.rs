@@ -18,7 +18,7 @@ pub struct Stages(BTreeMap<(usize, String), (u64, Duration)>);
 
 impl Stages {
     /// Reads the nodes' current counters. Skips nodes that are unreachable or do not report them.
-    pub async fn of(client: &Client) -> Self {
+    pub async fn fetch(client: &Client) -> Self {
         let mut all = Self::default();
         let count = client.endpoints().count();
         for one in (0..count).filter_map(|i| client.only(i)) {
@@ -31,8 +31,8 @@ impl Stages {
     }
 
     fn add(&mut self, stage: String, count: u64, time: Duration) {
-        let place = ORDER.iter().position(|name| *name == stage).unwrap_or(ORDER.len());
-        let total = self.0.entry((place, stage)).or_default();
+        let position = ORDER.iter().position(|name| *name == stage).unwrap_or(ORDER.len());
+        let total = self.0.entry((position, stage)).or_default();
         *total = (total.0.saturating_add(count), total.1.saturating_add(time));
     }
 
@@ -84,8 +84,8 @@ mod tests {
         after.add("another".into(), 1, ms(3));
         after.add("hello".into(), 2, ms(1));
         let since = after.since(&before);
-        let shown: Vec<_> = since.means().collect();
-        assert_eq!(shown, [("hello", 2, 0.5), ("vote", 4, 5.0), ("another", 1, 3.0)]);
+        let means: Vec<_> = since.means().collect();
+        assert_eq!(means, [("hello", 2, 0.5), ("vote", 4, 5.0), ("another", 1, 3.0)]);
         assert_eq!(since.to_json()[1], json!({ "stage": "vote", "count": 4, "mean_ms": 5.0 }));
         assert_eq!(since.lines().len(), 3);
     }

@@ -1,10 +1,10 @@
 //! `tally bench wrap`
 
-use super::{CONCURRENCY_MAX, Load, measured, shown, to_floor};
-use crate::output::Shown;
+use super::{CONCURRENCY_MAX, Load, measured, render, ratio_to_baseline};
+use crate::output::CommandOutput;
 use serde_json::json;
 use std::sync::Arc;
-use tally_client::{Client, Order, Plain};
+use tally_client::{Client, RequestParams, BoundPlaintext};
 use tally_domain::{EncryptionContext, KeyName, SecretBytes};
 
 /// Measure key wrapping throughput and latency.
@@ -27,30 +27,30 @@ pub struct Wrap {
 
 impl Wrap {
     /// Runs the command.
-    pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let kek = client.kek(&self.kek).await?.name;
         let context = EncryptionContext::from_pairs([("app".to_owned(), "demo".to_owned())])?;
-        let (about, bytes) = (Arc::new((kek, context)), self.bytes);
-        let (floor, wrapping) = measured(client, Load::of(self.seconds, self.concurrency), move |c: Client, number| {
-            let about = Arc::clone(&about);
+        let (target, bytes) = (Arc::new((kek, context)), self.bytes);
+        let (baseline, wrapping) = measured(client, Load::new(self.seconds, self.concurrency), move |c: Client, number| {
+            let target = Arc::clone(&target);
             async move {
                 let id = c.draw_request_id()?;
-                let plain = Plain::new(c.profile(), id, something(number, bytes))?;
-                let order = Order::wrap(about.0.clone(), about.1.clone(), &plain).request_id(id);
-                c.wrap(&c.seal(order)?, &plain).await.map(|_| ())
+                let plain = BoundPlaintext::new(c.profile(), id, sample_plaintext(number, bytes))?;
+                let params = RequestParams::wrap(target.0.clone(), target.1.clone(), &plain).request_id(id);
+                c.wrap(&c.seal(params)?, &plain).await.map(|_| ())
             }
         })
         .await;
-        let did =
-            format!("{} wraps of {bytes} bytes with {} by {} workers", wrapping.done(), self.kek, self.concurrency);
+        let headline =
+            format!("{} wraps of {bytes} bytes with {} by {} workers", wrapping.successes(), self.kek, self.concurrency);
         let json = json!({
             "kek": self.kek.as_str(), "concurrency": self.concurrency, "bytes": bytes,
-            "wrapping": wrapping.to_json(), "floor": floor.to_json(), "p50_to_floor": to_floor(&floor, &wrapping),
+            "wrapping": wrapping.to_json(), "floor": baseline.to_json(), "p50_to_floor": ratio_to_baseline(&baseline, &wrapping),
         });
-        Ok(shown(did, &floor, &wrapping, json))
+        Ok(render(headline, &baseline, &wrapping, json))
     }
 }
 
-fn something(number: u64, bytes: u16) -> SecretBytes {
+fn sample_plaintext(number: u64, bytes: u16) -> SecretBytes {
     SecretBytes::new(number.to_be_bytes().into_iter().cycle().take(usize::from(bytes)).collect())
 }

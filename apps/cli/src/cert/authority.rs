@@ -3,7 +3,7 @@
 
 use super::pem;
 use crate::disk::{self, Mode};
-use crate::output::Usage;
+use crate::output::UsageError;
 use crate::policy::now;
 use anyhow::Context as _;
 use rcgen::{
@@ -72,25 +72,25 @@ impl Authority {
         [KEY, CERT].iter().try_for_each(|name| disk::must_be_new(&dir.join(name)))?;
         disk::make_dir(dir)?;
         let key = pem::create_key(&dir.join(KEY))?;
-        let cert = dated(own_params(cluster, &key), after(days))?.self_signed(&key);
+        let cert = with_validity(ca_params(cluster, &key), days_from_now(days))?.self_signed(&key);
         disk::create(&dir.join(CERT), cert.context("cannot create the certificate authority")?.pem(), Mode::Public)?;
         Self::open(dir)
     }
 
     /// Loads a CA that [`Authority::create`] has made.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
-        let (own, key) = (pem::Chain::read(&dir.join(CERT))?.first, pem::read_key(&dir.join(KEY))?);
-        if own.spki_sha256 != pem::spki_sha256(&key) {
-            return Err(Usage(format!("{KEY} and {CERT} in {} do not match", dir.display())).into());
+        let (ca_cert, key) = (pem::Chain::read(&dir.join(CERT))?.first, pem::read_key(&dir.join(KEY))?);
+        if ca_cert.spki_sha256 != pem::spki_sha256(&key) {
+            return Err(UsageError(format!("{KEY} and {CERT} in {} do not match", dir.display())).into());
         }
-        let cluster = own.subject.strip_prefix(&format!("CN={}, OU=", common_name(&key)));
+        let cluster = ca_cert.subject.strip_prefix(&format!("CN={}, OU=", common_name(&key)));
         let cluster = cluster.and_then(|name| ClusterId::parse(name).ok()).ok_or_else(|| {
-            Usage(format!(
+            UsageError(format!(
                 "{} was not created by `tally cert authority`; sign with that CA's own tools",
                 dir.display()
             ))
         })?;
-        Ok(Self { issuer: Issuer::new(own_params(&cluster, &key), key), cluster, not_after: own.not_after })
+        Ok(Self { issuer: Issuer::new(ca_params(&cluster, &key), key), cluster, not_after: ca_cert.not_after })
     }
 
     /// Issues a certificate as PEM. It expires no later than the CA.
@@ -101,7 +101,7 @@ impl Authority {
              authority`",
             self.not_after
         );
-        let mut params = dated(subject.params(&self.cluster)?, after(days).min(self.not_after))?;
+        let mut params = with_validity(subject.params(&self.cluster)?, days_from_now(days).min(self.not_after))?;
         params.use_authority_key_identifier_extension = true;
         Ok(params.signed_by(key, &self.issuer).context("cannot sign the certificate")?.pem())
     }
@@ -112,7 +112,7 @@ fn common_name(key: &KeyPair) -> String {
     format!("tally authority {:.8}", pem::spki_sha256(key))
 }
 
-fn own_params(cluster: &ClusterId, key: &KeyPair) -> CertificateParams {
+fn ca_params(cluster: &ClusterId, key: &KeyPair) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -121,11 +121,11 @@ fn own_params(cluster: &ClusterId, key: &KeyPair) -> CertificateParams {
     params
 }
 
-fn after(days: u32) -> UnixMillis {
+fn days_from_now(days: u32) -> UnixMillis {
     now().plus(u64::from(days) * DAY_MS)
 }
 
-fn dated(mut params: CertificateParams, not_after: UnixMillis) -> anyhow::Result<CertificateParams> {
+fn with_validity(mut params: CertificateParams, not_after: UnixMillis) -> anyhow::Result<CertificateParams> {
     let date = |time: UnixMillis| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(time.0);
     (params.not_before, params.not_after) = (date(now().minus(BACKDATED_MS)), date(not_after));
     // `rcgen` would derive the serial number from the key, but a renewal needs a unique one (RFC 5280, 4.1.2.2).

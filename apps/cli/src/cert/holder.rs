@@ -2,9 +2,9 @@
 
 use super::authority::Subject;
 use super::pem::{self, Chain};
-use crate::card::{Card, Entry};
-use crate::output::{Shown, Usage, field};
-use crate::words::quoted;
+use crate::card::{Enrolment, Entry};
+use crate::output::{CommandOutput, UsageError, field};
+use crate::words::shell_quote;
 use crate::{disk, input};
 use rcgen::KeyPair;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use tally_domain::{ClientId, ClusterId, NodeName, Tenant};
 
 pub const CONFIG: &str = "node.toml";
 pub const PROFILE: &str = "profile.toml";
-pub const CARD: &str = "card.toml";
+pub const ENROLMENT_FILE: &str = "card.toml";
 
 /// The fields of `node.toml` that are needed here. `tallyd` validates the rest.
 #[derive(Deserialize)]
@@ -45,50 +45,50 @@ pub struct TlsFiles {
 }
 
 /// A node or a client.
-pub struct Holder {
+pub struct TlsOwner {
     dir: PathBuf,
     pub cluster: ClusterId,
     /// For a node, the hosts are the one in its enrolment file, followed by those in its certificate.
     pub subject: Subject,
     pub tls: TlsFiles,
     /// The enrolment file. `None` in a directory that was set up by hand.
-    pub card: Option<Card>,
+    pub enrolment: Option<Enrolment>,
 }
 
 /// Reads `node.toml` or `profile.toml`.
-pub fn settings<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+pub fn read_settings<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     Ok(toml::from_str(&input::text(path)?)
-        .map_err(|e| Usage(format!("{}: {}", path.display(), e.to_string().trim_end())))?)
+        .map_err(|e| UsageError(format!("{}: {}", path.display(), e.to_string().trim_end())))?)
 }
 
-impl Holder {
+impl TlsOwner {
     /// Reads a directory.
     pub fn open(dir: &Path) -> anyhow::Result<Self> {
         let (cluster, subject, tls) = match (dir.join(CONFIG).exists(), dir.join(PROFILE).exists()) {
             (true, false) => {
-                settings(&dir.join(CONFIG)).map(|n: NodeToml| (n.cluster, Subject::Node(n.name, Vec::new()), n.tls))?
+                read_settings(&dir.join(CONFIG)).map(|n: NodeToml| (n.cluster, Subject::Node(n.name, Vec::new()), n.tls))?
             }
             (false, true) => {
-                settings(&dir.join(PROFILE)).map(|p: ProfileToml| (p.cluster, Subject::Client(p.client), p.tls))?
+                read_settings(&dir.join(PROFILE)).map(|p: ProfileToml| (p.cluster, Subject::Client(p.client), p.tls))?
             }
             _ => {
                 return Err(
-                    Usage(format!("{} must be a directory with either {CONFIG} or {PROFILE}", dir.display())).into()
+                    UsageError(format!("{} must be a directory with either {CONFIG} or {PROFILE}", dir.display())).into()
                 );
             }
         };
         let tls = TlsFiles { ca: dir.join(tls.ca), cert: dir.join(tls.cert), key: dir.join(tls.key) };
-        let card = dir.join(CARD).exists().then(|| Card::read(&dir.join(CARD))).transpose()?;
+        let enrolment = dir.join(ENROLMENT_FILE).exists().then(|| Enrolment::read(&dir.join(ENROLMENT_FILE))).transpose()?;
         let mut hosts = Chain::read(&tls.cert).map(|chain| chain.first.hosts).unwrap_or_default();
-        let mut holder = Self { dir: dir.into(), cluster, subject, tls, card };
-        hosts.splice(..0, holder.host_of_card());
+        let mut holder = Self { dir: dir.into(), cluster, subject, tls, enrolment };
+        hosts.splice(..0, holder.enrolled_host());
         holder.add_hosts(hosts);
         Ok(holder)
     }
 
     /// Returns the host at which peers reach the node, according to its enrolment file.
-    pub fn host_of_card(&self) -> Option<String> {
-        let Entry::Node(node) = &self.card.as_ref()?.entry else { return None };
+    pub fn enrolled_host(&self) -> Option<String> {
+        let Entry::Node(node) = &self.enrolment.as_ref()?.entry else { return None };
         super::host(node.address.rsplit_once(':')?.0).ok()
     }
 
@@ -108,25 +108,25 @@ impl Holder {
     }
 
     /// Writes the certificate request for a key, and reports it with the enrolment file and the next steps.
-    pub fn request(&self, key: &KeyPair, then: &str) -> anyhow::Result<Shown> {
-        let (name, whom) = match &self.subject {
+    pub fn request(&self, key: &KeyPair, next_step: &str) -> anyhow::Result<CommandOutput> {
+        let (name, subject_args) = match &self.subject {
             Subject::Node(name, hosts) => ("node.csr", format!("--node {name} --host {}", hosts.join(" --host "))),
             Subject::Client(id) => ("client.csr", format!("--client {id}")),
         };
         let (file, hash) = (self.dir.join(name), pem::spki_sha256(key));
         disk::replace(&file, self.subject.params(&self.cluster)?.serialize_request(key)?.pem()?)?;
-        let entry = self.card.as_ref().map(|card| &card.entry);
-        let card_file = entry.map(|_| self.dir.join(CARD));
+        let entry = self.enrolment.as_ref().map(|enrolment| &enrolment.entry);
+        let enrolment_file = entry.map(|_| self.dir.join(ENROLMENT_FILE));
         let mut lines =
             entry.map_or_else(|| vec![self.subject.uri(&self.cluster), field("TLS key", &hash)], Entry::lines);
-        lines.extend(card_file.iter().map(|card| field("enrolment file", card.display())));
+        lines.extend(enrolment_file.iter().map(|enrolment| field("enrolment file", enrolment.display())));
         lines.extend([
             field("request", file.display()),
             "Have the request signed by your company's CA, or by the cluster's CA:".into(),
-            format!("  tally cert sign {} --authority CA_DIR {whom} --out CERT", quoted(&file)),
-            then.into(),
+            format!("  tally cert sign {} --authority CA_DIR {subject_args} --out CERT", shell_quote(&file)),
+            next_step.into(),
         ]);
-        let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": card_file, "card": entry.map(Entry::to_json) });
-        Ok(Shown::done(lines.join("\n"), json))
+        let json = json!({ "request": file, "tls_spki_sha256": hash, "card_file": enrolment_file, "card": entry.map(Entry::to_json) });
+        Ok(CommandOutput::success(lines.join("\n"), json))
     }
 }

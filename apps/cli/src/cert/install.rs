@@ -1,9 +1,9 @@
 //! `tally cert install`: validates a certificate before it replaces a working one.
 
 use super::authority::Subject;
-use super::holder::Holder;
+use super::holder::TlsOwner;
 use super::pem::{self, Chain};
-use crate::output::{Shown, Usage};
+use crate::output::{CommandOutput, UsageError};
 use crate::{disk, input, policy};
 use anyhow::Context as _;
 use rustls::client::WebPkiServerVerifier;
@@ -32,20 +32,20 @@ pub struct Install {
 }
 
 impl Install {
-    pub fn run(self) -> anyhow::Result<Shown> {
-        let (holder, chain) = (Holder::open(&self.dir)?, Chain::read(&self.cert)?);
-        let (tls, hash, shown) = (&holder.tls, &chain.first.spki_sha256, self.cert.display());
-        let fits = |key: &Path| anyhow::Ok(key.exists() && pem::spki_sha256(&pem::read_key(key)?) == *hash);
-        let is_new_key = fits(&holder.next_key())?;
-        if !is_new_key && !fits(&tls.key)? {
-            return Err(Usage(format!(
-                "the first certificate in {shown} does not match the private key {}",
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let (holder, chain) = (TlsOwner::open(&self.dir)?, Chain::read(&self.cert)?);
+        let (tls, hash, cert_path) = (&holder.tls, &chain.first.spki_sha256, self.cert.display());
+        let matches_key = |key: &Path| anyhow::Ok(key.exists() && pem::spki_sha256(&pem::read_key(key)?) == *hash);
+        let is_new_key = matches_key(&holder.next_key())?;
+        if !is_new_key && !matches_key(&tls.key)? {
+            return Err(UsageError(format!(
+                "the first certificate in {cert_path} does not match the private key {}",
                 tls.key.display()
             ))
             .into());
         }
         let authorities = self.authorities(&tls.ca)?;
-        check(&holder, &chain, &authorities).map_err(|why| Usage(format!("nodes would refuse {shown}: {why}")))?;
+        check(&holder, &chain, &authorities).map_err(|why| UsageError(format!("nodes would refuse {cert_path}: {why}")))?;
         [&tls.ca, &tls.cert].into_iter().try_for_each(|file| must_hold_no_key(file))?;
         let mut next = Vec::new();
         if is_new_key {
@@ -55,7 +55,7 @@ impl Install {
             disk::replace(&tls.ca, authorities.text()?)?;
         }
         // If the command is interrupted between the key and the certificate, running it again completes the change.
-        if is_new_key && let Some(old) = take_next_key(&holder, hash)? {
+        if is_new_key && let Some(old) = promote_next_key(&holder, hash)? {
             next.push(format!("The old key is {}: delete it once the new one works.", old.display()));
         }
         disk::replace(&tls.cert, chain.text()?)?;
@@ -63,7 +63,7 @@ impl Install {
             Subject::Node(..) => "Send SIGHUP to a running node to load the new TLS certificate.".into(),
             Subject::Client(_) => "Programs use it when they next read the profile.".into(),
         });
-        super::written(&tls.cert, next.join("\n"))
+        super::render_written(&tls.cert, next.join("\n"))
     }
 
     /// Returns the CAs to trust. Existing CAs are kept, because peers may still use certificates that they issued.
@@ -71,7 +71,7 @@ impl Install {
         let given = self.ca.as_deref().map(Chain::read).transpose()?;
         if !trusted.exists() {
             return Ok(
-                given.ok_or_else(|| Usage("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?
+                given.ok_or_else(|| UsageError("no CA is trusted yet; pass the CA certificate with --ca FILE".into()))?
             );
         }
         let mut chain = Chain::read(trusted)?;
@@ -82,21 +82,21 @@ impl Install {
     }
 
     /// Checks that the roster lists the new key. Otherwise a node would not start, and a client would be rejected.
-    fn must_be_in_roster(&self, holder: &Holder, hash: &str) -> anyhow::Result<()> {
+    fn must_be_in_roster(&self, holder: &TlsOwner, hash: &str) -> anyhow::Result<()> {
         let needed = "this TLS certificate is for the new key, which the roster must list first; pass the active bundle with --bundle FILE";
-        let file = self.bundle.as_deref().ok_or_else(|| Usage(needed.into()))?;
-        let bundle = policy::any(file)?.bundle;
-        let named = match &holder.subject {
+        let file = self.bundle.as_deref().ok_or_else(|| UsageError(needed.into()))?;
+        let bundle = policy::load(file)?.bundle;
+        let is_listed = match &holder.subject {
             Subject::Node(name, _) => bundle.roster().node(name).is_some_and(|node| node.has_tls_key(hash)),
             Subject::Client(id) => {
                 bundle.roster().client(id).is_some_and(|c| c.tls_spki_sha256.iter().any(|key| key == hash))
             }
         };
-        let what = format!(
+        let message = format!(
             "{} does not list the new key yet; send the enrolment file to the admins, and wait for the next bundle",
             file.display()
         );
-        if named { Ok(()) } else { Err(Usage(what).into()) }
+        if is_listed { Ok(()) } else { Err(UsageError(message).into()) }
     }
 }
 
@@ -104,31 +104,31 @@ impl Install {
 fn must_hold_no_key(file: &Path) -> anyhow::Result<()> {
     if file.exists() && zeroize::Zeroizing::new(input::text(file)?).contains("PRIVATE KEY-----") {
         return Err(
-            Usage(format!("{} holds a private key too; move that into a file of its own", file.display())).into()
+            UsageError(format!("{} holds a private key too; move that into a file of its own", file.display())).into()
         );
     }
     Ok(())
 }
 
 /// Replaces the current key with the pending one. Returns the new path of the old key, if it still existed.
-fn take_next_key(holder: &Holder, hash: &str) -> anyhow::Result<Option<PathBuf>> {
+fn promote_next_key(holder: &TlsOwner, hash: &str) -> anyhow::Result<Option<PathBuf>> {
     let (key, next) = (&holder.tls.key, holder.next_key());
     let old = key.exists().then(|| disk::with_suffix(key, &format!(".before-{hash:.8}")));
     old.as_deref().map(disk::must_be_new).transpose()?;
     let swap = || {
         if let Some(old) = &old {
-            disk::own_as(&next, key)?;
+            disk::copy_owner(&next, key)?;
             std::fs::rename(key, old)?;
         }
         std::fs::rename(&next, key)?;
-        disk::sync_beside(key)
+        disk::sync_parent_dir(key)
     };
     swap().with_context(|| format!("cannot put {} in place", next.display()))?;
     Ok(old)
 }
 
 /// Verifies the chain with the verifiers that nodes use: as a TLS client and, for a node, also as a TLS server.
-fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
+fn check(holder: &TlsOwner, chain: &Chain, authorities: &Chain) -> anyhow::Result<()> {
     let uri = holder.subject.uri(&holder.cluster);
     anyhow::ensure!(
         chain.first.uris == [uri.as_str()],
@@ -137,9 +137,9 @@ fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<
     let mut roots = RootCertStore::empty();
     authorities.all.iter().try_for_each(|one| roots.add(one.clone()))?;
     let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let (own, between) = chain.all.split_first().context("the chain holds no certificate")?;
-    let as_caller = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
-    as_caller.verify_client_cert(own, between, UnixTime::now()).map_err(|error| match error {
+    let (end_entity, intermediates) = chain.all.split_first().context("the chain holds no certificate")?;
+    let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
+    client_verifier.verify_client_cert(end_entity, intermediates, UnixTime::now()).map_err(|error| match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             anyhow::anyhow!(
                 "no trusted authority has signed the certificate; append the intermediate certificates, or specify \
@@ -148,12 +148,12 @@ fn check(holder: &Holder, chain: &Chain, authorities: &Chain) -> anyhow::Result<
         }
         other => other.into(),
     })?;
-    let Subject::Node(_, known) = &holder.subject else { return Ok(()) };
-    let as_server = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
+    let Subject::Node(_, known_hosts) = &holder.subject else { return Ok(()) };
+    let server_verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
     // Without an enrolment file, any host in the old certificate could be the one in the roster.
-    let hosts = holder.host_of_card().map_or_else(|| known.clone(), |host| vec![host]);
+    let hosts = holder.enrolled_host().map_or_else(|| known_hosts.clone(), |host| vec![host]);
     for name in hosts.into_iter().filter_map(|host| ServerName::try_from(host).ok()) {
-        as_server.verify_server_cert(own, between, &name, &[], UnixTime::now())?;
+        server_verifier.verify_server_cert(end_entity, intermediates, &name, &[], UnixTime::now())?;
     }
     Ok(())
 }

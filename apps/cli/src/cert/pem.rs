@@ -2,7 +2,7 @@
 
 use crate::disk::{self, Mode};
 use crate::input::{self, INPUT_MAX_BYTES};
-use crate::output::{Usage, field};
+use crate::output::{UsageError, field};
 use anyhow::Context as _;
 use rcgen::{KeyPair, PublicKeyData, SignatureAlgorithm};
 use rustls::pki_types::pem::PemObject;
@@ -17,17 +17,17 @@ use x509_parser::prelude::{ASN1Time, FromDer as _, GeneralName, X509Certificate,
 use zeroize::Zeroizing;
 
 /// The key types allowed in a certificate request: those that all TLS 1.3 implementations support.
-static KINDS: [&SignatureAlgorithm; 4] =
+static ALGORITHMS: [&SignatureAlgorithm; 4] =
     [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519, &rcgen::PKCS_RSA_SHA256];
 
 /// The certificates of a file.
 pub struct Chain {
     pub all: Vec<CertificateDer<'static>>,
-    pub first: Facts,
+    pub first: CertDetails,
 }
 
 /// The parsed fields of a certificate.
-pub struct Facts {
+pub struct CertDetails {
     pub subject: String,
     issuer: String,
     pub uris: Vec<String>,
@@ -39,7 +39,7 @@ pub struct Facts {
 
 /// The public key of a certificate request (RFC 2986) with a valid self-signature. No other field of the request is
 /// used.
-pub struct Requested {
+pub struct CsrKey {
     key: Vec<u8>,
     kind: &'static SignatureAlgorithm,
 }
@@ -58,12 +58,12 @@ pub fn create_key(path: &Path) -> anyhow::Result<KeyPair> {
 
 /// Reads a key in PKCS#8, SEC1 or PKCS#1.
 pub fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
-    let (bytes, shown) = (Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?), path.display());
+    let (bytes, path_text) = (Zeroizing::new(input::file(path, INPUT_MAX_BYTES)?), path.display());
     let key = PrivateKeyDer::from_pem_slice(&bytes).ok().and_then(|der| KeyPair::try_from(&*Zeroizing::new(der)).ok());
-    let key = key.ok_or_else(|| Usage(format!("{shown} does not contain an unencrypted private key in PEM format")))?;
+    let key = key.ok_or_else(|| UsageError(format!("{path_text} does not contain an unencrypted private key in PEM format")))?;
     if path.metadata()?.permissions().mode() & 0o077 != 0 {
         return Err(
-            Usage(format!("{shown} holds a private key but others can read it; run: chmod 0400 {shown}")).into()
+            UsageError(format!("{path_text} holds a private key but others can read it; run: chmod 0400 {path_text}")).into()
         );
     }
     Ok(key)
@@ -79,16 +79,16 @@ fn objects<T: PemObject + From<Vec<u8>>>(path: &Path) -> anyhow::Result<Vec<T>> 
     let text = input::as_text(&bytes, path)?.replace("NEW CERTIFICATE REQUEST", "CERTIFICATE REQUEST");
     let text: String = text.lines().flat_map(|line| [line.trim(), "\n"]).collect();
     let all: Result<_, _> = T::pem_slice_iter(text.as_bytes()).collect();
-    Ok(all.map_err(|_| Usage(format!("{} contains truncated or corrupt PEM; get a new copy", path.display())))?)
+    Ok(all.map_err(|_| UsageError(format!("{} contains truncated or corrupt PEM; get a new copy", path.display())))?)
 }
 
 impl Chain {
     /// Reads a file that contains at least one certificate.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let all: Vec<CertificateDer<'_>> = objects(path)?;
-        let first = all.first().and_then(|der| Facts::of(der));
+        let first = all.first().and_then(|der| CertDetails::parse(der));
         let first =
-            first.ok_or_else(|| Usage(format!("{} holds no X.509 certificate in PEM or DER", path.display())))?;
+            first.ok_or_else(|| UsageError(format!("{} holds no X.509 certificate in PEM or DER", path.display())))?;
         Ok(Self { all, first })
     }
 
@@ -98,9 +98,9 @@ impl Chain {
     }
 }
 
-impl Facts {
+impl CertDetails {
     /// Parses a certificate without verifying it.
-    pub fn of(der: &[u8]) -> Option<Self> {
+    pub fn parse(der: &[u8]) -> Option<Self> {
         let (_, cert) = X509Certificate::from_der(der).ok()?;
         let (mut uris, mut hosts) = (Vec::new(), Vec::new());
         for name in cert.subject_alternative_name().ok()?.iter().flat_map(|names| &names.value.general_names) {
@@ -114,14 +114,14 @@ impl Facts {
                 _ => {}
             }
         }
-        let moment = |time: ASN1Time| UnixMillis(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1_000));
+        let to_millis = |time: ASN1Time| UnixMillis(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1_000));
         Some(Self {
             subject: cert.subject().to_string(),
             issuer: cert.issuer().to_string(),
             uris,
             hosts,
-            not_before: moment(cert.validity().not_before),
-            not_after: moment(cert.validity().not_after),
+            not_before: to_millis(cert.validity().not_before),
+            not_after: to_millis(cert.validity().not_after),
             spki_sha256: Digest::of(cert.public_key().raw).to_string(),
         })
     }
@@ -145,21 +145,21 @@ impl Facts {
     }
 }
 
-impl Requested {
+impl CsrKey {
     /// Reads a file that contains exactly one certificate request.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let key = match objects::<CertificateSigningRequestDer<'_>>(path)?.as_slice() {
-            [only] => Self::of(only),
+            [only] => Self::parse(only),
             _ => Err("does not hold exactly one certificate request"),
         };
-        Ok(key.map_err(|why| Usage(format!("{} {why}", path.display())))?)
+        Ok(key.map_err(|why| UsageError(format!("{} {why}", path.display())))?)
     }
 
-    fn of(der: &[u8]) -> Result<Self, &'static str> {
+    fn parse(der: &[u8]) -> Result<Self, &'static str> {
         let (_, request) = X509CertificationRequest::from_der(der).map_err(|_| "is not a valid certificate request")?;
         let (info, signature) = (&request.certification_request_info, &request.signature_value.data);
         let key = &info.subject_pki.subject_public_key.data;
-        let mut kinds = KINDS.iter().map(|kind| Self { key: key.to_vec(), kind });
+        let mut kinds = ALGORITHMS.iter().map(|kind| Self { key: key.to_vec(), kind });
         let found = kinds.find(|found| found.subject_public_key_info() == info.subject_pki.raw);
         let found = found.ok_or("has an unsupported key type; use P-256, P-384, Ed25519 or RSA")?;
         let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
@@ -170,7 +170,7 @@ impl Requested {
     }
 }
 
-impl PublicKeyData for Requested {
+impl PublicKeyData for CsrKey {
     fn der_bytes(&self) -> &[u8] {
         &self.key
     }
@@ -186,19 +186,19 @@ mod tests {
 
     #[test]
     fn mutated_csr_never_yields_another_key_and_mutated_certificate_never_panics() {
-        for kind in &KINDS[..3] {
+        for kind in &ALGORITHMS[..3] {
             let key = KeyPair::generate_for(kind).unwrap();
             let params = rcgen::CertificateParams::new(["::1".into(), "10.0.0.1".into(), "a.example".into()]).unwrap();
             let (request, cert) = (params.serialize_request(&key).unwrap(), params.self_signed(&key).unwrap());
-            assert_eq!(spki_sha256(&Requested::of(request.der()).unwrap()), spki_sha256(&key));
-            assert_eq!(Facts::of(cert.der()).unwrap().hosts, ["::1", "10.0.0.1", "a.example"]);
+            assert_eq!(spki_sha256(&CsrKey::parse(request.der()).unwrap()), spki_sha256(&key));
+            assert_eq!(CertDetails::parse(cert.der()).unwrap().hosts, ["::1", "10.0.0.1", "a.example"]);
             for der in [request.der().as_ref(), cert.der().as_ref()] {
                 for at in 0..der.len() {
                     let mut changed = der.to_vec();
                     changed[at] ^= 1 << (at % 8);
-                    assert!(Requested::of(&changed).ok().is_none_or(|found| found.key == key.der_bytes()), "{at}");
-                    assert!(Requested::of(&der[..at]).is_err() && Facts::of(&der[..at]).is_none(), "{at}");
-                    drop(Facts::of(&changed).map(|facts| facts.lines()));
+                    assert!(CsrKey::parse(&changed).ok().is_none_or(|found| found.key == key.der_bytes()), "{at}");
+                    assert!(CsrKey::parse(&der[..at]).is_err() && CertDetails::parse(&der[..at]).is_none(), "{at}");
+                    drop(CertDetails::parse(&changed).map(|facts| facts.lines()));
                 }
             }
         }

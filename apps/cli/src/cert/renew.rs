@@ -1,12 +1,12 @@
 //! `tally cert renew`: a request for the next certificate. The key and certificate in use stay as they are.
 
 use super::authority::Subject;
-use super::holder::{CARD, Holder};
+use super::holder::{ENROLMENT_FILE, TlsOwner};
 use super::pem;
 use crate::card::Entry;
 use crate::disk;
-use crate::output::{Shown, Usage};
-use crate::words::quoted;
+use crate::output::{CommandOutput, UsageError};
+use crate::words::shell_quote;
 use std::path::PathBuf;
 
 /// `tally cert renew`
@@ -26,38 +26,38 @@ pub struct Renew {
 }
 
 impl Renew {
-    pub fn run(self) -> anyhow::Result<Shown> {
-        let (mut holder, dir) = (Holder::open(&self.dir)?, quoted(&self.dir));
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let (mut holder, dir) = (TlsOwner::open(&self.dir)?, shell_quote(&self.dir));
         holder.add_hosts(self.hosts.clone());
-        let (make_card, enrol) = match &holder.subject {
+        let (enrolment_command, enrol) = match &holder.subject {
             Subject::Node(_, hosts) if hosts.is_empty() => {
-                return Err(Usage("no enrolment file or TLS certificate contains this node's host name; pass --host".into()).into());
+                return Err(UsageError("no enrolment file or TLS certificate contains this node's host name; pass --host".into()).into());
             }
             Subject::Client(_) if !self.hosts.is_empty() => {
-                return Err(Usage("a client's certificate has no hosts; leave out --host".into()).into());
+                return Err(UsageError("a client's certificate has no hosts; leave out --host".into()).into());
             }
             Subject::Node(..) => (format!("tally node card {dir} --address HOST:PORT"), "tally policy nodes"),
             Subject::Client(_) => (format!("tally client card {dir}"), "tally policy enrol"),
         };
         let next = holder.next_key();
-        if self.new_key && holder.card.is_none() {
-            return Err(Usage(format!("a new key needs an enrolment file for the roster; create one first: {make_card}")).into());
+        if self.new_key && holder.enrolment.is_none() {
+            return Err(UsageError(format!("a new key needs an enrolment file for the roster; create one first: {enrolment_command}")).into());
         }
         let key = match self.new_key {
             false => pem::read_key(&holder.tls.key)?,
             true if next.exists() => pem::read_key(&next)?,
             true => pem::create_key(&next)?,
         };
-        let Some(card) = holder.card.as_mut().filter(|_| self.new_key) else {
+        let Some(enrolment) = holder.enrolment.as_mut().filter(|_| self.new_key) else {
             // The roster does not change, so the enrolment file is not needed.
-            holder.card = None;
+            holder.enrolment = None;
             return holder.request(&key, &format!("Then: tally cert install {dir} CERT"));
         };
-        match &mut card.entry {
+        match &mut enrolment.entry {
             Entry::Node(node) => node.tls_spki_sha256 = pem::spki_sha256(&key),
             Entry::Client(client) => client.tls_spki_sha256 = vec![pem::spki_sha256(&key)],
         }
-        disk::replace(&self.dir.join(CARD), card.text())?;
+        disk::replace(&self.dir.join(ENROLMENT_FILE), enrolment.text())?;
         let install = format!("tally cert install {dir} CERT --bundle FILE");
         holder
             .request(&key, &format!("Send the enrolment file to the admins (`{enrol}`). When their bundle is active: {install}"))

@@ -6,7 +6,7 @@ use crate::approve::decide;
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tally_client::{Client, ClientError, Order, Refused, RequestState, SealedIntent, Signed};
+use tally_client::{Client, ClientError, RequestParams, Refused, RequestState, SignedIntent, Signed};
 use tally_domain::approval::Verdict;
 use tally_domain::{Reason, RequestId};
 
@@ -15,59 +15,59 @@ pub const VALID_MS: u64 = 60 * 60 * 1_000;
 
 /// Timeout for the nodes to sign an approved request on their own. They sign immediately, or within seconds on a busy
 /// machine.
-const SIGNED_MAX: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(50);
+const SIGN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends a 2500 USDC transfer that needs two approvals, which come from alice and bob. The approval by carol is
 /// refused, because she operates the client. A 2600 USDC transfer is then rejected.
-pub async fn approved(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
-    let order = |nonce, whole| -> anyhow::Result<Order> {
+    let params = |nonce, whole| -> anyhow::Result<RequestParams> {
         let payload = sign::usdc_transfer(nonce, whole)?;
-        Ok(Order::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))
+        Ok(RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload).valid_for(VALID_MS).note("demo"))
     };
-    let large = client.seal(order(20, 2_500)?)?;
+    let large = client.seal(params(20, 2_500)?)?;
     let id = large.request_id();
-    let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", waits(client, &large).await?)];
-    let agreed = decide(client, id, &key(tour, "alice"), Verdict::Approve).await?;
+    let mut lines = vec![format!("2500 USDC: NEEDS APPROVAL, {}", expect_pending(client, &large).await?)];
+    let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(agreed.text().contains("2500 USDC"), "the summary is {:?}", agreed.text());
     lines.push(format!("alice approves the summary that {} nodes agree on: {}", agreed.count(), agreed.text().replace('\n', " ")));
-    lines.push(format!("still {}", waits(client, &large).await?));
-    match decide(client, id, &key(tour, "carol"), Verdict::Approve).await {
+    lines.push(format!("still {}", expect_pending(client, &large).await?));
+    match decide(client, id, &approver_key(tour, "carol"), Verdict::Approve).await {
         Err(error) => lines.push(format!("carol operates the client: {error}")),
         Ok(_) => bail!("the initiator's approval was accepted"),
     }
-    decide(client, id, &key(tour, "bob"), Verdict::Approve).await?;
+    decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
     let signed = signed(client, id).await?;
-    lines.extend(sign::permitted(tour, "bob approves, and the nodes sign without the client", &large, &signed)?);
+    lines.extend(sign::verify_permitted(tour, "bob approves, and the nodes sign without the client", &large, &signed)?);
     ensure!(client.sign(&large).await? == signed, "the client is given another signature");
 
-    let other = client.seal(order(21, 2_600)?)?;
-    waits(client, &other).await?;
-    decide(client, other.request_id(), &key(tour, "bob"), Verdict::Reject).await?;
+    let other = client.seal(params(21, 2_600)?)?;
+    expect_pending(client, &other).await?;
+    decide(client, other.request_id(), &approver_key(tour, "bob"), Verdict::Reject).await?;
     for node in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
         let node = node.once();
-        let refused = refusal(&node, &other).await?;
+        let refused = expect_refusal(&node, &other).await?;
         // A witness signs nothing anyway.
-        let never = [Reason::Rejected, Reason::NotASigner].contains(&refused.reason);
-        ensure!(never, "refused for {}", refused.reason.as_str());
+        let is_final = [Reason::Rejected, Reason::NotASigner].contains(&refused.reason);
+        ensure!(is_final, "refused for {}", refused.reason.as_str());
     }
     lines.push("2600 USDC: bob rejects; DENIED REJECTED at every signer, regardless of later approvals".into());
     Ok(lines)
 }
 
-pub fn key(tour: &Tour, person: &str) -> PathBuf {
-    tour.dir.join("client/people").join(format!("{person}.key"))
+pub fn approver_key(tour: &Tour, approver: &str) -> PathBuf {
+    tour.dir.join("client/people").join(format!("{approver}.key"))
 }
 
 /// Checks that the request is pending approval, and returns which approvals are missing.
-pub async fn waits(client: &Client, intent: &SealedIntent) -> anyhow::Result<String> {
-    let refused = refusal(client, intent).await?;
+pub async fn expect_pending(client: &Client, intent: &SignedIntent) -> anyhow::Result<String> {
+    let refused = expect_refusal(client, intent).await?;
     ensure!(refused.reason == Reason::ApprovalsRequired, "refused for {}", refused.reason.as_str());
     refused.metadata.get("missing_1").cloned().context("the answer does not say what is missing")
 }
 
-pub async fn refusal(client: &Client, intent: &SealedIntent) -> anyhow::Result<Refused> {
+pub async fn expect_refusal(client: &Client, intent: &SignedIntent) -> anyhow::Result<Refused> {
     match client.sign(intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
         Err(other) => Err(other).context("expected a refusal"),
@@ -76,12 +76,12 @@ pub async fn refusal(client: &Client, intent: &SealedIntent) -> anyhow::Result<R
 }
 
 pub async fn signed(client: &Client, id: RequestId) -> anyhow::Result<Signed> {
-    let end = Instant::now() + SIGNED_MAX;
+    let end = Instant::now() + SIGN_TIMEOUT;
     loop {
         match client.request(id).await?.state {
             RequestState::Completed(Some(signed)) => return Ok(*signed),
             state if Instant::now() > end => bail!("the request was not signed in time; its state is {state:?}"),
-            _ => tokio::time::sleep(LOOK).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }

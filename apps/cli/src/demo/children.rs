@@ -4,7 +4,7 @@ use super::tour::{StepReport, Tour, create};
 use crate::foreign;
 use anyhow::{Context as _, ensure};
 use tally_chains::{BitcoinNetwork, taproot_address};
-use tally_client::{Client, KeyBacking, Order};
+use tally_client::{Client, KeyBacking, RequestParams};
 use tally_domain::{DerivationPath, KeyName, Purpose, Scheme};
 
 /// Signs a message with a child of each key. Independent libraries derive the same child from the root.
@@ -15,12 +15,12 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("fast is not a threshold key") };
     let chain_code = chain_code.context("fast has no chain code")?;
     let child = foreign::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
-    let by_fast = by_child(client, &fast.name, &path, &child).await?;
+    let by_fast = sign_with_child(client, &fast.name, &path, &child).await?;
 
     let (tap, tap_line) = create(client, "tap", Scheme::Taproot, Purpose::Message).await?;
     let xpub = tap.xpub().context("tap has no extended public key")?;
     let output = foreign::taproot_child(xpub, path.steps())?;
-    let by_tap = by_child(client, &tap.name, &path, &output).await?;
+    let by_tap = sign_with_child(client, &tap.name, &path, &output).await?;
     Ok(vec![
         format!("fast {path}: {}, which curve25519-dalek computes too", hex::encode(&child)),
         format!("PERMITTED by rule {by_fast}, verified by AWS-LC under that child"),
@@ -34,10 +34,10 @@ pub async fn signed(tour: &Tour) -> StepReport {
 }
 
 /// Signs with the child key, and returns the rule that permitted it.
-async fn by_child(client: &Client, key: &KeyName, path: &DerivationPath, child: &[u8]) -> anyhow::Result<String> {
+async fn sign_with_child(client: &Client, key: &KeyName, path: &DerivationPath, child: &[u8]) -> anyhow::Result<String> {
     ensure!(client.derive(key, path).await?.public_key == child, "the node derives another key at {path}");
-    let order = Order::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());
-    let intent = client.seal(order)?;
+    let params = RequestParams::sign_message(key.clone(), b"two halves of a tiger".to_vec()).path(path.clone());
+    let intent = client.seal(params)?;
     let signed = client.sign(&intent).await?;
     ensure!(signed.public_key == child, "the public key in the response is not the child key");
     foreign::verify(intent.intent(), &signed)?;

@@ -9,21 +9,21 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 /// Cap on stored bytes. It is many times the size of the demo's spans.
-const KEPT_MAX_BYTES: usize = 256 * 1024 * 1024;
+const BUFFER_MAX_BYTES: usize = 256 * 1024 * 1024;
 
 /// An empty, uncompressed gRPC message. A collector sends this response when it has accepted all spans.
-const TAKEN: &[u8] = &[0; 5];
+const EMPTY_RESPONSE: &[u8] = &[0; 5];
 
 /// The collector, which stops when dropped.
 pub struct Collector {
     endpoint: String,
-    kept: Arc<Mutex<Kept>>,
+    buffer: Arc<Mutex<Buffer>>,
     listening: JoinHandle<()>,
 }
 
 /// The bytes received so far.
 #[derive(Default)]
-struct Kept {
+struct Buffer {
     bytes: Vec<u8>,
     is_full: bool,
 }
@@ -33,15 +33,15 @@ impl Collector {
     pub async fn start() -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.context("cannot listen for traces")?;
         let endpoint = format!("http://{}", listener.local_addr().context("cannot determine the collector's address")?);
-        let kept = Arc::new(Mutex::new(Kept::default()));
-        let into = kept.clone();
+        let buffer = Arc::new(Mutex::new(Buffer::default()));
+        let shared = buffer.clone();
         let listening = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 // A node whose connection breaks makes another.
-                tokio::spawn(served(socket, into.clone()));
+                tokio::spawn(serve_connection(socket, shared.clone()));
             }
         });
-        Ok(Self { endpoint, kept, listening })
+        Ok(Self { endpoint, buffer, listening })
     }
 
     /// Where nodes send their spans.
@@ -51,9 +51,9 @@ impl Collector {
 
     /// Returns all bytes received so far.
     pub fn bytes(&self) -> anyhow::Result<Vec<u8>> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        ensure!(!kept.is_full, "there are more traces than {KEPT_MAX_BYTES} bytes");
-        Ok(kept.bytes.clone())
+        let buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        ensure!(!buffer.is_full, "there are more traces than {BUFFER_MAX_BYTES} bytes");
+        Ok(buffer.bytes.clone())
     }
 }
 
@@ -63,41 +63,41 @@ impl Drop for Collector {
     }
 }
 
-async fn served(socket: TcpStream, kept: Arc<Mutex<Kept>>) -> Result<(), h2::Error> {
+async fn serve_connection(socket: TcpStream, buffer: Arc<Mutex<Buffer>>) -> Result<(), h2::Error> {
     let mut connection = Builder::new().handshake::<_, &'static [u8]>(socket).await?;
     while let Some(call) = connection.accept().await {
-        let (request, answer) = call?;
-        tokio::spawn(taken(request.into_body(), answer, kept.clone()));
+        let (request, response) = call?;
+        tokio::spawn(handle_export(request.into_body(), response, buffer.clone()));
     }
     Ok(())
 }
 
 /// Buffers a whole export before storing it, so that concurrent exports do not interleave.
-async fn taken(
+async fn handle_export(
     mut body: RecvStream,
-    mut answer: SendResponse<&'static [u8]>,
-    kept: Arc<Mutex<Kept>>,
+    mut response: SendResponse<&'static [u8]>,
+    buffer: Arc<Mutex<Buffer>>,
 ) -> Result<(), h2::Error> {
     let mut export = Vec::new();
-    while let Some(piece) = body.data().await {
-        let piece = piece?;
-        body.flow_control().release_capacity(piece.len())?;
-        export.extend_from_slice(&piece);
-        if export.len() > KEPT_MAX_BYTES {
+    while let Some(chunk) = body.data().await {
+        let chunk = chunk?;
+        body.flow_control().release_capacity(chunk.len())?;
+        export.extend_from_slice(&chunk);
+        if export.len() > BUFFER_MAX_BYTES {
             return Err(Reason::ENHANCE_YOUR_CALM.into());
         }
     }
     {
-        let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.is_full |= kept.bytes.len() + export.len() > KEPT_MAX_BYTES;
-        if !kept.is_full {
-            kept.bytes.append(&mut export);
+        let mut buffer = buffer.lock().unwrap_or_else(PoisonError::into_inner);
+        buffer.is_full |= buffer.bytes.len() + export.len() > BUFFER_MAX_BYTES;
+        if !buffer.is_full {
+            buffer.bytes.append(&mut export);
         }
     }
     let mut head = Response::new(());
     head.headers_mut().insert("content-type", HeaderValue::from_static("application/grpc"));
-    let mut stream = answer.send_response(head, false)?;
-    stream.send_data(TAKEN, false)?;
+    let mut stream = response.send_response(head, false)?;
+    stream.send_data(EMPTY_RESPONSE, false)?;
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
     stream.send_trailers(trailers)

@@ -3,7 +3,7 @@
 use super::sign;
 use super::tour::{StepReport, Tour};
 use anyhow::{Context as _, bail, ensure};
-use tally_client::{ClientError, Order};
+use tally_client::{ClientError, RequestParams};
 use tally_domain::{Reason, Scope};
 
 /// Freezes a key at one node and checks that another refuses to sign. Then unfreezes it by majority and signs again.
@@ -11,12 +11,12 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let scope = Scope::Key(hot.name.clone());
     let at_another = client.pinned(1).context("there is no second node")?;
-    let frozen = at_another.freeze(&client.seal(Order::freeze(&scope)?.note("demo"))?).await?;
+    let frozen = at_another.freeze(&client.seal(RequestParams::freeze(&scope)?.note("demo"))?).await?;
     let by = &frozen.freeze.name.by;
     ensure!(frozen.told.waiting.is_empty(), "{:?} have not acknowledged the freeze", frozen.told.waiting);
 
-    let order = Order::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(9, 10)?);
-    let intent = client.seal(order)?;
+    let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", sign::usdc_transfer(9, 10)?);
+    let intent = client.seal(params)?;
     let refused = match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => refused,
         Err(other) => return Err(other).context("expected FROZEN"),
@@ -33,10 +33,10 @@ pub async fn frozen(tour: &Tour) -> StepReport {
     sign::message(tour).await?;
 
     let lifts = client.with_duplicates(&frozen.freeze).await?;
-    let lifted = client.unfreeze(&client.seal(Order::unfreeze(&scope, lifts)?.note("demo"))?).await?;
+    let lifted = client.unfreeze(&client.seal(RequestParams::unfreeze(&scope, lifts)?.note("demo"))?).await?;
     ensure!(lifted.signers >= 2, "{} nodes lifted it", lifted.signers);
     lines.push(format!("lifted by the votes of {} nodes", lifted.signers));
     let signed = client.sign(&intent).await?;
-    lines.extend(sign::permitted(tour, "the same request", &intent, &signed)?);
+    lines.extend(sign::verify_permitted(tour, "the same request", &intent, &signed)?);
     Ok(lines)
 }

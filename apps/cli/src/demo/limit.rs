@@ -2,57 +2,57 @@
 
 use super::sign;
 use super::tour::{StepReport, Tour};
-use crate::dev::files::{SECOND_VENDOR, VENDOR_DAY};
+use crate::dev::files::{SECOND_VENDOR, VENDOR_DAILY_LIMIT};
 use crate::dev::init::SIGNERS;
 use crate::{foreign, policy};
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
-use tally_client::{Client, ClientError, Order};
+use tally_client::{Client, ClientError, RequestParams};
 use tally_domain::Reason;
 use tokio::task::JoinSet;
 
 /// The amount of one transfer. The limit is a multiple of it.
-const SMALL: u64 = 250;
+const TRANSFER_AMOUNT: u64 = 250;
 
 /// The number of transfers requested: 50% more than the limit allows.
-const ASKED: u64 = VENDOR_DAY / SMALL * 3 / 2;
+const TRANSFER_COUNT: u64 = VENDOR_DAILY_LIMIT / TRANSFER_AMOUNT * 3 / 2;
 
 /// Maximum attempts for a request that conflicts with concurrent ones.
 const TRIES_MAX: usize = 20;
 
 /// Sends concurrent requests through all leaders. The signed ones must add up to exactly the limit.
-pub async fn reached(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut callers = JoinSet::new();
-    for number in 0..ASKED {
-        let payload = sign::usdc_to(SECOND_VENDOR, 100 + number, SMALL.into())?;
+    for number in 0..TRANSFER_COUNT {
+        let payload = sign::usdc_to(SECOND_VENDOR, 100 + number, TRANSFER_AMOUNT.into())?;
         let leader = client.rotated(usize::try_from(number % u64::from(SIGNERS))?);
-        let order = Order::sign_evm(hot.name.clone(), "eip155:1", payload);
-        callers.spawn(async move { signed_or_full(&leader, order).await });
+        let params = RequestParams::sign_evm(hot.name.clone(), "eip155:1", payload);
+        callers.spawn(async move { sign_or_hit_limit(&leader, params).await });
     }
     let (mut signed, mut refused) = (0, BTreeMap::<String, u64>::new());
     for outcome in callers.join_all().await {
         match outcome? {
-            None => signed += SMALL,
+            None => signed += TRANSFER_AMOUNT,
             Some(limit) => *refused.entry(limit).or_default() += 1,
         }
     }
-    ensure!(signed == VENDOR_DAY, "{signed} USDC were signed, the limit is {VENDOR_DAY}");
+    ensure!(signed == VENDOR_DAILY_LIMIT, "{signed} USDC were signed, the limit is {VENDOR_DAILY_LIMIT}");
     let (limit, times) = refused.first_key_value().context("nothing was refused")?;
     ensure!(limit == "vendor-usdc-day" && refused.len() == 1, "refused for {refused:?}");
     let mut lines = vec![
-        format!("{ASKED} transfers of {SMALL} USDC through {SIGNERS} leaders concurrently: {signed} USDC signed"),
+        format!("{TRANSFER_COUNT} transfers of {TRANSFER_AMOUNT} USDC through {SIGNERS} leaders concurrently: {signed} USDC signed"),
         format!("{times} refused: RESOURCE_EXHAUSTED {}, limit {limit}", Reason::VelocityLimit.as_str()),
     ];
-    let shown = policy::limits_left(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
-    ensure!(shown == "0", "{shown} USDC are shown to be left");
+    let remaining = policy::limits_left(client, limit, &SECOND_VENDOR.to_lowercase()).await?;
+    ensure!(remaining == "0", "{remaining} USDC are shown to be left");
     lines.push("`tally policy limits` shows no budget left for this vendor, and the remaining budget for the other".into());
     Ok(lines)
 }
 
 /// Returns `None` once the request is signed, or the name of the limit that has too little budget left.
-async fn signed_or_full(client: &Client, order: Order) -> anyhow::Result<Option<String>> {
-    let intent = client.seal(order)?;
+async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Result<Option<String>> {
+    let intent = client.seal(params)?;
     for _ in 0..TRIES_MAX {
         match client.sign(&intent).await {
             Ok(signed) => {

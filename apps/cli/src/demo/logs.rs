@@ -1,7 +1,7 @@
 //! Demo step: exporting the audit logs and verifying them offline.
 
 use super::tour::{StepReport, Tour};
-use crate::audit::{self, Extent};
+use crate::audit::{self, Coverage};
 use crate::policy;
 use anyhow::{Context as _, bail, ensure};
 use std::path::Path;
@@ -10,12 +10,12 @@ use tally_audit::verify::Report;
 use tally_domain::Reason;
 
 /// Exports and verifies the logs, then corrupts a copy and checks that verification detects it.
-pub async fn verified(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let (good, bad) = (tour.dir.join("logs"), tour.dir.join("logs-damaged"));
     audit::export::export(client, &good).await?;
-    let first = policy::any(&tour.dir.join("policy.bundle"))?;
-    let reports = match audit::verify(&good, &first, Extent::All)? {
+    let first = policy::load(&tour.dir.join("policy.bundle"))?;
+    let reports = match audit::verify(&good, &first, Coverage::All)? {
         Ok(reports) => reports,
         Err(findings) => bail!("the logs do not verify:\n{}", findings.join("\n")),
     };
@@ -24,7 +24,7 @@ pub async fn verified(tour: &Tour) -> StepReport {
     lines.extend(refusals(&reports)?);
 
     flipped_copy(&good, &bad)?;
-    match audit::verify(&bad, &first, Extent::All)? {
+    match audit::verify(&bad, &first, Coverage::All)? {
         Ok(_) => bail!("a flipped byte was not found"),
         Err(findings) => {
             let first = findings.first().context("no finding was named")?;
@@ -44,7 +44,7 @@ fn refusals(reports: &[Report]) -> anyhow::Result<Vec<String>> {
         let there = seen.keys().any(|(_, reason)| *reason == expected.as_str());
         ensure!(there, "no log has the refusal {}", expected.as_str());
     }
-    Ok(seen.values().map(|r| format!("refused {}", audit::refusal(r))).collect())
+    Ok(seen.values().map(|r| format!("refused {}", audit::refusal_line(r))).collect())
 }
 
 /// Copies all logs and flips one bit in the middle of the first one's entries.

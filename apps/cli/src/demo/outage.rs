@@ -4,14 +4,14 @@ use super::tour::{StepReport, Tour};
 use super::{jwt, sign};
 use anyhow::{Context as _, bail, ensure};
 use std::time::{Duration, Instant};
-use tally_client::{Client, ClientError, Order, RequestState};
+use tally_client::{Client, ClientError, RequestParams, RequestState};
 use tally_domain::Reason;
 
 /// Timeout for a node to detect that its HSM is back. The PKCS#11 module is restarted on the next attempt.
-const TOKEN_BACK_MAX: Duration = Duration::from_secs(60);
+const HSM_RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval between attempts to use the HSM.
-const TOKEN_POLL: Duration = Duration::from_millis(100);
+const HSM_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Checks that two of the three signers are enough to sign.
 pub async fn one_down(tour: &mut Tour) -> StepReport {
@@ -25,9 +25,9 @@ pub async fn one_down(tour: &mut Tour) -> StepReport {
 pub async fn two_down(tour: &mut Tour) -> StepReport {
     tour.cluster()?.0.stop(1).await?;
     let client = tour.client()?.clone();
-    let order = Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
-    let intent = client.seal(order)?;
-    let began = Instant::now();
+    let params = RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", sign::usdc_transfer(11, 20)?);
+    let intent = client.seal(params)?;
+    let start_time = Instant::now();
     let refused = match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => refused,
         Err(other) => return Err(other).context("expected UNAVAILABLE SIGNERS"),
@@ -39,7 +39,7 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
     let mut lines = vec![format!(
         "node-2 is stopped too: UNAVAILABLE {} after {:.2} s",
         refused.reason.as_str(),
-        began.elapsed().as_secs_f64()
+        start_time.elapsed().as_secs_f64()
     )];
 
     let one = client.only(0).context("the profile has no endpoint")?;
@@ -57,43 +57,43 @@ pub async fn two_down(tour: &mut Tour) -> StepReport {
 
     let (cluster, client) = tour.cluster()?;
     cluster.start_all()?;
-    cluster.ready(client).await?;
+    cluster.wait_ready(client).await?;
     let signed = client.sign(&intent).await?;
-    let shown = sign::permitted(tour, "restarted, the same request", &intent, &signed)?;
-    lines.extend(shown);
+    let report = sign::verify_permitted(tour, "restarted, the same request", &intent, &signed)?;
+    lines.extend(report);
     Ok(lines)
 }
 
 /// Temporarily removes an HSM's files. Calls that need the HSM fail immediately with the reason, and others still work.
-pub async fn token_lost(tour: &mut Tour) -> StepReport {
-    let (here, away) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
+pub async fn hsm_outage(tour: &mut Tour) -> StepReport {
+    let (hsm_dir, moved_dir) = (tour.dir.join("node-1/tokens"), tour.dir.join("node-1/tokens.away"));
     let client = tour.client()?.clone();
-    std::fs::rename(&here, &away).context("cannot remove the HSM's files")?;
+    std::fs::rename(&hsm_dir, &moved_dir).context("cannot remove the HSM's files")?;
     let mut lines = vec![format!("the HSM of node-1 is disconnected: {}", jwt_refused(&client).await?)];
     lines.extend(sign::message(tour).await?);
-    std::fs::rename(&away, &here).context("cannot restore the HSM's files")?;
-    let began = Instant::now();
-    while client.sign(&client.seal(jwt::order(b"back")?)?).await.is_err() {
-        ensure!(began.elapsed() < TOKEN_BACK_MAX, "the HSM is back, and node-1 does not sign with it");
-        tokio::time::sleep(TOKEN_POLL).await;
+    std::fs::rename(&moved_dir, &hsm_dir).context("cannot restore the HSM's files")?;
+    let start_time = Instant::now();
+    while client.sign(&client.seal(jwt::sign_params(b"back")?)?).await.is_err() {
+        ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the HSM is back, and node-1 does not sign with it");
+        tokio::time::sleep(HSM_POLL_INTERVAL).await;
     }
-    lines.push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", began.elapsed().as_secs_f64()));
+    lines.push(format!("the HSM is back: the key `jwt` signs again, {:.1} s later", start_time.elapsed().as_secs_f64()));
     Ok(lines)
 }
 
 /// Returns the error for signing with the key `jwt` while its HSM is unavailable.
 async fn jwt_refused(client: &Client) -> anyhow::Result<String> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
-        match client.sign(&client.seal(jwt::order(b"away")?)?).await {
+        match client.sign(&client.seal(jwt::sign_params(b"away")?)?).await {
             Err(ClientError::Refused(refused)) if refused.reason == Reason::Hsm => {
                 return Ok(format!("UNAVAILABLE {} for the key `jwt`", refused.reason.as_str()));
             }
             Err(other) => return Err(other).context("expected UNAVAILABLE HSM"),
             // The module may use its cache for a moment.
-            Ok(_) => ensure!(began.elapsed() < TOKEN_BACK_MAX, "the key signs without its HSM"),
+            Ok(_) => ensure!(start_time.elapsed() < HSM_RECOVERY_TIMEOUT, "the key signs without its HSM"),
         }
-        tokio::time::sleep(TOKEN_POLL).await;
+        tokio::time::sleep(HSM_POLL_INTERVAL).await;
     }
 }
 
@@ -102,10 +102,10 @@ pub async fn restart(tour: &mut Tour) -> StepReport {
     let (cluster, client) = tour.cluster()?;
     cluster.stop_all().await?;
     cluster.start_all()?;
-    cluster.ready(client).await?;
+    cluster.wait_ready(client).await?;
     let client = tour.client()?;
     let Some(done) = &tour.transfer else { bail!("there is no signed transfer") };
-    sign::same(client, done).await?;
+    sign::expect_same_result(client, done).await?;
     let mut lines = sign::one_transfer(tour, 12).await?;
     lines.extend(sign::message(tour).await?);
     lines.push(format!("request {} still gives the same bytes", done.intent.request_id()));

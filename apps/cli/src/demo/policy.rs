@@ -6,7 +6,7 @@ use crate::dev::files::ADMINS;
 use crate::policy::now;
 use anyhow::{Context as _, bail, ensure};
 use std::path::Path;
-use tally_client::{Client, ClientError, Order, signing_key};
+use tally_client::{Client, ClientError, RequestParams, signing_key};
 use tally_domain::{Edition, KeyName, Reason};
 use tally_policy::{SignedBundle, Trust, VALIDITY_MAX_MS, Validity};
 
@@ -20,29 +20,29 @@ forbid (principal, action == Action::"sign_message", resource) when { context.me
 
 /// Shows that a restrictive change takes effect immediately, while a permissive change is time-locked and can be
 /// vetoed.
-pub async fn changed(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let client = tour.client()?;
-    let large = || anyhow::Ok(Order::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
+    let large = || anyhow::Ok(RequestParams::sign_message(KeyName::parse("fast")?, vec![b'x'; LARGE]));
     client.sign(&client.seal(large()?)?).await.context("the first bundle should permit a large message")?;
 
-    let tighter = next(tour, client, 2, |policy| policy + FORBID).await?;
-    let proposed = client.propose(tighter).await?.proposal;
+    let restrictive = next_bundle(tour, client, 2, |policy| policy + FORBID).await?;
+    let proposed = client.propose(restrictive).await?.proposal;
     ensure!(proposed.state == "active", "the restrictive change is {}", proposed.state);
     let mut lines =
         vec![format!("version 2 forbids large messages: active immediately with {} votes", proposed.voted_by.len())];
-    let refused = denied(&client.rotated(1), large()?).await?;
+    let refused = expect_denial(&client.rotated(1), large()?).await?;
     lines.push(format!("the same message once more: DENIED {} by {refused}", Reason::PolicyDenied.as_str()));
     sign::message(tour).await?;
 
-    let loosen = |policy: String| policy.replace("decimal(\"1000\")", "decimal(\"9000\")");
-    let proposed = client.propose(next(tour, client, 3, loosen).await?).await?.proposal;
+    let relax = |policy: String| policy.replace("decimal(\"1000\")", "decimal(\"9000\")");
+    let proposed = client.propose(next_bundle(tour, client, 3, relax).await?).await?.proposal;
     ensure!(proposed.state == "waiting", "the permissive change is {}", proposed.state);
     let hot = tour.hot()?.name.clone();
-    let transfer = Order::sign_evm(hot, "eip155:1", sign::usdc_transfer(21, 5_000)?);
-    denied(client, transfer).await?;
+    let transfer = RequestParams::sign_evm(hot, "eip155:1", sign::usdc_transfer(21, 5_000)?);
+    expect_denial(client, transfer).await?;
     let change = proposed.changes.first().context("no change is shown")?;
     lines.push(format!("version 3 relaxes {}: it is time-locked, and a transfer of 5000 is denied as before", change.item));
-    let vetoed = client.rotated(2).veto(&client.seal(Order::veto_policy(proposed.name)?.note("demo"))?).await?;
+    let vetoed = client.rotated(2).veto(&client.seal(RequestParams::veto_policy(proposed.name)?.note("demo"))?).await?;
     ensure!(vetoed.proposal.state == "vetoed", "the vetoed bundle is {}", vetoed.proposal.state);
     let by: Vec<_> = vetoed.proposal.vetoed_by.iter().map(|node| node.as_str()).collect();
     lines.push(format!("vetoed by {}, which the others honour", by.join(", ")));
@@ -50,8 +50,8 @@ pub async fn changed(tour: &Tour) -> StepReport {
 }
 
 /// Expects a policy denial, and returns the rule that it names.
-async fn denied(client: &Client, order: Order) -> anyhow::Result<String> {
-    match client.sign(&client.seal(order)?).await {
+async fn expect_denial(client: &Client, params: RequestParams) -> anyhow::Result<String> {
+    match client.sign(&client.seal(params)?).await {
         Err(ClientError::Refused(refused)) if refused.reason == Reason::PolicyDenied => {
             Ok(refused.metadata.get("rule").cloned().unwrap_or_default())
         }
@@ -61,7 +61,7 @@ async fn denied(client: &Client, order: Order) -> anyhow::Result<String> {
 }
 
 /// Builds the next bundle by editing the active bundle's rules, and signs it as two of the admins.
-async fn next(
+async fn next_bundle(
     tour: &Tour,
     client: &Client,
     version: u64,
@@ -69,18 +69,18 @@ async fn next(
 ) -> anyhow::Result<Vec<u8>> {
     let active = client.signed_policy().await?.context("the node's policy is not signed")?;
     let signed = SignedBundle::from_bytes(&active)?;
-    let previous = signed.open(Trust::Reopened(signed.digest()), now())?;
+    let previous = signed.verify(Trust::Reopened(signed.digest()), now())?;
     let mut files = signed.files()?;
     let policy = files.get("policy.cedar").context("the bundle has no rules")?.clone();
     files.insert("policy.cedar".into(), edit(String::from_utf8(policy)?).into_bytes());
     files.insert("bundle.toml".into(), format!("version = {version}\nedition = {}\n", Edition::NEWEST).into_bytes());
     let not_before = now();
     let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
-    let mut next = SignedBundle::pack(&files, Some(&previous), validity)?;
+    let mut next_bundle = SignedBundle::pack(&files, Some(&previous), validity)?;
     for name in ADMINS.iter().take(2) {
-        next.sign(&signing_key(&admin_key(&tour.dir, name))?);
+        next_bundle.sign(&signing_key(&admin_key(&tour.dir, name))?);
     }
-    Ok(next.to_bytes())
+    Ok(next_bundle.to_bytes())
 }
 
 fn admin_key(dir: &Path, name: &str) -> std::path::PathBuf {

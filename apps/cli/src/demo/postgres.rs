@@ -1,6 +1,6 @@
 //! A PostgreSQL server for the demo, on a free local port and in a temporary directory.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use std::os::unix::process::CommandExt as _;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
-const START_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 const MISSING: &str = "PostgreSQL is missing: run `apt-get install postgresql`";
 
@@ -37,12 +37,12 @@ fn program(name: &str) -> Command {
 }
 
 fn run(command: &mut Command) -> anyhow::Result<()> {
-    let done = command.output().map_err(|_| Usage(MISSING.into()))?;
+    let output = command.output().map_err(|_| UsageError(MISSING.into()))?;
     ensure!(
-        done.status.success(),
+        output.status.success(),
         "{}: {}",
         command.get_program().display(),
-        String::from_utf8_lossy(&done.stderr).trim()
+        String::from_utf8_lossy(&output.stderr).trim()
     );
     Ok(())
 }
@@ -66,10 +66,10 @@ impl Postgres {
         let mut server = program("postgres");
         server.arg("-D").arg(&data).args(["-h", "127.0.0.1", "-p", &port, "-k", ""]).stderr(Stdio::null());
         let this = Self { process: server.spawn().context("cannot run postgres")?, port, password, _dir: dir };
-        let end = Instant::now() + START_MAX;
+        let end = Instant::now() + START_TIMEOUT;
         while run(&mut this.client("pg_isready")).is_err() {
             ensure!(Instant::now() < end, "PostgreSQL does not start");
-            tokio::time::sleep(START_MAX / 300).await;
+            tokio::time::sleep(START_TIMEOUT / 300).await;
         }
         Ok(this)
     }

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 const BODY_MAX_BYTES: usize = 64 * 1024;
 
 /// Capacity of the event queue. When it is full, the node has to wait.
-const WAITING_MAX: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// The receiver, which stops when dropped.
 pub struct Receiver {
@@ -41,11 +41,11 @@ impl Receiver {
         getrandom::fill(&mut bytes).map_err(|_| anyhow::anyhow!("the system gives no random numbers"))?;
         let secret = format!("whsec_{}", base64::engine::general_purpose::STANDARD.encode(bytes));
         let webhook = Arc::new(Webhook::new(&secret)?);
-        let (taken, events) = mpsc::channel(WAITING_MAX);
+        let (sender, events) = mpsc::channel(QUEUE_CAPACITY);
         let listening = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (webhook, taken) = (webhook.clone(), taken.clone());
-                let service = service_fn(move |request| answer(webhook.clone(), taken.clone(), request));
+                let (webhook, sender) = (webhook.clone(), sender.clone());
+                let service = service_fn(move |request| handle_request(webhook.clone(), sender.clone(), request));
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
             }
         });
@@ -59,9 +59,9 @@ impl Drop for Receiver {
     }
 }
 
-async fn answer(
+async fn handle_request(
     webhook: Arc<Webhook>,
-    taken: mpsc::Sender<Value>,
+    sender: mpsc::Sender<Value>,
     request: Request<Incoming>,
 ) -> Result<Response<Empty<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
@@ -69,7 +69,7 @@ async fn answer(
     let event = webhook.verify(&body, &head.headers).ok().and_then(|()| serde_json::from_slice(&body).ok());
     let mut response = Response::new(Empty::new());
     *response.status_mut() = match event {
-        Some(event) => taken.send(event).await.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK),
+        Some(event) => sender.send(event).await.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK),
         None => StatusCode::UNAUTHORIZED,
     };
     Ok(response)

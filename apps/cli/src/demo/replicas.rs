@@ -9,16 +9,16 @@ use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use tally_client::{Client, Order};
+use tally_client::{Client, RequestParams};
 use tally_domain::KeyName;
 
 /// Longest wait for an owner, on a busy machine.
-const OWNER_MAX: Duration = Duration::from_secs(60);
+const OWNER_TIMEOUT: Duration = Duration::from_secs(60);
 
-const TICK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The message that a replica logs when it acquires the lease.
-const OWNS: &str = "this replica is the owner now";
+const OWNER_LOG_LINE: &str = "this replica is the owner now";
 
 /// The database, and the first replica of node-1.
 pub struct Replicas {
@@ -51,10 +51,10 @@ impl Replicas {
         let mut first = Command::new(cluster.tallyd());
         first.arg("--config").arg(dir.join("first.toml")).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let (this, end) =
-            (Self { first: first.spawn().context("cannot run tallyd")?, _server: server }, Instant::now() + OWNER_MAX);
-        while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNS) {
+            (Self { first: first.spawn().context("cannot run tallyd")?, _server: server }, Instant::now() + OWNER_TIMEOUT);
+        while !std::fs::read_to_string(dir.join(NODE_LOG))?.contains(OWNER_LOG_LINE) {
             ensure!(Instant::now() < end, "the first replica of node-1 does not become the owner");
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok((this, format!("their journals are in PostgreSQL; node-1 has a second replica, its owner, at {address}")))
     }
@@ -64,14 +64,14 @@ impl Replicas {
         let node = client.only(0).context("there is no node")?.once();
         let owner = async || anyhow::Ok(node.node().await?.replicas.context("node-1 has no replicas")?.owner);
         let (killed, intent) =
-            (owner().await?, node.seal(Order::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?);
+            (owner().await?, node.seal(RequestParams::sign_message(KeyName::parse("fast")?, b"taken over".to_vec()))?);
         self.first.kill().context("cannot kill the owner")?;
-        let began = Instant::now();
+        let start_time = Instant::now();
         while let Err(error) = node.sign(&intent).await {
-            ensure!(began.elapsed() < OWNER_MAX, "no replica of node-1 takes over: {error}");
-            tokio::time::sleep(TICK).await;
+            ensure!(start_time.elapsed() < OWNER_TIMEOUT, "no replica of node-1 takes over: {error}");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (seconds, next) = (began.elapsed().as_secs_f64(), owner().await?);
+        let (seconds, next) = (start_time.elapsed().as_secs_f64(), owner().await?);
         ensure!(next != killed, "the replica that was killed is still the owner");
         for other in (1..client.endpoints().count()).filter_map(|i| client.only(i)) {
             ensure!(other.node().await?.peers.iter().all(|peer| !peer.fenced), "a node is fenced for the takeover");

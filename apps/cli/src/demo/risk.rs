@@ -1,6 +1,6 @@
 //! Demo step: a risk engine's score decides a request, and a webhook receives the events.
 
-use super::approve::refusal;
+use super::approve::expect_refusal;
 use super::receiver::Receiver;
 use super::sign::usdc_transfer;
 use super::token::CARD;
@@ -11,20 +11,20 @@ use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use serde_json::Value;
 use std::time::Duration;
-use tally_client::{Order, SealedIntent, signing_key};
-use tally_domain::source::SourceStatement;
+use tally_client::{RequestParams, SignedIntent, signing_key};
+use tally_domain::source::Attestation;
 use tally_domain::{Purpose, Reason, Scheme};
 use tally_events::{Kind, notice};
 
 /// Timeout for the next event. Events are sent within a tenth of a second, or somewhat later on a busy machine.
-const EVENT_MAX: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The events that the webhook must receive for the three requests.
-const TOLD: [Kind; 7] =
-    [Kind::Asked, Kind::Refused, Kind::Asked, Kind::Refused, Kind::Asked, Kind::Permitted, Kind::Signed];
+const EXPECTED_EVENTS: [Kind; 7] =
+    [Kind::Submitted, Kind::Refused, Kind::Submitted, Kind::Refused, Kind::Submitted, Kind::Permitted, Kind::Signed];
 
 /// The same payment without a score, with a bad one and with a good one.
-pub async fn scored(tour: &mut Tour) -> StepReport {
+pub async fn run(tour: &mut Tour) -> StepReport {
     let mut receiver = Receiver::start().await?;
     let config = tour.dir.join("node-1/node.toml");
     let before = std::fs::read_to_string(&config).context("cannot read node.toml")?;
@@ -40,7 +40,7 @@ pub async fn scored(tour: &mut Tour) -> StepReport {
     };
     reload(tour, &[before.as_str(), &sink].concat())?;
     let (mut lines, requests) = pay(tour).await?;
-    lines.extend(arrived(&mut receiver, &requests).await?);
+    lines.extend(receive_events(&mut receiver, &requests).await?);
     reload(tour, &before)?;
     Ok(lines)
 }
@@ -50,12 +50,12 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     let client = tour.client()?.only(0).context("there is no node")?;
     let (key, _) = create(&client, "retail", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
     let engine = signing_key(&tour.dir.join(RISK_KEY))?;
-    let with = |score: Option<u32>| -> anyhow::Result<SealedIntent> {
+    let with_score = |score: Option<u32>| -> anyhow::Result<SignedIntent> {
         let mut draft =
-            Order::sign_evm(key.name.clone(), "eip155:1", usdc_transfer(0, 250)?).draft(client.profile())?;
+            RequestParams::sign_evm(key.name.clone(), "eip155:1", usdc_transfer(0, 250)?).draft(client.profile())?;
         let (subject, expires_at) = (draft.intent().subject_digest(), draft.intent().expires_at);
         if score.is_some() {
-            let said = SourceStatement {
+            let attestation = Attestation {
                 source: RISK.parse()?,
                 subject,
                 model: RISK_MODEL.parse()?,
@@ -63,20 +63,20 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
                 verdict: None,
                 expires_at,
             };
-            draft.add_statement(&said.sign(&engine).encode_to_vec())?;
+            draft.add_statement(&attestation.sign(&engine).encode_to_vec())?;
         }
         Ok(draft.seal(client.profile())?)
     };
-    let (unscored, risky, harmless) = (with(None)?, with(Some(91))?, with(Some(12))?);
+    let (unscored, risky, harmless) = (with_score(None)?, with_score(Some(91))?, with_score(Some(12))?);
     let mut lines = Vec::new();
-    for (what, intent, reason) in
+    for (label, intent, reason) in
         [("no score", &unscored, Reason::StatementMissing), ("score 91", &risky, Reason::PolicyDenied)]
     {
-        let refused = refusal(&client, intent).await?;
+        let refused = expect_refusal(&client, intent).await?;
         let fact = |name: &str| refused.metadata.get(name).map_or("", String::as_str);
-        ensure!((refused.reason, fact("rule")) == (reason, "retail-risk"), "with {what}: {refused:?}");
+        ensure!((refused.reason, fact("rule")) == (reason, "retail-risk"), "with {label}: {refused:?}");
         lines.push(format!(
-            "250 USDC with {what}: DENIED {} by rule {}: {}",
+            "250 USDC with {label}: DENIED {} by rule {}: {}",
             reason.as_str(),
             fact("rule"),
             fact("condition")
@@ -89,10 +89,10 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
 }
 
 /// Receives all of the demo's events so far, up to the last event of these requests.
-async fn arrived(receiver: &mut Receiver, requests: &[String]) -> StepReport {
+async fn receive_events(receiver: &mut Receiver, requests: &[String]) -> StepReport {
     let (mut count, mut ours) = (0, Vec::new());
-    while ours.len() < TOLD.len() {
-        let next = tokio::time::timeout(EVENT_MAX, receiver.events.recv()).await.ok().flatten();
+    while ours.len() < EXPECTED_EVENTS.len() {
+        let next = tokio::time::timeout(EVENT_TIMEOUT, receiver.events.recv()).await.ok().flatten();
         let event = next.with_context(|| format!("only {count} events have arrived with a good signature"))?;
         ensure!(!event.to_string().contains(CARD), "the card number is in an event");
         count += 1;
@@ -102,13 +102,13 @@ async fn arrived(receiver: &mut Receiver, requests: &[String]) -> StepReport {
         }
     }
     let kinds: Vec<_> = ours.iter().filter_map(|event| Kind::of_type(event.get("type")?.as_str()?)).collect();
-    ensure!(kinds == TOLD, "the webhook received {kinds:?}");
-    let words: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
+    ensure!(kinds == EXPECTED_EVENTS, "the webhook received {kinds:?}");
+    let names: Vec<_> = kinds.iter().map(|kind| kind.word()).collect();
     Ok(vec![
         format!(
             "a webhook has checked the signatures of all {count} events of node-1 so far; of these three requests:"
         ),
-        words.join(", "),
+        names.join(", "),
         ours.last().map(notice::line).unwrap_or_default(),
     ])
 }

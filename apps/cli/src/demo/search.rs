@@ -13,22 +13,22 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// The text that precedes the metrics address in a node's log.
-const SHOWS_METRICS: &str = "shows metrics address=";
+const METRICS_LOG_PREFIX: &str = "shows metrics address=";
 
 /// The span name of the call that submitted the card number.
-const TRACED: &str = "TokenService/Tokenize";
+const TOKENIZE_SPAN: &str = "TokenService/Tokenize";
 
 /// The metric label of the same call.
-const COUNTED: &str = "method=\"Tokenize\"";
+const TOKENIZE_LABEL: &str = "method=\"Tokenize\"";
 
 /// Timeout for the metrics page, which a node serves immediately.
-const PAGE_MAX: Duration = Duration::from_secs(10);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest wait for spans, which nodes send every five seconds.
-const SPANS_MAX: Duration = Duration::from_secs(30);
+const SPANS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Configures every node in a directory to serve metrics and export spans. Call this before the nodes start.
-pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
+pub fn enable_telemetry(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
     for node in nodes(dir)? {
         let path = node.join("node.toml");
         let added =
@@ -41,21 +41,21 @@ pub fn watch(dir: &Path, collector: &Collector) -> anyhow::Result<()> {
 }
 
 /// Waits until the traces have the calls with the card. A node that is killed does not send its last spans.
-pub async fn traced(collector: &Collector) -> anyhow::Result<()> {
+pub async fn wait_for_traces(collector: &Collector) -> anyhow::Result<()> {
     let waiting = async {
-        while !holds(&collector.bytes()?, TRACED) {
-            tokio::time::sleep(SPANS_MAX / 300).await;
+        while !contains_text(&collector.bytes()?, TOKENIZE_SPAN) {
+            tokio::time::sleep(SPANS_TIMEOUT / 300).await;
         }
         Ok(())
     };
-    tokio::time::timeout(SPANS_MAX, waiting).await.context("the traces do not have the calls with the card")?
+    tokio::time::timeout(SPANS_TIMEOUT, waiting).await.context("the traces do not have the calls with the card")?
 }
 
 /// Searches everything that the demo has produced. Runs after the nodes have sent their last spans and restarted.
 pub async fn everything(tour: &Tour) -> StepReport {
     let traces = tour.collector()?.bytes()?;
-    ensure!(holds(&traces, TRACED), "the traces do not have the calls with the card");
-    ensure!(!holds(&traces, CARD), "the card number is in the traces");
+    ensure!(contains_text(&traces, TOKENIZE_SPAN), "the traces do not have the calls with the card");
+    ensure!(!contains_text(&traces, CARD), "the card number is in the traces");
     let mut line = format!("{} bytes of traces", traces.len());
     let (pages, _) = metrics(&tour.dir).await?;
     let files = files(&tour.dir)?;
@@ -68,10 +68,10 @@ pub async fn everything(tour: &Tour) -> StepReport {
 pub async fn metrics(dir: &Path) -> anyhow::Result<(usize, bool)> {
     let (nodes, mut counted) = (nodes(dir)?, false);
     for node in &nodes {
-        let page = tokio::time::timeout(PAGE_MAX, page(node)).await.context("a node does not show its metrics")??;
-        ensure!(holds(&page, "tally_build_info"), "{} shows no metrics", node.display());
-        ensure!(!holds(&page, CARD), "the card number is in the metrics of {}", node.display());
-        counted |= holds(&page, COUNTED);
+        let page = tokio::time::timeout(METRICS_TIMEOUT, page(node)).await.context("a node does not show its metrics")??;
+        ensure!(contains_text(&page, "tally_build_info"), "{} shows no metrics", node.display());
+        ensure!(!contains_text(&page, CARD), "the card number is in the metrics of {}", node.display());
+        counted |= contains_text(&page, TOKENIZE_LABEL);
     }
     Ok((nodes.len(), counted))
 }
@@ -89,7 +89,7 @@ pub fn files(dir: &Path) -> anyhow::Result<usize> {
             // A file, such as a write-ahead log, may disappear during the search.
             let Ok(content) = std::fs::read(&path) else { continue };
             files += 1;
-            if holds(&content, CARD) {
+            if contains_text(&content, CARD) {
                 hits.push(path);
             }
         }
@@ -101,7 +101,7 @@ pub fn files(dir: &Path) -> anyhow::Result<usize> {
 /// Returns a node's response to `GET /metrics`, using the most recent address in its log.
 async fn page(node: &Path) -> anyhow::Result<Vec<u8>> {
     let log = std::fs::read_to_string(node.join(NODE_LOG)).context("cannot read a node's log")?;
-    let address = log.lines().rev().find_map(|line| line.split_once(SHOWS_METRICS));
+    let address = log.lines().rev().find_map(|line| line.split_once(METRICS_LOG_PREFIX));
     let (_, address) = address.with_context(|| format!("{} shows no metrics", node.display()))?;
     let address = address.trim();
     let mut stream = TcpStream::connect(address).await.context("cannot reach a node's metrics")?;
@@ -120,8 +120,8 @@ fn nodes(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(nodes)
 }
 
-fn holds(place: &[u8], text: &str) -> bool {
-    place.windows(text.len()).any(|window| window == text.as_bytes())
+fn contains_text(haystack: &[u8], text: &str) -> bool {
+    haystack.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
 #[cfg(test)]

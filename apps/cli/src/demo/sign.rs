@@ -1,12 +1,12 @@
 //! Demo steps: permitted and denied signing requests.
 
-use super::tour::{Done, StepReport, Tour};
+use super::tour::{SignedTransfer, StepReport, Tour};
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
 use crate::dev::init::SIGNERS;
 use crate::foreign;
 use anyhow::{bail, ensure};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
-use tally_client::{Client, ClientError, Order, Refused, SealedIntent, Signed};
+use tally_client::{Client, ClientError, RequestParams, Refused, SignedIntent, Signed};
 use tally_domain::facts::Amount;
 use tally_domain::{KeyName, Reason, RequestId};
 
@@ -17,13 +17,13 @@ const TENTH_OF_ETHER: u128 = 100_000_000_000_000_000;
 pub async fn transfers(tour: &mut Tour) -> StepReport {
     let (client, hot) = (tour.client()?, tour.hot()?);
     let mut lines = Vec::new();
-    let usdc = client.seal(Order::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
+    let usdc = client.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", usdc_transfer(0, 250)?))?;
     let signed = client.sign(&usdc).await?;
-    lines.extend(permitted(tour, "250 USDC to a vendor", &usdc, &signed)?);
-    let ether = client.seal(Order::sign_evm(hot.name.clone(), "eip155:1", ether_transfer(1)?))?;
+    lines.extend(verify_permitted(tour, "250 USDC to a vendor", &usdc, &signed)?);
+    let ether = client.seal(RequestParams::sign_evm(hot.name.clone(), "eip155:1", ether_transfer(1)?))?;
     let ether_signed = client.sign(&ether).await?;
-    lines.extend(permitted(tour, "0.1 ETH to a vendor", &ether, &ether_signed)?);
-    tour.transfer = Some(Done { intent: usdc, signed });
+    lines.extend(verify_permitted(tour, "0.1 ETH to a vendor", &ether, &ether_signed)?);
+    tour.transfer = Some(SignedTransfer { intent: usdc, signed });
     Ok(lines)
 }
 
@@ -31,7 +31,7 @@ pub async fn transfers(tour: &mut Tour) -> StepReport {
 pub async fn message(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let text = b"two halves of a tiger".to_vec();
-    let intent = client.seal(Order::sign_message(KeyName::parse("fast")?, text))?;
+    let intent = client.seal(RequestParams::sign_message(KeyName::parse("fast")?, text))?;
     let signed = client.sign(&intent).await?;
     let key = client.key(&KeyName::parse("fast")?).await?;
     ensure!(signed.public_key == key.public_key, "the response has the wrong public key");
@@ -43,17 +43,17 @@ pub async fn message(tour: &Tour) -> StepReport {
 }
 
 /// Checks that a transfer above the rule's amount is denied.
-pub async fn too_much(tour: &Tour) -> StepReport {
+pub async fn over_amount(tour: &Tour) -> StepReport {
     let refused = refusal(tour, usdc_transfer(2, 5_000)?).await?;
     ensure!(refused.reason == Reason::PolicyDenied, "denied for {}", refused.reason.as_str());
-    let (rule, condition) = (fact(&refused, "rule"), fact(&refused, "condition"));
+    let (rule, condition) = (metadata_value(&refused, "rule"), metadata_value(&refused, "condition"));
     ensure!(rule.contains("payouts-small"), "the answer does not name the rule payouts-small: {:?}", refused.metadata);
     ensure!(condition.contains("1000"), "the answer does not show the amount's condition: {:?}", refused.metadata);
     Ok(vec![format!("DENIED {}: rule {rule} needs {condition}", refused.reason.as_str())])
 }
 
 /// Checks that call data that the nodes cannot decode is denied.
-pub async fn unknown(tour: &Tour) -> StepReport {
+pub async fn opaque_call(tour: &Tour) -> StepReport {
     let refused = refusal(tour, to_usdc(3, hex::decode("deadbeef")?)?).await?;
     ensure!(refused.reason == Reason::TxOpaque, "denied for {}", refused.reason.as_str());
     let facts: Vec<_> = refused.metadata.iter().map(|(name, value)| format!("{name}: {value}")).collect();
@@ -61,16 +61,16 @@ pub async fn unknown(tour: &Tour) -> StepReport {
 }
 
 /// Repeats a request at every signer, then reuses its request ID with different content.
-pub async fn again(tour: &Tour) -> StepReport {
+pub async fn retry(tour: &Tour) -> StepReport {
     let client = tour.client()?;
     let Some(done) = &tour.transfer else { bail!("there is no signed transfer") };
     for index in 0..usize::from(SIGNERS) {
         let Some(one) = client.only(index) else { continue };
-        same(&one, done).await?;
+        expect_same_result(&one, done).await?;
     }
     let id = done.intent.request_id();
     let conflict =
-        refusal_of(client, Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?), Some(id));
+        expect_refusal(client, RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", usdc_transfer(0, 251)?), Some(id));
     let conflict = conflict.await?;
     ensure!(conflict.reason == Reason::RequestIdConflict, "refused for {}", conflict.reason.as_str());
     Ok(vec![
@@ -80,9 +80,9 @@ pub async fn again(tour: &Tour) -> StepReport {
 }
 
 /// Asks for a signed transfer again, and expects the very same answer.
-pub async fn same(client: &Client, done: &Done) -> anyhow::Result<()> {
-    let again = client.sign(&done.intent).await?;
-    ensure!(again == done.signed, "the same request gave a different answer");
+pub async fn expect_same_result(client: &Client, done: &SignedTransfer) -> anyhow::Result<()> {
+    let retry = client.sign(&done.intent).await?;
+    ensure!(retry == done.signed, "the same request gave a different answer");
     Ok(())
 }
 
@@ -90,19 +90,19 @@ pub async fn same(client: &Client, done: &Done) -> anyhow::Result<()> {
 pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>> {
     let client = tour.client()?;
     let payload = usdc_transfer(nonce, 10)?;
-    let intent = client.seal(Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload))?;
+    let intent = client.seal(RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload))?;
     let signed = client.sign(&intent).await?;
-    permitted(tour, "10 USDC to a vendor", &intent, &signed)
+    verify_permitted(tour, "10 USDC to a vendor", &intent, &signed)
 }
 
 /// Verifies a permitted transfer with libsecp256k1, and returns its report lines.
-pub fn permitted(tour: &Tour, what: &str, intent: &SealedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
+pub fn verify_permitted(tour: &Tour, label: &str, intent: &SignedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
     let sender = foreign::verify(intent.intent(), signed)?.sender;
     ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
     ensure!(signed.certificate.votes.len() == 2, "the quorum certificate has {} votes", signed.certificate.votes.len());
     Ok(vec![
         format!(
-            "{what}: PERMITTED by rule {}, sender {} recovered by libsecp256k1",
+            "{label}: PERMITTED by rule {}, sender {} recovered by libsecp256k1",
             signed.rule,
             sender.unwrap_or_default()
         ),
@@ -146,14 +146,14 @@ fn amount(n: u128) -> Amount {
 }
 
 async fn refusal(tour: &Tour, payload: Vec<u8>) -> anyhow::Result<Refused> {
-    refusal_of(tour.client()?, Order::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload), None).await
+    expect_refusal(tour.client()?, RequestParams::sign_evm(tour.hot()?.name.clone(), "eip155:1", payload), None).await
 }
 
 /// Sends a request that must be refused, and returns the error.
-async fn refusal_of(client: &Client, order: Order, id: Option<RequestId>) -> anyhow::Result<Refused> {
+async fn expect_refusal(client: &Client, params: RequestParams, id: Option<RequestId>) -> anyhow::Result<Refused> {
     let intent = client.seal(match id {
-        Some(id) => order.request_id(id),
-        None => order,
+        Some(id) => params.request_id(id),
+        None => params,
     })?;
     match client.sign(&intent).await {
         Err(ClientError::Refused(refused)) => Ok(*refused),
@@ -162,6 +162,6 @@ async fn refusal_of(client: &Client, order: Order, id: Option<RequestId>) -> any
     }
 }
 
-fn fact<'a>(refused: &'a Refused, name: &str) -> &'a str {
+fn metadata_value<'a>(refused: &'a Refused, name: &str) -> &'a str {
     refused.metadata.get(name).map_or("", String::as_str)
 }

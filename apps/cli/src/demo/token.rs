@@ -2,14 +2,14 @@
 
 use super::search;
 use super::tour::{StepReport, Tour};
-use crate::domain::settled;
+use crate::domain::wait_for_rotations;
 use anyhow::{bail, ensure};
 use std::collections::BTreeSet;
-use tally_client::{BoundCard, Client, ClientError, Order};
-use tally_domain::token::{Reuse, Token, TokenDomain};
+use tally_client::{BoundCard, Client, ClientError, RequestParams};
+use tally_domain::token::{Reuse, CardToken, TokenDomain};
 use tally_domain::{DomainName, KeyName, Reason, SecretBytes};
 use tally_tokenization::pan::Form;
-use tally_tokenization::spec::{Keeping, Mode};
+use tally_tokenization::spec::{Reversibility, Mode};
 use tally_tokenization::{Call, DomainChange, DomainSpec, Format, RotatedKey};
 
 /// A card network's test PAN.
@@ -17,39 +17,39 @@ pub const CARD: &str = "4242424242424242";
 
 /// Tokenizes a card, searches for it, reveals it, and checks two refused reveals. Then rotates the data key, shreds the
 /// card, and checks that no file contains the PAN.
-pub async fn kept(tour: &Tour) -> StepReport {
+pub async fn run(tour: &Tour) -> StepReport {
     let dir = tour.dir.clone();
     let client = tour.client()?;
-    let (domain, home, rule) = created(client).await?;
+    let (domain, home, rule) = create_domain(client).await?;
     let mut lines = vec![format!("cards: token domain in the HSM of {home}, hybrid, by rule {rule}")];
 
-    let given = tokenized(client, &domain).await?;
-    lines.push(format!("a card ending in 4242: {}", given.as_str()));
-    let (id, card) = bound(client)?;
-    let search = Order::tokens(domain.clone(), "", Call::Search { card: card.commitment() }).request_id(id);
+    let card_token = tokenize(client, &domain).await?;
+    lines.push(format!("a card ending in 4242: {}", card_token.as_str()));
+    let (id, card) = bind_card(client)?;
+    let search = RequestParams::tokens(domain.clone(), "", Call::Search { card: card.commitment() }).request_id(id);
     let found = client.search(&client.seal(search)?, &card).await?;
-    ensure!(found.tokens == [given.clone()], "the card's token was not found");
-    let masked = shown(client, &domain, &given, Form::Masked, "support").await?;
-    let full = shown(client, &domain, &given, Form::Full, "refund").await?;
+    ensure!(found.tokens == [card_token.clone()], "the card's token was not found");
+    let masked = reveal(client, &domain, &card_token, Form::Masked, "support").await?;
+    let full = reveal(client, &domain, &card_token, Form::Full, "refund").await?;
     ensure!(masked == "************4242" && full == CARD, "another card was shown");
     lines.push(format!("found by its number; revealed as {masked} for support, and in full for a refund"));
-    let none = refusal(shown(client, &domain, &given, Form::Full, "").await)?;
-    let wrong = refusal(shown(client, &domain, &given, Form::Full, "support").await)?;
+    let none = refusal(reveal(client, &domain, &card_token, Form::Full, "").await)?;
+    let wrong = refusal(reveal(client, &domain, &card_token, Form::Full, "support").await)?;
     ensure!((none, wrong) == (Reason::PurposeRequired, Reason::PolicyDenied), "{none:?} {wrong:?}");
     lines.push(format!("without a purpose: {}; in full for support: {}", none.as_str(), wrong.as_str()));
 
-    changed(client, &domain, DomainChange::Rotate(RotatedKey::Data)).await?;
-    settled(client, &domain, false).await?;
-    ensure!(shown(client, &domain, &given, Form::Full, "refund").await? == CARD, "the revealed card number is wrong");
-    ensure!(tokenized(client, &domain).await? == given, "the card token has changed");
+    change_domain(client, &domain, DomainChange::Rotate(RotatedKey::Data)).await?;
+    wait_for_rotations(client, &domain, false).await?;
+    ensure!(reveal(client, &domain, &card_token, Form::Full, "refund").await? == CARD, "the revealed card number is wrong");
+    ensure!(tokenize(client, &domain).await? == card_token, "the card token has changed");
     lines.push("the data key was rotated: the card token and the card number are unchanged".into());
 
-    let delete = Order::tokens(domain.clone(), "", Call::Delete { token: given.clone() });
+    let delete = RequestParams::tokens(domain.clone(), "", Call::Delete { token: card_token.clone() });
     client.delete_token(&client.seal(delete)?, None).await?;
-    changed(client, &domain, DomainChange::Shred).await?;
-    let left = settled(client, &domain, true).await?;
+    change_domain(client, &domain, DomainChange::Shred).await?;
+    let left = wait_for_rotations(client, &domain, true).await?;
     let destroyed = left.keys.iter().filter(|key| key.state == "destroyed").count();
-    let gone = refusal(shown(client, &domain, &given, Form::Full, "refund").await)?;
+    let gone = refusal(reveal(client, &domain, &card_token, Form::Full, "refund").await)?;
     ensure!(gone == Reason::TokenShredded, "{gone:?}");
     lines.push(format!("deleted and shredded: {}, {destroyed} old keys destroyed", gone.as_str()));
 
@@ -59,47 +59,47 @@ pub async fn kept(tour: &Tour) -> StepReport {
     Ok(lines)
 }
 
-pub async fn created(client: &Client) -> anyhow::Result<(KeyName, String, String)> {
+pub async fn create_domain(client: &Client) -> anyhow::Result<(KeyName, String, String)> {
     let home = client.node().await?.node;
     let spec = DomainSpec {
         domain: TokenDomain { tenant: client.profile().tenant.clone(), name: DomainName::parse("cards")? },
         home,
         format: Format::Opaque,
         reuse: Reuse::PerDomain,
-        keeping: Keeping::Reversible { mode: Mode::Hybrid, uses: None },
+        keeping: Reversibility::Reversible { mode: Mode::Hybrid, uses: None },
         life_s: None,
         brands: BTreeSet::new(),
     };
-    let (domain, rule) = client.create_domain(&client.seal(Order::create_domain(&spec)?.note("demo"))?).await?;
+    let (domain, rule) = client.create_domain(&client.seal(RequestParams::create_domain(&spec)?.note("demo"))?).await?;
     ensure!(domain.state == "active", "the domain is {}", domain.state);
     Ok((domain.name, domain.home.to_string(), rule))
 }
 
-fn bound(client: &Client) -> anyhow::Result<(tally_domain::RequestId, BoundCard)> {
+fn bind_card(client: &Client) -> anyhow::Result<(tally_domain::RequestId, BoundCard)> {
     let id = client.draw_request_id()?;
     Ok((id, BoundCard::new(client.profile(), id, SecretBytes::new(CARD.as_bytes().to_vec()), None)?))
 }
 
-pub async fn tokenized(client: &Client, domain: &KeyName) -> anyhow::Result<Token> {
-    let (id, card) = bound(client)?;
-    let order = Order::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() }).request_id(id);
-    Ok(client.tokenize(&client.seal(order)?, &card).await?.token)
+pub async fn tokenize(client: &Client, domain: &KeyName) -> anyhow::Result<CardToken> {
+    let (id, card) = bind_card(client)?;
+    let params = RequestParams::tokens(domain.clone(), "", Call::Tokenize { card: card.commitment() }).request_id(id);
+    Ok(client.tokenize(&client.seal(params)?, &card).await?.token)
 }
 
-pub async fn shown(
+pub async fn reveal(
     client: &Client,
     domain: &KeyName,
-    token: &Token,
+    token: &CardToken,
     form: Form,
     purpose: &str,
 ) -> Result<String, ClientError> {
-    let order = Order::tokens(domain.clone(), purpose, Call::Reveal { token: token.clone(), form });
-    let revealed = client.reveal(&client.seal(order)?).await?;
+    let params = RequestParams::tokens(domain.clone(), purpose, Call::Reveal { token: token.clone(), form });
+    let revealed = client.reveal(&client.seal(params)?).await?;
     Ok(String::from_utf8_lossy(revealed.value.expose()).into_owned())
 }
 
-async fn changed(client: &Client, domain: &KeyName, change: DomainChange) -> anyhow::Result<()> {
-    client.change_domain(&client.seal(Order::change_domain(domain.clone(), change).note("demo"))?).await?;
+async fn change_domain(client: &Client, domain: &KeyName, change: DomainChange) -> anyhow::Result<()> {
+    client.change_domain(&client.seal(RequestParams::change_domain(domain.clone(), change).note("demo"))?).await?;
     Ok(())
 }
 

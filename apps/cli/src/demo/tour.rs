@@ -13,7 +13,7 @@ use crate::{foreign, profile};
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::Instant;
-use tally_client::{Client, KeyBacking, KeyInfo, Order, SealedIntent, Signed};
+use tally_client::{Client, KeyBacking, KeyInfo, RequestParams, SignedIntent, Signed};
 use tally_domain::{DerivationPath, KeyName, KeySpec, Purpose, Scheme, Threshold};
 
 /// The report lines of a step. An error means that an expectation did not hold.
@@ -30,9 +30,9 @@ pub enum Step {
     Jwt,
     Wrap,
     Card,
-    TooMuch,
-    Unknown,
-    Again,
+    OverAmount,
+    OpaqueCall,
+    Retry,
     Approve,
     Bitcoin,
     Solana,
@@ -42,7 +42,7 @@ pub enum Step {
     Policy,
     OneDown,
     TwoDown,
-    TokenLost,
+    HsmOutage,
     Restart,
     Logs,
     Search,
@@ -61,9 +61,9 @@ impl Step {
         Self::Jwt,
         Self::Wrap,
         Self::Card,
-        Self::TooMuch,
-        Self::Unknown,
-        Self::Again,
+        Self::OverAmount,
+        Self::OpaqueCall,
+        Self::Retry,
         Self::Approve,
         Self::Bitcoin,
         Self::Solana,
@@ -73,7 +73,7 @@ impl Step {
         Self::Policy,
         Self::OneDown,
         Self::TwoDown,
-        Self::TokenLost,
+        Self::HsmOutage,
         Self::Restart,
         Self::Logs,
         Self::Search,
@@ -96,9 +96,9 @@ impl Step {
             Self::Card => {
                 "a card is tokenized, found, revealed for a stated purpose, re-encrypted and shredded; no file contains it"
             }
-            Self::TooMuch => "the same transfer for 5000 USDC is denied",
-            Self::Unknown => "a contract call that the nodes cannot decode is denied",
-            Self::Again => "a retry returns the same bytes at any node; its request ID cannot be reused",
+            Self::OverAmount => "the same transfer for 5000 USDC is denied",
+            Self::OpaqueCall => "a contract call that the nodes cannot decode is denied",
+            Self::Retry => "a retry returns the same bytes at any node; its request ID cannot be reused",
             Self::Approve => "a large transfer is signed after two approvals; another is rejected permanently",
             Self::Bitcoin => {
                 "one Bitcoin transaction pays two vendors; the same with its change sent elsewhere is denied"
@@ -110,7 +110,7 @@ impl Step {
             Self::Policy => "a restrictive policy change applies immediately; a permissive one is time-locked and vetoed",
             Self::OneDown => "with one node stopped the others still sign",
             Self::TwoDown => "with two nodes stopped nothing is signed, and the request can be retried",
-            Self::TokenLost => "a node loses its HSM, keeps signing with the shares in its memory, and reconnects",
+            Self::HsmOutage => "a node loses its HSM, keeps signing with the shares in its memory, and reconnects",
             Self::Restart => "after a restart the same keys sign from their sealed shares",
             Self::Logs => "the logs are exported and verified offline; one flipped byte is found",
             Self::Search => "the card number appears in no database, log, trace or metric",
@@ -121,8 +121,8 @@ impl Step {
 }
 
 /// A signed transfer, stored so that later steps can repeat the request.
-pub struct Done {
-    pub intent: SealedIntent,
+pub struct SignedTransfer {
+    pub intent: SignedIntent,
     pub signed: Signed,
 }
 
@@ -135,7 +135,7 @@ pub struct Tour {
     replicas: Option<Replicas>,
     collector: Option<Collector>,
     hot: Option<KeyInfo>,
-    pub transfer: Option<Done>,
+    pub transfer: Option<SignedTransfer>,
 }
 
 impl Tour {
@@ -145,7 +145,7 @@ impl Tour {
     }
 
     /// Runs one step.
-    pub async fn take(&mut self, step: Step) -> StepReport {
+    pub async fn run_step(&mut self, step: Step) -> StepReport {
         match step {
             Step::Start => self.start().await,
             Step::Keys => self.keys().await,
@@ -153,26 +153,26 @@ impl Tour {
             Step::Message => sign::message(self).await,
             Step::Children => children::signed(self).await,
             Step::Jwt => jwt::signed(self).await,
-            Step::Wrap => wrap::opened(self).await,
-            Step::Card => token::kept(self).await,
-            Step::TooMuch => sign::too_much(self).await,
-            Step::Unknown => sign::unknown(self).await,
-            Step::Again => sign::again(self).await,
-            Step::Approve => approve::approved(self).await,
+            Step::Wrap => wrap::run(self).await,
+            Step::Card => token::run(self).await,
+            Step::OverAmount => sign::over_amount(self).await,
+            Step::OpaqueCall => sign::opaque_call(self).await,
+            Step::Retry => sign::retry(self).await,
+            Step::Approve => approve::run(self).await,
             Step::Bitcoin => Ok([self.kill_owner().await?, wallets::bitcoin(self).await?].concat()),
             Step::Solana => wallets::solana(self).await,
-            Step::Risk => risk::scored(self).await,
-            Step::Limit => limit::reached(self).await,
+            Step::Risk => risk::run(self).await,
+            Step::Limit => limit::run(self).await,
             Step::Freeze => freeze::frozen(self).await,
-            Step::Policy => policy::changed(self).await,
+            Step::Policy => policy::run(self).await,
             Step::OneDown => outage::one_down(self).await,
             Step::TwoDown => outage::two_down(self).await,
-            Step::TokenLost => outage::token_lost(self).await,
+            Step::HsmOutage => outage::hsm_outage(self).await,
             Step::Restart => outage::restart(self).await,
-            Step::Logs => logs::verified(self).await,
+            Step::Logs => logs::run(self).await,
             Step::Search => search::everything(self).await,
-            Step::MachineLost => lost::replaced(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
-            Step::Console => console::left_waiting(self).await,
+            Step::MachineLost => lost::replace_node(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
+            Step::Console => console::leave_pending(self).await,
         }
     }
 
@@ -212,9 +212,9 @@ impl Tour {
             base_port: 0,
             tallyd: self.tallyd.clone(),
         };
-        let addresses = init.make()?;
+        let addresses = init.create()?;
         let collector = Collector::start().await?;
-        search::watch(&self.dir, &collector)?;
+        search::enable_telemetry(&self.dir, &collector)?;
         self.collector = Some(collector);
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
@@ -225,7 +225,7 @@ impl Tour {
             lines.push(line);
         }
         cluster.start_all()?;
-        cluster.ready(&client).await?;
+        cluster.wait_ready(&client).await?;
         self.running = Some((cluster, client));
         Ok(lines)
     }
@@ -235,16 +235,16 @@ impl Tour {
         let (Some(replicas), Some((cluster, client))) = (&mut self.replicas, &mut self.running) else {
             return Ok(Vec::new());
         };
-        search::traced(self.collector.as_ref().context("the trace collector is not running")?).await?;
+        search::wait_for_traces(self.collector.as_ref().context("the trace collector is not running")?).await?;
         let lines = replicas.kill_owner(client).await?;
-        cluster.ready(client).await.map(|()| lines)
+        cluster.wait_ready(client).await.map(|()| lines)
     }
 
     async fn keys(&mut self) -> StepReport {
         let client = self.client()?;
         let (hot, hot_line) = create(client, "hot", Scheme::EcdsaSecp256k1, Purpose::Transaction).await?;
         let (_, fast_line) = create(client, "fast", Scheme::Ed25519, Purpose::Message).await?;
-        let child_line = child_agrees(client, &hot).await?;
+        let child_line = check_child_key(client, &hot).await?;
         self.hot = Some(hot);
         Ok(vec![hot_line, fast_line, child_line])
     }
@@ -256,24 +256,24 @@ pub async fn create(
     scheme: Scheme,
     purpose: Purpose,
 ) -> anyhow::Result<(KeyInfo, String)> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     let spec = KeySpec { scheme, threshold: Threshold::new(2, 3)?, purpose };
-    let intent = client.seal(Order::create_key(KeyName::parse(name)?, spec).note("demo"))?;
+    let intent = client.seal(RequestParams::create_key(KeyName::parse(name)?, spec).note("demo"))?;
     let created = client.create_key(&intent).await?;
     let key = created.key;
-    let KeyBacking::Threshold { scheme: made, threshold, .. } = &key.backing else {
+    let KeyBacking::Threshold { scheme: actual_scheme, threshold, .. } = &key.backing else {
         bail!("no threshold key was made")
     };
-    ensure!(*made == scheme && key.purpose == purpose && *threshold == spec.threshold, "another key was made");
+    ensure!(*actual_scheme == scheme && key.purpose == purpose && *threshold == spec.threshold, "another key was made");
     ensure!(key.state == "active", "the key is {} and not active", key.state);
     let public = key.evm_address.clone().unwrap_or_else(|| hex::encode(&key.public_key));
-    let seconds = began.elapsed().as_secs_f64();
+    let seconds = start_time.elapsed().as_secs_f64();
     let line = format!("{name}: {scheme} 2 of 3 by rule {}, {public}, in {seconds:.2} s", created.rule);
     Ok((key, line))
 }
 
 /// Checks that a node derives the same child key as the `bip32` crate does from the extended public key alone.
-async fn child_agrees(client: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
+async fn check_child_key(client: &Client, hot: &KeyInfo) -> anyhow::Result<String> {
     let path = DerivationPath::parse("m/0/7")?;
     let child = client.derive(&hot.name, &path).await?;
     let xpub = hot.xpub().context("the key has no extended public key")?;

@@ -1,13 +1,13 @@
 //! The steps with Bitcoin and Solana.
 
-use super::approve::{VALID_MS, key, refusal, signed, waits};
+use super::approve::{VALID_MS, approver_key, expect_refusal, signed, expect_pending};
 use super::tour::{StepReport, Tour, create};
 use crate::approve::decide;
 use crate::dev::samples::{self, Change};
 use crate::foreign;
 use crate::key::wallet;
 use anyhow::{Context as _, ensure};
-use tally_client::Order;
+use tally_client::RequestParams;
 use tally_domain::approval::Verdict;
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Network, Purpose, Reason, Scheme};
@@ -19,19 +19,19 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     let wallet = wallet(&btc, &DerivationPath::default())?;
     let pay = |change| -> anyhow::Result<_> {
         let psbt = samples::psbt(&wallet, 0, 2, [1_000_000, 6_000_000], change)?;
-        Ok(client.seal(Order::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
+        Ok(client.seal(RequestParams::sign_psbt(btc.name.clone(), Network::Bitcoin, psbt))?)
     };
     let (honest, stolen) = (pay(Change::Own)?, pay(Change::Elsewhere)?);
-    let read = client.simulate(&honest, None).await?.facts;
-    let said = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
-    ensure!(said.iter().all(|part| read.contains(part)), "the nodes read {read:?}");
+    let facts = client.simulate(&honest, None).await?.facts;
+    let expected = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
+    ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
     let signed = client.sign(&honest).await?;
     foreign::verify(honest.intent(), &signed)?;
     let id = signed.transaction_id.context("the transaction is not complete")?;
-    let refused = refusal(client, &stolen).await?;
+    let refused = expect_refusal(client, &stolen).await?;
     ensure!(refused.reason == Reason::TxUnsafe, "refused for {}", refused.reason.as_str());
     Ok(vec![
-        read,
+        facts,
         format!("PERMITTED by rule {}: {} signatures, ready to send as {id}", signed.rule, signed.signatures.len()),
         format!(
             "with the change sent elsewhere: DENIED TX_UNSAFE, {}",
@@ -46,16 +46,16 @@ pub async fn solana(tour: &Tour) -> StepReport {
     let (sol, _) = create(client, "sol", Scheme::Ed25519, Purpose::Transaction).await?;
     let transaction = samples::usdc_transfer(&wallet(&sol, &DerivationPath::default())?, 2_500)?;
     let content = SolanaTransaction { transaction, ..SolanaTransaction::default() };
-    let intent = client.seal(Order::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
-    let (id, missing) = (intent.request_id(), waits(client, &intent).await?);
-    let agreed = decide(client, id, &key(tour, "alice"), Verdict::Approve).await?;
+    let intent = client.seal(RequestParams::sign_solana(sol.name, Network::Solana, &content).valid_for(VALID_MS))?;
+    let (id, missing) = (intent.request_id(), expect_pending(client, &intent).await?);
+    let agreed = decide(client, id, &approver_key(tour, "alice"), Verdict::Approve).await?;
     ensure!(
         ["2500 USDC", "DOES NOT EXPIRE"].iter().all(|part| agreed.text().contains(part)),
         "the summary is {:?}",
         agreed.text()
     );
-    waits(client, &intent).await?;
-    decide(client, id, &key(tour, "bob"), Verdict::Approve).await?;
+    expect_pending(client, &intent).await?;
+    decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
     let signed = signed(client, id).await?;
     foreign::verify(intent.intent(), &signed)?;
     let sent = signed.transaction_id.context("the transaction is not complete")?;

@@ -1,9 +1,9 @@
 //! The nodes of a development cluster as child processes.
 
 use super::pids;
-use crate::output::Usage;
+use crate::output::UsageError;
 use crate::programs;
-use crate::words::quoted;
+use crate::words::shell_quote;
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
@@ -21,10 +21,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The polling interval for child processes.
-const TICK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How much of a failed node's log is shown.
-const LOG_SHOWN_BYTES: u64 = 2_000;
+const LOG_TAIL_BYTES: u64 = 2_000;
 
 /// A node's log, in its directory.
 pub const NODE_LOG: &str = "tallyd.log";
@@ -54,19 +54,19 @@ pub fn find_tallyd(given: Option<&Path>) -> anyhow::Result<PathBuf> {
 impl Cluster {
     /// The cluster in a directory; nothing runs yet.
     pub fn open(dir: &Path, tallyd: Option<&Path>) -> anyhow::Result<Self> {
-        Self::of_size(dir, tallyd, (1..).take_while(|i| dir.join(format!("node-{i}/node.toml")).exists()).count())
+        Self::with_size(dir, tallyd, (1..).take_while(|i| dir.join(format!("node-{i}/node.toml")).exists()).count())
     }
 
     /// Opens a cluster of `size` nodes, whether or not their directories exist.
-    pub fn of_size(dir: &Path, tallyd: Option<&Path>, size: usize) -> anyhow::Result<Self> {
+    pub fn with_size(dir: &Path, tallyd: Option<&Path>, size: usize) -> anyhow::Result<Self> {
         let dir = std::path::absolute(dir).context("cannot determine the current directory")?;
         let names = (1..=size).map(|i| format!("node-{i}"));
         let nodes: Vec<_> = names.map(|name| Node { name, state: State::Stopped }).collect();
         if nodes.is_empty() {
-            return Err(Usage(format!(
+            return Err(UsageError(format!(
                 "{} contains no cluster; create one: tally dev init --dir {}",
                 dir.display(),
-                quoted(&dir)
+                shell_quote(&dir)
             ))
             .into());
         }
@@ -125,12 +125,12 @@ impl Cluster {
         let State::Running(child) = &mut node.state else { return Ok(()) };
         // Fails only if the process has already exited.
         let _ = kill_process(Pid::from_child(child), Signal::TERM);
-        let began = Instant::now();
+        let start_time = Instant::now();
         while child.try_wait().context("cannot wait for a node to exit")?.is_none() {
-            if began.elapsed() > STOP_TIMEOUT {
+            if start_time.elapsed() > STOP_TIMEOUT {
                 child.kill().context("cannot kill a node")?;
             }
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         node.state = State::Stopped;
         self.write_pids()
@@ -153,7 +153,7 @@ impl Cluster {
 
     /// Waits until every running node accepts calls and reaches all other running nodes. The client's endpoints must be
     /// in node order.
-    pub async fn ready(&mut self, client: &Client) -> anyhow::Result<()> {
+    pub async fn wait_ready(&mut self, client: &Client) -> anyhow::Result<()> {
         let until = Instant::now() + START_TIMEOUT;
         let running = |(i, n): (usize, &Node)| matches!(n.state, State::Running(_)).then_some(i);
         let indices: Vec<_> = self.nodes.iter().enumerate().filter_map(running).collect();
@@ -166,7 +166,7 @@ impl Cluster {
                     let name = self.nodes.get(index).map_or("", |n| n.name.as_str());
                     bail!("{name} is not ready after {} s; its log:\n{}", START_TIMEOUT.as_secs(), self.log_tail(name));
                 }
-                tokio::time::sleep(TICK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         // Another program on the port may have answered, while the node failed to bind it.
@@ -221,7 +221,7 @@ impl Cluster {
         let read = || -> std::io::Result<String> {
             let mut file = File::open(self.dir.join(name).join(NODE_LOG))?;
             let length = file.metadata()?.len();
-            file.seek(SeekFrom::Start(length.saturating_sub(LOG_SHOWN_BYTES)))?;
+            file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))?;
             let mut tail = Vec::new();
             file.read_to_end(&mut tail)?;
             Ok(String::from_utf8_lossy(&tail).trim().to_owned())

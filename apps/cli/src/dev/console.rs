@@ -1,6 +1,6 @@
 //! The consoles of a development cluster: one on each node, with passkeys that need no device.
 
-use super::files::PEOPLE;
+use super::files::APPROVERS;
 use crate::disk::make_dir;
 use crate::keyfile::{self, Scheme};
 use anyhow::Context as _;
@@ -8,10 +8,10 @@ use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use tally_domain::passkey::{Passkey, RelyingParty};
-use tally_policy::Enrolled;
+use tally_policy::EnrolledPasskey;
 
 /// The offset from a node's port to its console's port.
-pub const PORTS_ABOVE: u16 = 100;
+pub const PORT_OFFSET: u16 = 100;
 
 /// Browsers treat `localhost` as a secure context without a certificate.
 const RP_ID: &str = "localhost";
@@ -20,7 +20,7 @@ const RP_ID: &str = "localhost";
 const TRIAL_KEYS: &str = "client/passkeys";
 
 /// Configures a console for each node and a passkey for each user. Returns the contents of `console.toml`.
-pub fn make(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
+pub fn configure(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
     let mut parts =
         vec![format!("# The nodes' consoles, their users' passkeys, and what each group can see.\nrp_id = \"{RP_ID}\"\n\n[pages]\n")];
     for (number, address) in (1..).zip(addresses) {
@@ -33,21 +33,21 @@ pub fn make(dir: &Path, addresses: &[String]) -> anyhow::Result<String> {
     }
     parts.push("\n[[view]]\ngroup = \"treasury\"\ntenants = [\"*\"]\nscreens = [\"rules\", \"nodes\"]\n".into());
     make_dir(&dir.join(TRIAL_KEYS))?;
-    let party = Arc::new(RelyingParty { id: RP_ID.into(), pages: Default::default(), pages_needed: 1 });
-    for name in PEOPLE {
+    let party = Arc::new(RelyingParty { id: RP_ID.into(), consoles: Default::default(), consoles_needed: 1 });
+    for name in APPROVERS {
         let key = keyfile::create(&dir.join(TRIAL_KEYS).join(format!("{name}.key")), Scheme::Ed25519)?.verifying_key();
         let passkey =
             Passkey { id: format!("trial-{name}").into(), key: key.into(), synced: false, party: party.clone() };
         parts.extend([
             "\n".into(),
-            Enrolled { person: name.parse()?, admin: true, label: "trial".into(), passkey }.entry(),
+            EnrolledPasskey { user: name.parse()?, admin: true, label: "trial".into(), passkey }.entry(),
         ]);
     }
     Ok(parts.concat())
 }
 
 /// Returns the URL of the first node's console, if it has one.
-pub fn first_page(dir: &Path) -> Option<String> {
+pub fn first_url(dir: &Path) -> Option<String> {
     let config: toml::Table = std::fs::read_to_string(dir.join("node-1/node.toml")).ok()?.parse().ok()?;
     Some(format!("http://{}", config.get("console")?.get("listen")?.as_str()?.replace("127.0.0.1", RP_ID)))
 }

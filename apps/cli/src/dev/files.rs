@@ -101,7 +101,7 @@ pub const RISK_MODEL: &str = "demo-1";
 pub const RISK_KEY: &str = "risk.key";
 
 /// `sources.toml`, with the risk engine's public key.
-pub fn sources(key: &str) -> String {
+pub fn risk_providers(key: &str) -> String {
     format!(
         "# The risk providers whose attestations the rules may read. The private key is ../{RISK_KEY}.\n\n[[source]]\nname = \"{RISK}\"\n\
          keys = [\"{key}\"]\nmodels = [\"{RISK_MODEL}\"]\nmax_score = 100\n"
@@ -109,7 +109,7 @@ pub fn sources(key: &str) -> String {
 }
 
 /// The velocity limit that the demo exhausts, in whole units. See [`LIMITS`].
-pub const VENDOR_DAY: u64 = 5_000;
+pub const VENDOR_DAILY_LIMIT: u64 = 5_000;
 
 /// `limits.toml`
 pub const LIMITS: &str = r#"# Velocity limits. They apply regardless of the permitting rule and the signing nodes, and are counted over any 24 hours.
@@ -145,17 +145,17 @@ FVen3X669xLzsi6N2V91DoiyzHzg1uAgqiT8jZ9nS96Z = Freight vendor
 pub const POLICY: &str = include_str!("policy.cedar");
 
 /// The approvers. The last one operates the client, and so cannot approve its requests.
-pub const PEOPLE: [&str; 3] = ["alice", "bob", "carol"];
+pub const APPROVERS: [&str; 3] = ["alice", "bob", "carol"];
 
-/// `groups.toml`, with the approvers' public keys in the order of [`PEOPLE`].
+/// `groups.toml`, with the approvers' public keys in the order of [`APPROVERS`].
 pub fn groups(keys: &[String]) -> String {
     let mut text =
         String::from("# The approvers for rules with @approvals. Their keys are in client/people/.\n");
-    for (name, key) in PEOPLE.iter().zip(keys) {
+    for (name, key) in APPROVERS.iter().zip(keys) {
         // Writing to a String cannot fail.
         let _ = write!(text, "\n[[person]]\nname = \"{name}\"\nkeys = [\"{key}\"]\n");
     }
-    let names: Vec<_> = PEOPLE.iter().map(|name| format!("\"{name}\"")).collect();
+    let names: Vec<_> = APPROVERS.iter().map(|name| format!("\"{name}\"")).collect();
     let _ = write!(
         text,
         "clients = [\"{CLIENT}\"]    # carol operates this client, so she cannot approve its requests\n\n[[group]]\n\
@@ -166,7 +166,7 @@ pub fn groups(keys: &[String]) -> String {
 }
 
 /// The details of a node that go into the roster.
-pub struct NodeFacts {
+pub struct NodeEntry {
     /// `node-1`
     pub name: String,
     /// Signer or witness.
@@ -183,7 +183,7 @@ pub struct NodeFacts {
 pub const ADMINS: [&str; 3] = ["alice", "bob", "carol"];
 
 /// `roster.toml`; `admins` are the public keys of [`ADMINS`].
-pub fn roster(nodes: &[NodeFacts], intent_key: &str, client_spki_sha256: &str, admins: &[String]) -> String {
+pub fn roster(nodes: &[NodeEntry], intent_key: &str, client_spki_sha256: &str, admins: &[String]) -> String {
     let mut text = format!("cluster = \"{CLUSTER}\"\nadmins_needed = 2\n");
     for node in nodes {
         // Writing to a String cannot fail.
@@ -243,7 +243,7 @@ level = "info"
 }
 
 /// The section appended to `node.toml` once there is a policy.
-pub fn pinned(digest: &str, file: &str) -> String {
+pub fn policy_section(digest: &str, file: &str) -> String {
     format!("\n[policy]\npinned = \"sha256:{digest}\"\nbundle = \"{file}\"\n")
 }
 
@@ -287,7 +287,7 @@ mod tests {
 
     fn bundle() -> tally_policy::Bundle {
         let key = |seed: u8| tally_domain::dsse::SigningKey::ed25519(&[seed; 32]).verifying_key().to_string();
-        let node = |i: u8, role| NodeFacts {
+        let node = |i: u8, role| NodeEntry {
             name: format!("node-{i}"),
             role,
             address: format!("127.0.0.1:710{i}"),
@@ -306,7 +306,7 @@ mod tests {
             ("roster.toml", &roster),
             ("limits.toml", LIMITS),
             ("networks.toml", NETWORKS),
-            ("sources.toml", &sources(&key(31))),
+            ("sources.toml", &risk_providers(&key(31))),
             ("lists/vendors.txt", VENDORS),
         ];
         let files: BTreeMap<_, _> = files.iter().map(|(p, t)| ((*p).to_owned(), t.as_bytes().to_vec())).collect();
@@ -353,13 +353,13 @@ mod tests {
         assert_eq!((summary.nodes, summary.clients, summary.lists["vendors"]), (3, 1, 5));
         assert!(VENDORS.contains(VENDOR) && VENDORS.contains(SECOND_VENDOR) && ASSETS.contains(USDC));
         assert_eq!(summary.limits, ["vendor-usdc-day", "btc-day"]);
-        assert!(LIMITS.replace('_', "").contains(&format!("max = \"{VENDOR_DAY}\"")));
+        assert!(LIMITS.replace('_', "").contains(&format!("max = \"{VENDOR_DAILY_LIMIT}\"")));
     }
 
     #[test]
     fn a_transfer_is_bounded_in_amount_and_in_fee() {
         let (bundle, client, key) = (bundle(), ClientId::parse(CLIENT).unwrap(), KeyName::parse("hot").unwrap());
-        let ask = |whole, gas_price: &str| {
+        let evaluate = |whole, gas_price: &str| {
             let tx = usdc_transfer(whole).unwrap().replace("20000000000", gas_price);
             let payload = crate::evm_tx::parse(tx.as_bytes()).unwrap();
             let scheme = Scheme::EcdsaSecp256k1;
@@ -368,7 +368,7 @@ mod tests {
                 client: &client,
                 key: &key,
                 action: PolicyAction::Sign(&decoded.facts),
-                statements: tally_policy::Statements::None,
+                attestations: tally_policy::Attestations::None,
             };
             match decide(&bundle, &request, UnixMillis(0)) {
                 Decision::Permit { rule } => rule,
@@ -376,11 +376,11 @@ mod tests {
                 Decision::NeedsApproval(needs) => panic!("{needs:?}"),
             }
         };
-        assert_eq!(ask(250, "20000000000"), "payouts-small");
-        assert_eq!(ask(5_000, "20000000000"), "context.tx.amount.lessThanOrEqual(decimal(\"1000\"))");
+        assert_eq!(evaluate(250, "20000000000"), "payouts-small");
+        assert_eq!(evaluate(5_000, "20000000000"), "context.tx.amount.lessThanOrEqual(decimal(\"1000\"))");
         // 100,000 gas at 500 and at 501 gwei: 0.05 and 0.0501 ETH.
-        assert_eq!(ask(250, "500000000000"), "payouts-small");
-        assert_eq!(ask(250, "501000000000"), "context.tx.fee.lessThanOrEqual(decimal(\"0.05\"))");
+        assert_eq!(evaluate(250, "500000000000"), "payouts-small");
+        assert_eq!(evaluate(250, "501000000000"), "context.tx.fee.lessThanOrEqual(decimal(\"0.05\"))");
     }
 
     #[test]

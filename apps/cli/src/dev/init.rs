@@ -1,16 +1,16 @@
 //! `tally dev init`: everything that a cluster on this machine needs, in one directory.
 
-use super::files::{self, Mode, NodeFacts};
+use super::files::{self, Mode, NodeEntry};
 use super::{cluster, console, recovery, softhsm};
 use crate::bundle;
 use crate::cert::authority::{Authority, DAYS_MAX, Subject};
 use crate::cert::pem;
 use crate::disk::make_dir;
 use crate::keyfile::{self, Scheme};
-use crate::output::{Shown, Usage, field};
+use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::now;
 use crate::setup::node::identity;
-use crate::words::quoted;
+use crate::words::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;
@@ -54,8 +54,8 @@ pub struct Init {
 
 impl Init {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
-        let addresses = self.make()?;
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let addresses = self.create()?;
         let dir = self.dir.display();
         let (signers, witnesses) = (self.nodes, self.witnesses);
         let mut lines = vec![format!("a cluster of {signers} signers and {witnesses} witnesses is in {dir}")];
@@ -64,17 +64,17 @@ impl Init {
         lines.push(field("policy", format!("{dir}/policy, signed: {dir}/policy.bundle")));
         lines.push(field("admins", format!("{dir}/client/admins (any two sign a bundle)")));
         lines.push(field("backups", format!("{dir}/backups, decrypted by any two recovery shares in {dir}/custodians")));
-        lines.push(format!("Run it: tally dev up --dir {}", quoted(&self.dir)));
+        lines.push(format!("Run it: tally dev up --dir {}", shell_quote(&self.dir)));
         let profile = self.dir.join("client/profile.toml");
-        Ok(Shown::done(lines.join("\n"), json!({ "dir": self.dir, "addresses": addresses, "profile": profile })))
+        Ok(CommandOutput::success(lines.join("\n"), json!({ "dir": self.dir, "addresses": addresses, "profile": profile })))
     }
 
     /// Creates all files, and returns the nodes' addresses.
-    pub fn make(&self) -> anyhow::Result<Vec<String>> {
+    pub fn create(&self) -> anyhow::Result<Vec<String>> {
         let tallyd = cluster::find_tallyd(self.tallyd.as_deref())?;
         let module = softhsm::module()?;
         let dir = new_dir(&self.dir)?;
-        let (addresses, pages) = self.addresses()?;
+        let (addresses, consoles) = self.addresses()?;
         // The directory holds private keys, and may be inside a Git repository.
         files::write(&dir.join(".gitignore"), "*\n", Mode::Public)?;
         let authority = Authority::create(&dir, &files::CLUSTER.parse()?, DAYS_MAX)?;
@@ -87,35 +87,35 @@ impl Init {
             recovery::prepare(&dir, &name)?;
             let identity = identity(&tallyd, &dir.join(&name).join("node.toml"))?.to_string();
             let role = if index < usize::from(self.nodes) { NodeRole::Signer } else { NodeRole::Witness };
-            nodes.push(NodeFacts { name, role, address: address.clone(), identity, spki_sha256 });
+            nodes.push(NodeEntry { name, role, address: address.clone(), identity, spki_sha256 });
         }
-        let admins = keys_of(&dir.join("client/admins"), &files::ADMINS)?;
-        let groups = files::groups(&public(&keys_of(&dir.join("client/people"), &files::PEOPLE)?));
+        let admins = create_keys(&dir.join("client/admins"), &files::ADMINS)?;
+        let groups = files::groups(&public(&create_keys(&dir.join("client/people"), &files::APPROVERS)?));
         let roster = files::roster(&nodes, &intent_key, &client_spki, &public(&admins));
         let risk = keyfile::create(&dir.join(files::RISK_KEY), Scheme::Ed25519)?.verifying_key();
-        policy(&dir.join("policy"), &roster, &groups, &files::sources(&risk.to_string()))?;
-        files::write(&dir.join("policy/console.toml"), &console::make(&dir, &pages)?, Mode::Public)?;
+        policy(&dir.join("policy"), &roster, &groups, &files::risk_providers(&risk.to_string()))?;
+        files::write(&dir.join("policy/console.toml"), &console::configure(&dir, &consoles)?, Mode::Public)?;
         pin(&dir, &nodes, &admins)?;
         examples(&dir.join("examples"))?;
         Ok(addresses)
     }
 
-    fn all(&self) -> u8 {
+    fn node_count(&self) -> u8 {
         self.nodes.saturating_add(self.witnesses)
     }
 
     /// Returns the addresses of the nodes and of their consoles.
     fn addresses(&self) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-        let count = u16::from(self.all());
+        let count = u16::from(self.node_count());
         let mut all: Vec<String> = if self.base_port == 0 {
             super::ports::free(2 * usize::from(count))?.iter().map(|port| format!("127.0.0.1:{port}")).collect()
         } else {
-            let above = (0..count).chain(console::PORTS_ABOVE..console::PORTS_ABOVE + count);
+            let above = (0..count).chain(console::PORT_OFFSET..console::PORT_OFFSET + count);
             let ports = above.map(|i| Some(format!("127.0.0.1:{}", self.base_port.checked_add(i)?)));
-            ports.collect::<Option<_>>().ok_or_else(|| Usage("--base-port is too high".into()))?
+            ports.collect::<Option<_>>().ok_or_else(|| UsageError("--base-port is too high".into()))?
         };
-        let pages = all.split_off(count.into());
-        Ok((all, pages))
+        let consoles = all.split_off(count.into());
+        Ok((all, consoles))
     }
 }
 
@@ -125,7 +125,7 @@ fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
     make_dir(&dir)?;
     let mut entries = std::fs::read_dir(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
     if entries.next().is_some() {
-        return Err(Usage(format!("{} is not empty; give a new directory", dir.display())).into());
+        return Err(UsageError(format!("{} is not empty; give a new directory", dir.display())).into());
     }
     Ok(dir)
 }
@@ -134,21 +134,21 @@ fn new_dir(dir: &Path) -> anyhow::Result<PathBuf> {
 fn client(dir: &Path, authority: &Authority, addresses: &[String]) -> anyhow::Result<(String, String)> {
     let dir = dir.join("client");
     make_dir(&dir)?;
-    let spki_sha256 = certified(&dir.join("client"), authority, &Subject::Client(files::CLIENT.parse()?))?;
+    let spki_sha256 = issue_certificate(&dir.join("client"), authority, &Subject::Client(files::CLIENT.parse()?))?;
     let intent_key = keyfile::create(&dir.join("intent.key"), Scheme::Ed25519)?;
     files::write(&dir.join("profile.toml"), &files::profile(addresses), Mode::Public)?;
     Ok((intent_key.verifying_key().to_string(), spki_sha256))
 }
 
 /// Creates a TLS key in `STEM.key` and its certificate in `STEM.pem`. Returns the hash of the key.
-fn certified(stem: &Path, authority: &Authority, subject: &Subject) -> anyhow::Result<String> {
+fn issue_certificate(stem: &Path, authority: &Authority, subject: &Subject) -> anyhow::Result<String> {
     let key = pem::create_key(&stem.with_extension("key"))?;
     files::write(&stem.with_extension("pem"), &authority.certify(subject, &key, DAYS_MAX)?, Mode::Public)?;
     Ok(pem::spki_sha256(&key))
 }
 
 /// Creates a key for each of the named approvers or admins.
-fn keys_of(dir: &Path, names: &[&str]) -> anyhow::Result<Vec<SigningKey>> {
+fn create_keys(dir: &Path, names: &[&str]) -> anyhow::Result<Vec<SigningKey>> {
     make_dir(dir)?;
     names.iter().map(|name| keyfile::create(&dir.join(format!("{name}.key")), Scheme::Ed25519)).collect()
 }
@@ -158,7 +158,7 @@ fn public(keys: &[SigningKey]) -> Vec<String> {
 }
 
 /// Packs the policy, signs it as the first two admins, and pins it as every node's initial bundle.
-fn pin(dir: &Path, nodes: &[NodeFacts], admins: &[SigningKey]) -> anyhow::Result<()> {
+fn pin(dir: &Path, nodes: &[NodeEntry], admins: &[SigningKey]) -> anyhow::Result<()> {
     let not_before = now();
     let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
     let mut signed = SignedBundle::pack(&bundle::files(&dir.join("policy"))?, None, validity)?;
@@ -168,7 +168,7 @@ fn pin(dir: &Path, nodes: &[NodeFacts], admins: &[SigningKey]) -> anyhow::Result
         let config = dir.join(&node.name).join("node.toml");
         let file = std::fs::OpenOptions::new().append(true).open(&config);
         let added = file
-            .and_then(|mut f| f.write_all(files::pinned(&signed.digest().to_string(), "../policy.bundle").as_bytes()));
+            .and_then(|mut f| f.write_all(files::policy_section(&signed.digest().to_string(), "../policy.bundle").as_bytes()));
         added.with_context(|| format!("cannot write {}", config.display()))?;
     }
     Ok(())
@@ -186,12 +186,12 @@ pub(super) fn node(
         make_dir(&dir.join(sub))?;
     }
     let subject = Subject::Node(name.parse()?, vec!["127.0.0.1".into(), "localhost".into()]);
-    let spki_sha256 = certified(&dir.join("node"), authority, &subject)?;
+    let spki_sha256 = issue_certificate(&dir.join("node"), authority, &subject)?;
     let conf = dir.join("softhsm2.conf");
     files::write(&conf, &softhsm::configuration(&dir.join("tokens")), Mode::Public)?;
-    let token = softhsm::init_token(&conf, &format!("tally-{name}"))?;
-    files::write(&dir.join("pin"), &token.pin, Mode::Secret)?;
-    files::write(&dir.join("node.toml"), &files::node(name, address, module, &token.serial), Mode::Public)?;
+    let hsm = softhsm::init_token(&conf, &format!("tally-{name}"))?;
+    files::write(&dir.join("pin"), &hsm.pin, Mode::Secret)?;
+    files::write(&dir.join("node.toml"), &files::node(name, address, module, &hsm.serial), Mode::Public)?;
     Ok(spki_sha256)
 }
 

@@ -1,7 +1,7 @@
 //! Records the process ids of a directory's nodes, so that a later command can stop them.
 
-use crate::output::{Shown, Usage};
-use crate::words::quoted;
+use crate::output::{CommandOutput, UsageError};
+use crate::words::shell_quote;
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
@@ -17,7 +17,7 @@ const FILE: &str = "pids";
 /// Timeout for a graceful stop, after which the node is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-const TICK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Records the running nodes, keeping those that another command started. Removes the file if none is running.
 pub fn write<'a>(dir: &Path, own: impl Iterator<Item = (&'a str, u32)>) -> anyhow::Result<()> {
@@ -26,8 +26,8 @@ pub fn write<'a>(dir: &Path, own: impl Iterator<Item = (&'a str, u32)>) -> anyho
     all.extend(own.map(|(name, pid)| (name.into(), pid.to_string())));
     let text: String = all.iter().map(|(name, pid)| format!("{name} {pid}\n")).collect();
     let path = dir.join(FILE);
-    let done = if text.is_empty() { std::fs::remove_file(&path) } else { std::fs::write(&path, text) };
-    match done {
+    let result = if text.is_empty() { std::fs::remove_file(&path) } else { std::fs::write(&path, text) };
+    match result {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(e).context("cannot write the list of processes"),
         _ => Ok(()),
     }
@@ -38,16 +38,16 @@ pub fn ensure_down(dir: &Path) -> anyhow::Result<()> {
     match running(dir)?.first() {
         None => Ok(()),
         Some(node) => {
-            let what = format!("{} is already running; stop it: tally dev down --dir {}", node.name, quoted(dir));
-            Err(Usage(what).into())
+            let message = format!("{} is already running; stop it: tally dev down --dir {}", node.name, shell_quote(dir));
+            Err(UsageError(message).into())
         }
     }
 }
 
 /// `tally dev down`
-pub async fn down(dir: &Path) -> anyhow::Result<Shown> {
+pub async fn down(dir: &Path) -> anyhow::Result<CommandOutput> {
     if !dir.is_dir() {
-        return Err(Usage(format!("{} is not a directory", dir.display())).into());
+        return Err(UsageError(format!("{} is not a directory", dir.display())).into());
     }
     let mut stopped = Vec::new();
     for node in running(dir)? {
@@ -56,7 +56,7 @@ pub async fn down(dir: &Path) -> anyhow::Result<Shown> {
     }
     write(dir, std::iter::empty())?;
     let text = if stopped.is_empty() { "no nodes are running".into() } else { format!("stopped {}", stopped.join(", ")) };
-    Ok(Shown::done(text, json!({ "stopped": stopped })))
+    Ok(CommandOutput::success(text, json!({ "stopped": stopped })))
 }
 
 /// Stops one node, if it runs.
@@ -68,14 +68,14 @@ pub async fn stop_one(dir: &Path, name: &str) -> anyhow::Result<()> {
 }
 
 /// A node that runs.
-struct Running {
+struct RunningNode {
     name: String,
     pid: Pid,
     config: PathBuf,
 }
 
 /// The nodes of the directory that run.
-fn running(dir: &Path) -> anyhow::Result<Vec<Running>> {
+fn running(dir: &Path) -> anyhow::Result<Vec<RunningNode>> {
     let dir = std::path::absolute(dir).context("cannot determine the current directory")?;
     let text = match std::fs::read_to_string(dir.join(FILE)) {
         Ok(text) => text,
@@ -85,36 +85,36 @@ fn running(dir: &Path) -> anyhow::Result<Vec<Running>> {
     let node = |line: &str| {
         let (name, pid) = line.split_once(' ')?;
         let pid = Pid::from_raw(pid.parse().ok()?)?;
-        Some(Running { name: name.into(), pid, config: dir.join(name).join("node.toml") })
+        Some(RunningNode { name: name.into(), pid, config: dir.join(name).join("node.toml") })
     };
     let nodes: Option<Vec<_>> = text.lines().map(node).collect();
-    let nodes = nodes.ok_or_else(|| Usage(format!("{}/{FILE} is not a list of nodes", dir.display())))?;
+    let nodes = nodes.ok_or_else(|| UsageError(format!("{}/{FILE} is not a list of nodes", dir.display())))?;
     Ok(nodes.into_iter().filter(is_running).collect())
 }
 
-async fn stop(node: &Running) -> anyhow::Result<()> {
-    tell(node, Signal::TERM)?;
-    let began = Instant::now();
+async fn stop(node: &RunningNode) -> anyhow::Result<()> {
+    send_signal(node, Signal::TERM)?;
+    let start_time = Instant::now();
     while is_running(node) {
-        if began.elapsed() > STOP_TIMEOUT {
-            tell(node, Signal::KILL)?;
+        if start_time.elapsed() > STOP_TIMEOUT {
+            send_signal(node, Signal::KILL)?;
         }
-        tokio::time::sleep(TICK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-fn tell(node: &Running, signal: Signal) -> anyhow::Result<()> {
+fn send_signal(node: &RunningNode, signal: Signal) -> anyhow::Result<()> {
     match kill_process(node.pid, signal) {
         // The process has already exited.
         Err(rustix::io::Errno::SRCH) => Ok(()),
-        told => told.with_context(|| format!("cannot stop {}", node.name)),
+        result => result.with_context(|| format!("cannot stop {}", node.name)),
     }
 }
 
 /// Returns whether the process was started with this node's configuration, since process IDs are reused. A process that
 /// has exited has an empty command line.
-fn is_running(node: &Running) -> bool {
+fn is_running(node: &RunningNode) -> bool {
     let line = std::fs::read(format!("/proc/{}/cmdline", node.pid.as_raw_nonzero())).unwrap_or_default();
     // The same directory may now be given by a different path, for example one with `..`.
     let real = node.config.canonicalize().ok();

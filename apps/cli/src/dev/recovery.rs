@@ -10,10 +10,10 @@ pub fn prepare(cluster: &Path, node: &str) -> anyhow::Result<()> {
     let custodians = cluster.join("custodians").join(node);
     make_dir(&custodians)?;
     make_dir(&cluster.join("backups").join(node))?;
-    let (key, parts) = tally_recovery::split(&PrivateKey::generate(KeyBits::Development)?, 2, 3, &mut rand::rng())?;
-    for part in parts {
-        let file = custodians.join(format!("part-{}.txt", part.number()));
-        crate::disk::create(&file, part.to_text()?.expose(), Mode::Secret)?;
+    let (key, shares) = tally_recovery::split(&PrivateKey::generate(KeyBits::Development)?, 2, 3, &mut rand::rng())?;
+    for share in shares {
+        let file = custodians.join(format!("part-{}.txt", share.number()));
+        crate::disk::create(&file, share.to_text()?.expose(), Mode::Secret)?;
     }
     files::write(&custodians.join("recovery-key.pem"), &key.to_pem(), Mode::Public)
 }

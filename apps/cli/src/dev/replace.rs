@@ -5,10 +5,10 @@ use super::cluster::Cluster;
 use super::files::{self, Mode};
 use super::{init, pids, softhsm};
 use crate::cert::authority::Authority;
-use crate::output::{Out, Shown, Usage};
-use crate::policy::{self, Read, nodes, now};
+use crate::output::{Printer, CommandOutput, UsageError};
+use crate::policy::{self, LoadedBundle, nodes, now};
 use crate::setup::node::identity;
-use crate::words::quoted;
+use crate::words::shell_quote;
 use crate::{bundle, disk, profile};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
@@ -18,14 +18,14 @@ use std::time::{Duration, Instant};
 use tally_client::Client;
 use tally_domain::NodeName;
 use tally_domain::dsse::SigningKey;
-use tally_domain::quorum::{Seat, survives_a_loss};
+use tally_domain::quorum::{NodeAssignment, survives_a_loss};
 use tally_domain::roster::RosterNode;
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
 /// Timeout for the votes, and for the new machine's state sync. Each takes a few seconds.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-const TICK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `tally dev replace`
 #[derive(Debug, clap::Args)]
@@ -45,16 +45,16 @@ pub struct Replace {
 
 impl Replace {
     /// Runs the command.
-    pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let (client, node) = (profile::client(&self.dir.join(profile::DEFAULT))?, &self.node);
-        let mut cluster = Cluster::of_size(&self.dir, self.tallyd.as_deref(), client.endpoints().count())?;
+        let mut cluster = Cluster::with_size(&self.dir, self.tallyd.as_deref(), client.endpoints().count())?;
         let plan = Replacement::check(&cluster, &client, node).await?;
         let json = json!({ "node": node, "replaced": !self.dry_run, "version": plan.version });
         if self.dry_run {
-            let folder = quoted(&self.dir.join(node.as_str()));
-            return Ok(Shown::done(format!("{node} can be replaced; that deletes {folder} and its software HSM"), json));
+            let folder = shell_quote(&self.dir.join(node.as_str()));
+            return Ok(CommandOutput::success(format!("{node} can be replaced; that deletes {folder} and its software HSM"), json));
         }
-        plan.seat(&mut cluster, &|line| out.say(line)).await?;
+        plan.admit_new_machine(&mut cluster, &|line| out.print_line(line)).await?;
         plan.start(&mut cluster, &client).await?;
         cluster.release();
         let text = format!(
@@ -62,7 +62,7 @@ impl Replace {
              tallyd --config node.toml --accept-repair KEY {node}    (in the directory of each node that holds one)\n  \
              tally key repair KEY --node {node}"
         );
-        Ok(Shown::done(text, json))
+        Ok(CommandOutput::success(text, json))
     }
 }
 
@@ -71,7 +71,7 @@ pub struct Replacement {
     index: usize,
     old: RosterNode,
     others: Vec<(NodeName, Client)>,
-    active: Read,
+    active: LoadedBundle,
     version: u64,
     admins: Vec<SigningKey>,
     authority: Authority,
@@ -82,13 +82,13 @@ impl Replacement {
     /// Checks all prerequisites before anything is deleted. The client's endpoints must be in node order.
     pub async fn check(cluster: &Cluster, client: &Client, node: &NodeName) -> anyhow::Result<Self> {
         let dir = cluster.dir();
-        let unknown = || Usage(format!("the cluster has no {node}, only node-1 to node-{}", cluster.len()));
+        let unknown = || UsageError(format!("the cluster has no {node}, only node-1 to node-{}", cluster.len()));
         let index = (0..cluster.len()).find(|i| node.as_str() == format!("node-{}", i + 1)).ok_or_else(unknown)?;
         let mut others = Vec::new();
         for one in (0..cluster.len()).filter(|i| *i != index).filter_map(|i| client.only(i)) {
             let status = one.once().node().await;
             let status =
-                status.with_context(|| format!("all other nodes must run: tally dev up --dir {}", quoted(dir)))?;
+                status.with_context(|| format!("all other nodes must run: tally dev up --dir {}", shell_quote(dir)))?;
             ensure!(
                 status.learning.is_none(),
                 "{} is new and has not finished state sync; retry when it has finished",
@@ -98,18 +98,18 @@ impl Replacement {
         }
         let (_, first) = others.first().context("there is no other node")?;
         let active = first.signed_policy().await?.context("the cluster's policy is not signed")?;
-        let active = policy::of_bytes(&active, "the active bundle")?;
+        let active = policy::from_bytes(&active, "the active bundle")?;
         let old = active.bundle.roster().node(node).ok_or_else(unknown)?.clone();
         ensure!(survives_a_loss(active.bundle.roster()), "cannot replace the node: too few nodes would remain");
         let history = first.policy_history().await?;
-        if let Some(ready) = history.iter().find(|known| known.state == "ready" && known.tightens) {
+        if let Some(ready) = history.iter().find(|proposal| proposal.state == "ready" && proposal.tightens) {
             let version = ready.name.version;
             bail!(
                 "bundle {version} is waiting for votes; on each of the other nodes, run: tallyd --config node.toml \
                  --accept-node {node}=none"
             );
         }
-        let version = history.iter().map(|known| known.name.version).max().unwrap_or(0) + 1;
+        let version = history.iter().map(|proposal| proposal.name.version).max().unwrap_or(0) + 1;
         let admins =
             files::ADMINS.iter().map(|name| tally_client::signing_key(&dir.join(format!("client/admins/{name}.key"))));
         let (admins, authority, module) =
@@ -122,7 +122,7 @@ impl Replacement {
     }
 
     /// Destroys the node, and has the other nodes accept a new machine in its place. The new machine is not started.
-    pub async fn seat(&self, cluster: &mut Cluster, say: &dyn Fn(&str)) -> anyhow::Result<()> {
+    pub async fn admit_new_machine(&self, cluster: &mut Cluster, report: &dyn Fn(&str)) -> anyhow::Result<()> {
         let (dir, name) = (cluster.dir().to_owned(), self.old.name.as_str());
         let (folder, version) = (dir.join(name), self.version);
         let config = folder.join("node.toml");
@@ -131,27 +131,27 @@ impl Replacement {
         if folder.exists() {
             std::fs::remove_dir_all(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
         }
-        say(&format!("{name} is lost: its directory and software HSM are deleted"));
+        report(&format!("{name} is lost: its directory and software HSM are deleted"));
 
         let tls = init::node(&folder, name, &self.old.address, &self.authority, &self.module)?;
         let identity = identity(cluster.tallyd(), &config)?;
-        let seat = Seat { node: self.old.name.clone(), machine: Some((identity.clone(), tls.clone(), self.old.role)) };
-        say(&format!("a new machine has the identity {identity}"));
+        let seat = NodeAssignment { node: self.old.name.clone(), machine: Some((identity.clone(), tls.clone(), self.old.role)) };
+        report(&format!("a new machine has the identity {identity}"));
         let signed =
             self.sign(&RosterNode { identity, tls_spki_sha256: tls, next_tls_spki_sha256: None, ..self.old.clone() })?;
         disk::create(&folder.join("first.bundle"), signed.to_bytes(), Mode::Public)?;
-        let pinned = files::pinned(&signed.digest().to_string(), "first.bundle");
+        let pinned = files::policy_section(&signed.digest().to_string(), "first.bundle");
         disk::replace(&config, std::fs::read_to_string(&config)? + &pinned)?;
-        say(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
+        report(&format!("the admins have signed bundle {version}, which puts the new machine in the roster"));
 
         for (other, _) in &self.others {
             accept(cluster.tallyd(), &dir.join(other.as_str()), &seat)?;
-            say(&format!("the operator of {other} has accepted it: tallyd --accept-node {name}=..."));
+            report(&format!("the operator of {other} has accepted it: tallyd --accept-node {name}=..."));
         }
         for (other, client) in &self.others {
             activate(client, &signed).await.with_context(|| format!("bundle {version} is not active at {other}"))?;
         }
-        say(&format!("bundle {version} is active; the next one follows {name}/first.bundle"));
+        report(&format!("bundle {version} is active; the next one follows {name}/first.bundle"));
         // Do not overwrite a draft that someone is editing in the policy directory.
         if bundle::files(&dir.join("policy")).is_ok_and(|files| files == self.active.files) {
             nodes::save(&dir.join("policy"), &signed.files()?)?;
@@ -162,24 +162,24 @@ impl Replacement {
     /// Starts the new machine, and waits until its state sync completes.
     pub async fn start(&self, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
         cluster.start(self.index)?;
-        cluster.ready(client).await?;
+        cluster.wait_ready(client).await?;
         let (new, end) =
-            (client.only(self.index).context("the profile has no endpoint for the node")?, Instant::now() + WAIT_MAX);
+            (client.only(self.index).context("the profile has no endpoint for the node")?, Instant::now() + TIMEOUT);
         while new.node().await?.learning.is_some() {
             ensure!(
                 Instant::now() < end,
                 "the new {} did not finish state sync in time; see its tallyd.log",
                 self.old.name
             );
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     fn sign(&self, new: &RosterNode) -> anyhow::Result<SignedBundle> {
-        let stay = self.active.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
-        let all: Vec<_> = stay.chain([new]).cloned().collect();
-        let files = nodes::edited(self.active.files.clone(), self.version, &all, None, &[])?;
+        let remaining = self.active.bundle.roster().nodes.iter().filter(|node| node.name != new.name);
+        let all: Vec<_> = remaining.chain([new]).cloned().collect();
+        let files = nodes::edit_files(self.active.files.clone(), self.version, &all, None, &[])?;
         let not_before = now();
         let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
         let mut signed = SignedBundle::pack(&files, Some(&self.active.bundle), validity)?;
@@ -188,7 +188,7 @@ impl Replacement {
     }
 }
 
-fn accept(tallyd: &Path, folder: &Path, seat: &Seat) -> anyhow::Result<()> {
+fn accept(tallyd: &Path, folder: &Path, seat: &NodeAssignment) -> anyhow::Result<()> {
     let mut command = Command::new(tallyd);
     command.arg("--config").arg(folder.join("node.toml")).args(["--accept-node", &seat.to_string()]);
     let output = command.output().with_context(|| format!("cannot run {}", tallyd.display()))?;
@@ -198,13 +198,13 @@ fn accept(tallyd: &Path, folder: &Path, seat: &Seat) -> anyhow::Result<()> {
 
 /// Proposes until the bundle is active: nodes take a moment to notice that the old machine is gone.
 async fn activate(node: &Client, signed: &SignedBundle) -> anyhow::Result<()> {
-    let end = Instant::now() + WAIT_MAX;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let proposed = node.propose(signed.to_bytes()).await?;
         match proposed.not_active {
             _ if proposed.proposal.state == "active" => return Ok(()),
-            Some(_) if Instant::now() < end => tokio::time::sleep(TICK).await,
-            Some(not) => bail!("it waits for {}", not.waits_for.join("; ")),
+            Some(_) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
+            Some(blocker) => bail!("it waits for {}", blocker.waits_for.join("; ")),
             None => bail!("it is {}", proposed.proposal.state),
         }
     }

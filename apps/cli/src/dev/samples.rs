@@ -3,7 +3,7 @@
 
 use super::files::{BITCOIN_VENDORS, Mode, SOLANA_VENDOR, USDC_MINT, USDC_UNIT};
 use crate::key::wallet;
-use crate::output::Shown;
+use crate::output::CommandOutput;
 use crate::profile::ProfileArg;
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -21,10 +21,10 @@ use tally_domain::{DerivationPath, Digest, KeyName, Network, Scheme};
 const COIN: u64 = 5_000_000;
 
 /// The fee for each input and output, in satoshis: about 10 for a virtual byte.
-const FEE_OF_PART: u64 = 500;
+const FEE_PER_ITEM: u64 = 500;
 
 /// An address of BIP-84's vectors, which is on no list.
-const STRANGER: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
+const UNLISTED_ADDRESS: &str = "bc1qcr8te4kr609gcawutmrza0j4xv80jy8z306fyu";
 
 /// `tally dev samples`
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,7 @@ pub struct Samples {
 
 impl Samples {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let wallet = wallet(&profile.client()?.key(&self.key).await?, &DerivationPath::default())?;
         let files = if wallet.scheme == Scheme::Ed25519 {
             [("usdc-250.solana", usdc_transfer(&wallet, 250)?), ("usdc-2500.solana", usdc_transfer(&wallet, 2_500)?)]
@@ -54,7 +54,7 @@ impl Samples {
             crate::disk::create(&self.out.join(name), format!("{}\n", BASE64_STANDARD.encode(bytes)), Mode::Public)?;
             paths.push(self.out.join(name).display().to_string());
         }
-        Ok(Shown::done(paths.join("\n"), json!({ "files": paths })))
+        Ok(CommandOutput::success(paths.join("\n"), json!({ "files": paths })))
     }
 }
 
@@ -72,7 +72,7 @@ fn script(address: &str) -> anyhow::Result<ScriptBuf> {
 /// Builds a PSBT that pays both vendors from `coins` UTXOs. Each `number` yields different UTXOs.
 pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Change) -> anyhow::Result<Vec<u8>> {
     let (kind, fingerprint) =
-        (AddressType::usual(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
+        (AddressType::default_for(wallet.scheme), Account::new(wallet, Network::Bitcoin)?.fingerprint().parse()?);
     let own = |steps: [u32; 2]| -> anyhow::Result<(PublicKey, KeySource, ScriptBuf)> {
         let steps = if wallet.chain_code.is_some() { steps.to_vec() } else { Vec::new() };
         let key = wallet
@@ -108,11 +108,11 @@ pub fn psbt(wallet: &Wallet, number: u64, coins: u32, paid: [u64; 2], change: Ch
         }
         inputs.push(input);
     }
-    let (key, origin, back) = own([1, 0])?;
-    let rest = u64::from(coins) * (COIN - FEE_OF_PART) - 3 * FEE_OF_PART - paid.iter().sum::<u64>();
+    let (key, origin, change_script) = own([1, 0])?;
+    let rest = u64::from(coins) * (COIN - FEE_PER_ITEM) - 3 * FEE_PER_ITEM - paid.iter().sum::<u64>();
     let vendors = BITCOIN_VENDORS.into_iter().zip(paid).map(|(vendor, satoshis)| Ok(pay(satoshis, script(vendor)?)));
-    let back = if change == Change::Own { Ok(back) } else { script(STRANGER) };
-    let outputs = vendors.chain([back.map(|back| pay(rest, back))]).collect::<anyhow::Result<_>>()?;
+    let change_script = if change == Change::Own { Ok(change_script) } else { script(UNLISTED_ADDRESS) };
+    let outputs = vendors.chain([change_script.map(|change_script| pay(rest, change_script))]).collect::<anyhow::Result<_>>()?;
     let mut marked = Output::default();
     if kind == AddressType::P2tr {
         marked.tap_key_origins.insert(key.into(), (Vec::new(), origin));

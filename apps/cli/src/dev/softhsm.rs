@@ -1,6 +1,6 @@
 //! SoftHSM tokens: one for each node, in its own directory.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::{Context as _, bail};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -25,11 +25,11 @@ const PIN_BYTES: usize = 16;
 /// The PKCS#11 module.
 pub fn module() -> anyhow::Result<PathBuf> {
     let found = MODULES.iter().map(PathBuf::from).find(|path| path.exists());
-    found.ok_or_else(|| Usage(MISSING.into()).into())
+    found.ok_or_else(|| UsageError(MISSING.into()).into())
 }
 
 /// A newly initialized SoftHSM token.
-pub struct Token {
+pub struct SoftHsmToken {
     /// Its serial number, which the module chose.
     pub serial: String,
     /// Its user PIN.
@@ -46,14 +46,14 @@ pub fn configuration(tokens: &Path) -> String {
 
 /// Initializes a SoftHSM token. The security officer PIN is discarded, because a development HSM is deleted and never
 /// reset.
-pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<Token> {
+pub fn init_token(conf: &Path, label: &str) -> anyhow::Result<SoftHsmToken> {
     let (so_pin, pin) = (random_pin()?, random_pin()?);
     // The tool accepts PINs only as arguments, so other local users can see them while it runs.
     let pins = ["--so-pin", so_pin.as_str(), "--pin", pin.as_str()];
     run(conf, &[&["--init-token", "--free", "--label", label], pins.as_slice()].concat())?;
-    let shown = run(conf, &["--show-slots"])?;
-    let serial = serial_of(&String::from_utf8_lossy(&shown.stdout), label);
-    Ok(Token { serial: serial.with_context(|| format!("softhsm2-util shows no token `{label}`"))?, pin })
+    let slots = run(conf, &["--show-slots"])?;
+    let serial = serial_of(&String::from_utf8_lossy(&slots.stdout), label);
+    Ok(SoftHsmToken { serial: serial.with_context(|| format!("softhsm2-util shows no token `{label}`"))?, pin })
 }
 
 fn random_pin() -> anyhow::Result<Zeroizing<String>> {
@@ -65,7 +65,7 @@ fn random_pin() -> anyhow::Result<Zeroizing<String>> {
 fn run(conf: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
     let output = Command::new("softhsm2-util").args(arguments).env("SOFTHSM2_CONF", conf).output();
     let output = output.map_err(|e| match e.kind() {
-        std::io::ErrorKind::NotFound => anyhow::Error::from(Usage(MISSING.into())),
+        std::io::ErrorKind::NotFound => anyhow::Error::from(UsageError(MISSING.into())),
         _ => anyhow::Error::from(e).context("cannot run softhsm2-util"),
     })?;
     if !output.status.success() {

@@ -2,9 +2,9 @@
 
 use super::cluster::Cluster;
 use super::{console, pids};
-use crate::output::{Out, Progress, Shown};
+use crate::output::{Printer, Progress, CommandOutput};
 use crate::profile;
-use crate::words::quoted;
+use crate::words::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use tally_client::{Client, Exit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The interval between checks for exited nodes.
-const TICK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `tally dev up`
 #[derive(Debug, clap::Args)]
@@ -29,28 +29,28 @@ pub struct Up {
 
 impl Up {
     /// Runs the command.
-    pub async fn run(self, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, out: Printer) -> anyhow::Result<CommandOutput> {
         let mut cluster = Cluster::open(&self.dir, self.tallyd.as_deref())?;
         pids::ensure_down(&self.dir)?;
         let client = profile::client(&self.dir.join(profile::DEFAULT))?;
         ensure_free(&client)?;
-        let mut stop = Stop::listen()?;
+        let mut stop = StopSignal::listen()?;
         cluster.start_all()?;
         let starting = Progress::start("starting", None);
         tokio::select! {
-            ready = cluster.ready(&client) => ready?,
-            () = stop.requested() => return Ok(Shown::nothing(Exit::Done)),
+            ready = cluster.wait_ready(&client) => ready?,
+            () = stop.requested() => return Ok(CommandOutput::empty(Exit::Done)),
         }
         drop(starting);
-        out.say(&hints(&self.dir, &client, Keys::Unknown));
+        out.print_line(&hints(&self.dir, &client, Keys::Unknown));
         let endpoints: Vec<_> = client.endpoints().collect();
-        out.document(&json!({ "endpoints": endpoints, "dir": self.dir, "console": console::first_page(&self.dir) }));
+        out.document(&json!({ "endpoints": endpoints, "dir": self.dir, "console": console::first_url(&self.dir) }));
         let exit = watch(&mut cluster, &mut stop, out).await?;
         cluster.stop_all().await?;
         // `dev replace` may have started nodes too.
         let _ = pids::down(&self.dir).await?;
-        out.say("stopped");
-        Ok(Shown::nothing(exit))
+        out.print_line("stopped");
+        Ok(CommandOutput::empty(exit))
     }
 }
 
@@ -70,14 +70,14 @@ fn ensure_free(client: &Client) -> anyhow::Result<()> {
 }
 
 /// Reports nodes that exit, until all have exited or a stop signal arrives.
-async fn watch(cluster: &mut Cluster, stop: &mut Stop, out: Out) -> anyhow::Result<Exit> {
+async fn watch(cluster: &mut Cluster, stop: &mut StopSignal, out: Printer) -> anyhow::Result<Exit> {
     loop {
         tokio::select! {
             () = stop.requested() => return Ok(Exit::Done),
-            () = tokio::time::sleep(TICK) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         for (name, status) in cluster.exited()? {
-            out.say(&format!("{name} stopped ({status}); see {name}/tallyd.log"));
+            out.print_line(&format!("{name} stopped ({status}); see {name}/tallyd.log"));
         }
         if cluster.is_down() && pids::ensure_down(cluster.dir()).is_ok() {
             return Ok(Exit::Unavailable);
@@ -86,12 +86,12 @@ async fn watch(cluster: &mut Cluster, stop: &mut Stop, out: Out) -> anyhow::Resu
 }
 
 /// A listener for Ctrl-C and SIGTERM, active from the moment it is created.
-pub struct Stop {
+pub struct StopSignal {
     interrupt: Signal,
     terminate: Signal,
 }
 
-impl Stop {
+impl StopSignal {
     /// Starts listening. From then on, neither signal terminates the process by itself.
     pub fn listen() -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("cannot wait for signals");
@@ -113,16 +113,16 @@ pub enum Keys {
     /// The cluster may have no keys yet.
     Unknown,
     /// The cluster has the demo's keys, and its logs have been exported.
-    OfTheTour,
+    FromDemo,
 }
 
 /// Returns the nodes' addresses and some commands to try.
 pub fn hints(dir: &Path, client: &Client, keys: Keys) -> String {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let at = |name: &str| quoted(&dir.join(name));
+    let at = |name: &str| shell_quote(&dir.join(name));
     let mut lines: Vec<_> =
         client.endpoints().enumerate().map(|(i, e)| format!("node-{} listens at {e}", i + 1)).collect();
-    lines.extend(console::first_page(&dir).map(|page| format!("The console of node-1 is at {page}")));
+    lines.extend(console::first_url(&dir).map(|page| format!("The console of node-1 is at {page}")));
     lines.extend(["Try in another terminal:".to_owned(), format!("  export TALLY_PROFILE={}", at(profile::DEFAULT))]);
     lines.push("  tally node status".into());
     if keys == Keys::Unknown {

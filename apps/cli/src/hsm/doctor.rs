@@ -1,6 +1,6 @@
 //! `tally hsm doctor`: tests an HSM before a node uses it.
 
-use crate::output::{Progress, Shown, field};
+use crate::output::{Progress, CommandOutput, field};
 use crate::programs;
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
@@ -73,15 +73,15 @@ struct Finding {
 
 impl Doctor {
     /// Runs the command.
-    pub async fn run(self) -> anyhow::Result<Shown> {
+    pub async fn run(self) -> anyhow::Result<CommandOutput> {
         let program = programs::find("hsmd", "--hsmd", self.hsmd.as_deref())?;
-        let order = json!({
+        let params = json!({
             "module": std::path::absolute(&self.module).context("cannot determine the current directory")?,
             "label": self.token, "serial": self.serial, "pin_file": self.pin_file,
             "write_token_objects": self.write_token_objects, "dry_run": self.dry_run, "patience_s": self.patience,
         });
         let progress = Progress::start("testing the HSM", None);
-        let output = ask(&program, &order).await.with_context(|| format!("cannot run {}", program.display()))?;
+        let output = run_hsmd(&program, &params).await.with_context(|| format!("cannot run {}", program.display()))?;
         drop(progress);
         if !output.status.success() {
             bail!("{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr).trim());
@@ -93,7 +93,7 @@ impl Doctor {
             write_new(out, capability)?;
         }
         let exit = if report.usable == Some(false) { Exit::Other } else { Exit::Done };
-        Ok(Shown::with_exit(exit, self.text(&report), document))
+        Ok(CommandOutput::with_exit(exit, self.text(&report), document))
     }
 
     fn text(&self, report: &Report) -> String {
@@ -128,14 +128,14 @@ fn is_good(finding: &Finding) -> bool {
 fn line(finding: &Finding) -> String {
     let needed = if finding.needed && !is_good(finding) { "NEEDED, " } else { "" };
     let verdict = finding.verdict.replace('-', " ");
-    let said = field(&finding.check, format!("{needed}{verdict}: {}", finding.what));
+    let text = field(&finding.check, format!("{needed}{verdict}: {}", finding.what));
     match &finding.todo {
-        Some(todo) => format!("{said}\n{}", field("", format!("-> {todo}"))),
-        None => said,
+        Some(todo) => format!("{text}\n{}", field("", format!("-> {todo}"))),
+        None => text,
     }
 }
 
-async fn ask(program: &std::path::Path, order: &Value) -> std::io::Result<Output> {
+async fn run_hsmd(program: &std::path::Path, params: &Value) -> std::io::Result<Output> {
     let mut child = Command::new(program)
         .arg("doctor")
         .stdin(Stdio::piped())
@@ -144,7 +144,7 @@ async fn ask(program: &std::path::Path, order: &Value) -> std::io::Result<Output
         .kill_on_drop(true)
         .spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
-        stdin.write_all(order.to_string().as_bytes()).await?;
+        stdin.write_all(params.to_string().as_bytes()).await?;
     }
     child.wait_with_output().await
 }

@@ -1,12 +1,12 @@
 //! `tally hsm replicate`: copies KEKs to standby HSMs.
 
-use crate::output::{Progress, Shown, Usage, field};
+use crate::output::{Progress, CommandOutput, UsageError, field};
 use serde_json::{Value, json};
-use tally_client::{Client, ClientError, Exit, KekInfo, KekVersionInfo, Order};
+use tally_client::{Client, ClientError, Exit, KekInfo, KekVersionInfo, RequestParams};
 use tally_domain::{KekChange, KeyName};
 
 /// The states in which a version has key material to replicate.
-const LIVING: [&str; 3] = ["enabled", "disabled", "pending-destruction"];
+const LIVE_STATES: [&str; 3] = ["enabled", "disabled", "pending-destruction"];
 
 /// Replicate KEKs to the standby HSM of their home node.
 ///
@@ -40,14 +40,14 @@ enum Outcome {
 
 impl Replicate {
     /// Runs the command.
-    pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let keks = match &self.kek {
             Some(name) => vec![client.kek(name).await?],
             None => client.keks().await?,
         };
-        let versions: Vec<_> = keks.iter().flat_map(living).collect();
+        let versions: Vec<_> = keks.iter().flat_map(live_versions).collect();
         if versions.is_empty() {
-            return Err(Usage("there is no version of a KEK to replicate".into()).into());
+            return Err(UsageError("there is no version of a KEK to replicate".into()).into());
         }
         let progress = (!self.dry_run).then(|| Progress::start("replicating", None));
         let (mut lines, mut rows, mut exit) = (Vec::new(), Vec::new(), Exit::Done);
@@ -55,11 +55,11 @@ impl Replicate {
             let outcome = match (version.replicable, self.dry_run) {
                 (false, _) => Outcome::PrimaryOnly,
                 (true, true) => Outcome::Planned,
-                (true, false) => given(client, kek, version).await,
+                (true, false) => replicate_version(client, kek, version).await,
             };
             match &outcome {
                 Outcome::Failed(error) => exit = error.exit(),
-                Outcome::PrimaryOnly if wraps(kek, version) && exit == Exit::Done => exit = Exit::Other,
+                Outcome::PrimaryOnly if is_current_version(kek, version) && exit == Exit::Done => exit = Exit::Other,
                 _ => {}
             }
             let (line, row) = to_line_and_json(kek, version, &outcome);
@@ -67,23 +67,23 @@ impl Replicate {
             rows.push(row);
         }
         drop(progress);
-        Ok(Shown::with_exit(exit, lines.join("\n"), json!({ "dry_run": self.dry_run, "versions": rows })))
+        Ok(CommandOutput::with_exit(exit, lines.join("\n"), json!({ "dry_run": self.dry_run, "versions": rows })))
     }
 }
 
-fn living(kek: &KekInfo) -> impl Iterator<Item = (&KekInfo, &KekVersionInfo)> {
-    kek.versions.iter().filter(|v| LIVING.contains(&v.state.as_str())).map(move |v| (kek, v))
+fn live_versions(kek: &KekInfo) -> impl Iterator<Item = (&KekInfo, &KekVersionInfo)> {
+    kek.versions.iter().filter(|v| LIVE_STATES.contains(&v.state.as_str())).map(move |v| (kek, v))
 }
 
 /// Returns whether this is the version that the KEK currently wraps with.
-fn wraps(kek: &KekInfo, version: &KekVersionInfo) -> bool {
+fn is_current_version(kek: &KekInfo, version: &KekVersionInfo) -> bool {
     let newest = kek.versions.iter().rev().find(|v| v.state == "enabled");
     newest.is_some_and(|newest| newest.number == version.number)
 }
 
-async fn given(client: &Client, kek: &KekInfo, version: &KekVersionInfo) -> Outcome {
-    let order = Order::change_kek(kek.name.clone(), KekChange::Replicate(version.number)).note("replicate");
-    let changed = match client.seal(order) {
+async fn replicate_version(client: &Client, kek: &KekInfo, version: &KekVersionInfo) -> Outcome {
+    let params = RequestParams::change_kek(kek.name.clone(), KekChange::Replicate(version.number)).note("replicate");
+    let changed = match client.seal(params) {
         Ok(intent) => client.change_kek(&intent).await,
         Err(error) => Err(error),
     };
@@ -92,7 +92,7 @@ async fn given(client: &Client, kek: &KekInfo, version: &KekVersionInfo) -> Outc
 
 fn to_line_and_json(kek: &KekInfo, version: &KekVersionInfo, outcome: &Outcome) -> (String, Value) {
     let home = &kek.home;
-    let (word, text) = match outcome {
+    let (status, text) = match outcome {
         Outcome::Replicated(check_value) => {
             ("replicated", format!("in both HSMs of {home}, check value {check_value}"))
         }
@@ -108,8 +108,8 @@ fn to_line_and_json(kek: &KekInfo, version: &KekVersionInfo, outcome: &Outcome) 
         _ => None,
     };
     let row = json!({
-        "kek": kek.name.as_str(), "version": version.number.0, "home": home.as_str(), "outcome": word,
-        "check_value": version.check_value, "wraps_with_it": wraps(kek, version), "reason": reason,
+        "kek": kek.name.as_str(), "version": version.number.0, "home": home.as_str(), "outcome": status,
+        "check_value": version.check_value, "wraps_with_it": is_current_version(kek, version), "reason": reason,
     });
-    (field(&format!("{} version {}", kek.name, version.number), format!("{word}: {text}")), row)
+    (field(&format!("{} version {}", kek.name, version.number), format!("{status}: {text}")), row)
 }

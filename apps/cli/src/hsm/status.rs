@@ -1,7 +1,7 @@
 //! `tally hsm status`: prints one block for each HSM.
 
-use crate::node::{hsm_json, proven};
-use crate::output::{Shown, field};
+use crate::node::{hsm_json, last_signed};
+use crate::output::{CommandOutput, field};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
@@ -10,55 +10,55 @@ use tally_client::{Client, ClientError, Exit, HsmInfo, NodeInfo};
 /// the HSM has not been swapped.
 const STANDBY_CANARY: &str = "the standby's test key (not the identity key)";
 
-pub async fn run(client: &Client) -> anyhow::Result<Shown> {
-    let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    let answers = join_all(asked.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
-    let well = answers.iter().all(|(_, answer)| answer.as_ref().is_ok_and(|node| node.hsm.error.is_none()));
-    let exit = if well { Exit::Done } else { Exit::Unavailable };
-    let text: Vec<_> = answers.iter().map(|(endpoint, answer)| block(endpoint, answer)).collect();
-    let tokens: Vec<_> = answers.iter().map(|(endpoint, answer)| document(endpoint, answer)).collect();
-    Ok(Shown::with_exit(exit, text.join("\n"), json!({ "well": well, "tokens": tokens })))
+pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
+    let clients = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
+    let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, one.once().node().await))).await;
+    let healthy = responses.iter().all(|(_, response)| response.as_ref().is_ok_and(|node| node.hsm.error.is_none()));
+    let exit = if healthy { Exit::Done } else { Exit::Unavailable };
+    let text: Vec<_> = responses.iter().map(|(endpoint, response)| block(endpoint, response)).collect();
+    let hsms: Vec<_> = responses.iter().map(|(endpoint, response)| document(endpoint, response)).collect();
+    Ok(CommandOutput::with_exit(exit, text.join("\n"), json!({ "well": healthy, "tokens": hsms })))
 }
 
-fn block(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
-    let node = match answer {
+fn block(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+    let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
     let hsm = &node.hsm;
-    let how = if hsm.error.is_none() { "works" } else { "DOES NOT WORK" };
-    let mut lines = vec![format!("{} HSM {how}, at {endpoint}", node.node)];
+    let state = if hsm.error.is_none() { "works" } else { "DOES NOT WORK" };
+    let mut lines = vec![format!("{} HSM {state}, at {endpoint}", node.node)];
     lines.extend(hsm.error.as_ref().map(|error| field("reason", error)));
-    lines.extend(token(hsm, "the identity key"));
+    lines.extend(hsm_lines(hsm, "the identity key"));
     if let Some(standby) = &hsm.standby {
-        let how = if standby.error.is_none() { "works" } else { "DOES NOT WORK" };
-        lines.push(format!("{} standby HSM {how}", node.node));
+        let state = if standby.error.is_none() { "works" } else { "DOES NOT WORK" };
+        lines.push(format!("{} standby HSM {state}", node.node));
         lines.extend(standby.error.as_ref().map(|error| field("reason", error)));
-        lines.extend(token(standby, STANDBY_CANARY));
+        lines.extend(hsm_lines(standby, STANDBY_CANARY));
     }
     lines.join("\n")
 }
 
-fn token(hsm: &HsmInfo, canary: &str) -> Vec<String> {
-    let place = match (hsm.isolation.as_str(), hsm.process) {
+fn hsm_lines(hsm: &HsmInfo, canary: &str) -> Vec<String> {
+    let isolation = match (hsm.isolation.as_str(), hsm.process) {
         ("process", Some(process)) => format!("process {process}, restarted {} times", hsm.restarts),
         ("process", None) => format!("NO PROCESS, restarted {} times", hsm.restarts),
         (other, _) => format!("a {other} of the node"),
     };
     if hsm.serial.is_empty() {
         let why = "details are shown only to auditors in a cluster with several tenants";
-        return vec![field("HSM", why), field("canary", format!("{canary} last signed {}", proven(hsm)))];
+        return vec![field("HSM", why), field("canary", format!("{canary} last signed {}", last_signed(hsm)))];
     }
     let mut lines = vec![
         field("HSM", format!("{}, serial {}", hsm.label, hsm.serial)),
         field("model", format!("{}, hardware {}, firmware {}", hsm.model, hsm.hardware, hsm.firmware)),
         field("module", format!("{}, PKCS#11 {}", hsm.module, hsm.cryptoki)),
-        field("runs in", place),
+        field("runs in", isolation),
         field("capabilities", &hsm.capabilities),
         field("workers", format!("{} ready, {} hung, {} calls queued", hsm.sessions, hsm.hung, hsm.queued)),
         field("breaker", &hsm.breaker),
         field("PIN", &hsm.pin),
-        field("canary", format!("{canary} last signed {}", proven(hsm))),
+        field("canary", format!("{canary} last signed {}", last_signed(hsm))),
     ];
     lines.extend(
         hsm.latencies
@@ -68,8 +68,8 @@ fn token(hsm: &HsmInfo, canary: &str) -> Vec<String> {
     lines
 }
 
-fn document(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> Value {
-    match answer {
+fn document(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
+    match response {
         Ok(node) => json!({ "endpoint": endpoint, "up": true, "node": node.node.as_str(), "hsm": hsm_json(&node.hsm) }),
         Err(error) => json!({ "endpoint": endpoint, "up": false, "error": error.to_string() }),
     }
@@ -84,9 +84,9 @@ mod tests {
     fn each_hsm_is_shown_with_its_own_canary() {
         let mut node = node("node-1");
         node.hsm.standby = Some(Box::new(node.hsm.clone()));
-        let shown = block("a", &Ok(node));
-        let canaries: Vec<_> = shown.lines().filter(|line| line.contains("canary")).collect();
-        let [primary, standby] = canaries.as_slice() else { panic!("{shown}") };
+        let text = block("a", &Ok(node));
+        let canaries: Vec<_> = text.lines().filter(|line| line.contains("canary")).collect();
+        let [primary, standby] = canaries.as_slice() else { panic!("{text}") };
         assert!(primary.contains("the identity key last signed never"), "{primary}");
         assert!(standby.contains("the standby's test key (not the identity key) last signed never"), "{standby}");
     }

@@ -1,14 +1,14 @@
 //! `tally key address|addresses|xpub|descriptor`: a key's receiving addresses, and the data for a watch-only wallet.
 
 use crate::input;
-use crate::output::{Out, Shown, Usage, field};
+use crate::output::{Printer, CommandOutput, UsageError, field};
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum as _;
 use serde_json::{Value, json};
 use tally_chains::bitcoin::{self, Account, AddressType};
 use tally_chains::{INDEX_MAX, Wallet, evm_address, solana};
 use tally_client::{Client, KeyBacking, KeyInfo};
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::{DerivationPath, Digest, KeyName, Network, Purpose, Scheme};
 
 /// The maximum number of addresses per command. Each costs a derivation and a line of output.
@@ -45,7 +45,7 @@ impl Chain {
 
 /// The type of a Bitcoin address.
 #[derive(Debug, clap::Args)]
-pub struct Type {
+pub struct AddressTypeArg {
     /// The Bitcoin address type.
     ///
     /// An ECDSA key takes p2wpkh (the default), p2sh-p2wpkh or p2pkh. A Taproot key takes p2tr.
@@ -55,7 +55,7 @@ pub struct Type {
 
 /// A key, or an account below it.
 #[derive(Debug, clap::Args)]
-pub struct OfAccount {
+pub struct AccountArgs {
     /// The name of the key.
     name: KeyName,
     /// The derivation path of an account, such as m/1. Use the same --path when you sign for this account.
@@ -67,7 +67,7 @@ pub struct OfAccount {
 #[derive(Debug, clap::Args)]
 pub struct Addresses {
     #[command(flatten)]
-    account: OfAccount,
+    account: AccountArgs,
     /// The index of the first address.
     #[arg(long, default_value_t = 0)]
     from: u32,
@@ -83,23 +83,23 @@ pub struct Addresses {
     #[arg(long, value_enum)]
     chain: Option<Chain>,
     #[command(flatten)]
-    kind: Type,
+    kind: AddressTypeArg,
 }
 
 /// The address format of a key.
 #[derive(Clone, Copy)]
-enum Form {
+enum AddressFormat {
     Evm,
     Bitcoin(Network, AddressType),
     Solana(Network),
 }
 
-impl Form {
+impl AddressFormat {
     /// Selects the format. Fails if the key could not spend from such an address.
-    fn of(key: &KeyInfo, scheme: Scheme, network: Option<Network>, kind: &Type) -> Result<Self, Usage> {
-        let no = |why: String| Err(Usage(format!("key {} has no such address: {why}", key.name)));
+    fn select(key: &KeyInfo, scheme: Scheme, network: Option<Network>, kind: &AddressTypeArg) -> Result<Self, UsageError> {
+        let unsupported = |why: String| Err(UsageError(format!("key {} has no such address: {why}", key.name)));
         let main = network.map(Network::main);
-        let (fits, takes) = match main {
+        let (fits, requirement) = match main {
             None => (
                 scheme == Scheme::EcdsaSecp256k1,
                 "EVM chains take keys of scheme ecdsa-secp256k1; try --chain bitcoin or solana",
@@ -111,23 +111,23 @@ impl Form {
         };
         let own = key.network.as_deref().or(main.map(Network::chain)).map(|own| (own, Network::of_chain(own)));
         match (network, own) {
-            _ if !fits => return no(takes.into()),
-            (None, Some((_, Some(own)))) => return no(format!("it belongs to {own}; give --chain {own}")),
+            _ if !fits => return unsupported(requirement.into()),
+            (None, Some((_, Some(own)))) => return unsupported(format!("it belongs to {own}; give --chain {own}")),
             (Some(_), _) if key.purpose != Purpose::Transaction && scheme != Scheme::Taproot => {
-                return no(format!("its purpose is {}, and only a key with the purpose `transaction` can spend", key.purpose));
+                return unsupported(format!("its purpose is {}, and only a key with the purpose `transaction` can spend", key.purpose));
             }
-            (Some(asked), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(asked) => {
-                return no(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
+            (Some(requested), Some((chain, own))) if key.purpose == Purpose::Transaction && own != Some(requested) => {
+                return unsupported(format!("it belongs to {} (networks.toml)", own.map_or(chain, |own| own.name())));
             }
             _ => {}
         }
         Ok(match (network, kind.kind) {
-            (Some(network), kind) if main == Some(Network::Bitcoin) => match kind.unwrap_or(AddressType::usual(scheme))
+            (Some(network), kind) if main == Some(Network::Bitcoin) => match kind.unwrap_or(AddressType::default_for(scheme))
             {
                 kind if AddressType::of(scheme).contains(&kind) => Self::Bitcoin(network, kind),
-                kind => return no(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
+                kind => return unsupported(format!("a key of scheme {scheme} does not spend {}", kind.as_str())),
             },
-            (_, Some(_)) => return no("--type is for Bitcoin".into()),
+            (_, Some(_)) => return unsupported("--type is for Bitcoin".into()),
             (Some(network), None) => Self::Solana(network),
             (None, None) => Self::Evm,
         })
@@ -156,7 +156,7 @@ impl Form {
 /// Returns the key's public root, together with the account path.
 pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet> {
     let no_chain =
-        || Usage(format!("key {} has no address: no supported chain uses its scheme, {}", key.name, key.backing.scheme()));
+        || UsageError(format!("key {} has no address: no supported chain uses its scheme, {}", key.name, key.backing.scheme()));
     let (scheme, public_key, chain_code) = match &key.backing {
         KeyBacking::Threshold { scheme, xpub: Some(xpub), .. } => {
             let root: bip32::XPub = xpub.parse().context("cannot parse the xpub that the node returned")?;
@@ -164,9 +164,9 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
         }
         KeyBacking::Threshold { scheme, chain_code, .. } => (*scheme, key.public_key.clone(), *chain_code),
         KeyBacking::Hsm { public_key, .. } if account.is_root() => {
-            return Ok(Wallet::of_hsm(public_key).ok_or_else(no_chain)?);
+            return Ok(Wallet::from_hsm_key(public_key).ok_or_else(no_chain)?);
         }
-        KeyBacking::Hsm { .. } => return Err(Usage(ONE_ADDRESS.into()).into()),
+        KeyBacking::Hsm { .. } => return Err(UsageError(ONE_ADDRESS.into()).into()),
         KeyBacking::Kek { .. } => return Err(no_chain().into()),
     };
     Ok(Wallet { scheme, public_key, chain_code, account: account.clone() })
@@ -175,35 +175,35 @@ pub fn wallet(key: &KeyInfo, account: &DerivationPath) -> anyhow::Result<Wallet>
 const ONE_ADDRESS: &str = "an HSM key has no child keys and only one address: run `tally key address` without --path";
 
 /// Prints the warnings that a user should see before sharing an address in this format.
-fn warn(key: &KeyInfo, form: Form, out: Out) {
-    if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(form, Form::Evm) {
+fn warn(key: &KeyInfo, form: AddressFormat, out: Printer) {
+    if key.network.is_none() && key.purpose == Purpose::Transaction && !matches!(form, AddressFormat::Evm) {
         out.note(&format!(
             "the active bundle's networks.toml does not name key {}: it is for the main network",
             key.name
         ));
     }
-    if EndState::parse(&key.state).is_some() {
+    if RetirementState::parse(&key.state).is_some() {
         out.note(&format!("key {} is {}: funds sent to this address will be lost", key.name, key.state));
     }
 }
 
 /// `tally key address`
-pub async fn one(
+pub async fn show_address(
     client: &Client,
     name: &KeyName,
     path: &DerivationPath,
     chain: Chain,
-    kind: &Type,
-    out: Out,
-) -> anyhow::Result<Shown> {
+    kind: &AddressTypeArg,
+    out: Printer,
+) -> anyhow::Result<CommandOutput> {
     let (child, key) = (client.derive(name, path).await?, client.key(name).await?);
     if chain == Chain::Evm && child.evm_address.is_none() {
-        let what =
+        let message =
             "the key has no EVM address: that requires the scheme ecdsa-secp256k1 and, for an HSM key, the purpose `transaction`";
-        return Err(Usage(format!("{what}; for another chain give --chain bitcoin or --chain solana")).into());
+        return Err(UsageError(format!("{message}; for another chain give --chain bitcoin or --chain solana")).into());
     }
     let wallet = wallet(&key, path)?;
-    let form = Form::of(&key, wallet.scheme, chain.network(), kind)?;
+    let form = AddressFormat::select(&key, wallet.scheme, chain.network(), kind)?;
     let address = form.address(&wallet.key_at(path).context("the key has no child key at this derivation path")?)?;
     warn(&key, form, out);
     let is_watched = matches!(path.steps(), [.., 0 | 1, _]) || wallet.chain_code.is_none();
@@ -214,21 +214,21 @@ pub async fn one(
         "key": name.as_str(), "path": path.to_string(), "chain": form.chain(), "type": form.kind(), "address": address,
         "public_key": hex::encode(child.public_key), "state": key.state,
     });
-    Ok(Shown::done(address, json))
+    Ok(CommandOutput::success(address, json))
 }
 
 impl Addresses {
     /// Runs the command. Only the root key is fetched from the nodes.
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let (key, account) = (client.key(&self.account.name).await?, &self.account.path);
         let wallet = wallet(&key, account)?;
-        ensure!(wallet.chain_code.is_some(), Usage(ONE_ADDRESS.into()));
+        ensure!(wallet.chain_code.is_some(), UsageError(ONE_ADDRESS.into()));
         let own = key.network.as_deref().map_or(Some(wallet.main_network()), Network::of_chain);
-        let form = Form::of(&key, wallet.scheme, self.chain.map_or(own, Chain::network), &self.kind)?;
+        let form = AddressFormat::select(&key, wallet.scheme, self.chain.map_or(own, Chain::network), &self.kind)?;
         let (mut lines, mut listed) = (Vec::new(), Vec::<Value>::new());
         for index in self.from..self.from.saturating_add(self.count).max(self.from) {
             let path = DerivationPath::new([account.steps(), &[self.change.into(), index]].concat());
-            let path = path.map_err(|e| Usage(e.to_string()))?;
+            let path = path.map_err(|e| UsageError(e.to_string()))?;
             let address =
                 form.address(&wallet.key_at(&path).context("the key has no child key at this derivation path")?)?;
             lines.push(format!("{path:<12} {address}", path = path.to_string()));
@@ -239,41 +239,41 @@ impl Addresses {
             out.note(&format!("coins beyond index {INDEX_MAX} can be spent, but nodes send no change there"));
         }
         let json = json!({ "key": key.name.as_str(), "chain": form.chain(), "type": form.kind(), "addresses": listed });
-        Ok(Shown::done(lines.join("\n"), json))
+        Ok(CommandOutput::success(lines.join("\n"), json))
     }
 }
 
-impl OfAccount {
-    async fn read(&self, client: &Client, kind: &Type, out: Out) -> anyhow::Result<(Account, Network, AddressType)> {
+impl AccountArgs {
+    async fn read(&self, client: &Client, kind: &AddressTypeArg, out: Printer) -> anyhow::Result<(Account, Network, AddressType)> {
         let key = client.key(&self.name).await?;
         let wallet = wallet(&key, &self.path)?;
-        let Form::Bitcoin(network, kind) = Form::of(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
+        let AddressFormat::Bitcoin(network, kind) = AddressFormat::select(&key, wallet.scheme, Some(key.network_of(Network::Bitcoin)), kind)?
         else {
             anyhow::bail!("the key has no Bitcoin addresses");
         };
         if self.path.steps().len() + 2 > DerivationPath::MAX_DEPTH {
-            return Err(Usage("an account path has at most 3 levels: branch and index are the last two of 5".into()).into());
+            return Err(UsageError("an account path has at most 3 levels: branch and index are the last two of 5".into()).into());
         }
-        warn(&key, Form::Bitcoin(network, kind), out);
+        warn(&key, AddressFormat::Bitcoin(network, kind), out);
         Ok((Account::new(&wallet, network)?, network, kind))
     }
 
     /// `tally key xpub`
-    pub async fn xpub(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
-        let (account, network, _) = self.read(client, &Type { kind: None }, out).await?;
-        let xpub = account.xpub().ok_or_else(|| Usage(ONE_ADDRESS.into()))?;
+    pub async fn xpub(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
+        let (account, network, _) = self.read(client, &AddressTypeArg { kind: None }, out).await?;
+        let xpub = account.xpub().ok_or_else(|| UsageError(ONE_ADDRESS.into()))?;
         let json = json!({
             "key": self.name.as_str(), "path": self.path.to_string(), "chain": network.name(), "xpub": xpub,
             "fingerprint": account.fingerprint(), "with_origin": account.with_origin(),
         });
-        Ok(Shown::done(xpub, json))
+        Ok(CommandOutput::success(xpub, json))
     }
 
     /// `tally key descriptor`
-    pub async fn descriptor(self, client: &Client, kind: &Type, out: Out) -> anyhow::Result<Shown> {
+    pub async fn descriptor(self, client: &Client, kind: &AddressTypeArg, out: Printer) -> anyhow::Result<CommandOutput> {
         let (account, network, kind) = self.read(client, kind, out).await?;
         let [both, receive, change] = ["<0;1>", "0", "1"].map(|branch| account.descriptor(kind, branch));
-        let (usual, electrum) = (account.descriptor_with_usual_origin(kind), account.slip132(kind));
+        let (usual, electrum) = (account.descriptor_with_standard_origin(kind), account.slip132(kind));
         let mut lines = vec![both.clone()];
         if account.xpub().is_some() {
             lines.extend([field("receive", &receive), field("change", &change), field("for Sparrow", &usual)]);
@@ -285,6 +285,6 @@ impl OfAccount {
             "descriptor": both, "receive": receive, "change": change, "with_usual_origin": usual, "slip132": electrum,
             "cosigner": account.with_origin(),
         });
-        Ok(Shown::done(lines.join("\n"), json))
+        Ok(CommandOutput::success(lines.join("\n"), json))
     }
 }

@@ -2,10 +2,10 @@
 
 use super::show::{record, to_json};
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Progress, Shown, Usage};
+use crate::intents::IntentStore;
+use crate::output::{Progress, CommandOutput, UsageError};
 use serde_json::Value;
-use tally_client::{Client, NodeInfo, Order};
+use tally_client::{Client, NodeInfo, RequestParams};
 use tally_domain::roster::NodeRole;
 use tally_domain::{Backing, HsmKeySpec, HsmScheme, KeyName, KeySpec, NodeName, Purpose, RequestId, Scheme, Threshold};
 
@@ -59,63 +59,63 @@ pub struct Create {
 
 impl Create {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
-        let order = match self.backing {
-            Backing::Threshold => self.threshold_order(client).await?,
-            Backing::Hsm => self.hsm_order(client).await?,
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
+        let params = match self.backing {
+            Backing::Threshold => self.threshold_params(client).await?,
+            Backing::Hsm => self.hsm_params(client).await?,
         };
-        let asked = kept.seal(client, order.note(&self.note), self.request_id)?;
+        let prepared = store.prepare(client, params.note(&self.note), self.request_id)?;
         let progress = Progress::start(&format!("creating {}", self.name), None);
-        let created = client.create_key(&asked.intent).await;
+        let created = client.create_key(&prepared.intent).await;
         drop(progress);
-        let created = kept.settle(&asked, created)?;
+        let created = store.finish(&prepared, created)?;
         let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.key));
         let mut document = to_json(&created.key);
         if let Value::Object(members) = &mut document {
             members.insert("verdict".into(), "permitted".into());
             members.insert("rule".into(), created.rule.into());
-            members.insert("request_id".into(), asked.intent.request_id().to_string().into());
+            members.insert("request_id".into(), prepared.intent.request_id().to_string().into());
         }
-        Ok(Shown::done(text, document))
+        Ok(CommandOutput::success(text, document))
     }
 
-    async fn threshold_order(&self, client: &Client) -> anyhow::Result<Order> {
-        let scheme = Scheme::parse(&self.scheme).map_err(|e| Usage(e.to_string()))?;
+    async fn threshold_params(&self, client: &Client) -> anyhow::Result<RequestParams> {
+        let scheme = Scheme::parse(&self.scheme).map_err(|e| UsageError(e.to_string()))?;
         let Some(t) = self.threshold else {
-            return Err(Usage("a threshold key needs --threshold, the number of nodes that sign".into()).into());
+            return Err(UsageError("a threshold key needs --threshold, the number of nodes that sign".into()).into());
         };
         if self.home.is_some() || self.purpose == Some(Purpose::Wrap) {
-            return Err(Usage("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into());
+            return Err(UsageError("--home and the purpose wrap are for keys in an HSM: add --backing hsm".into()).into());
         }
         if self.purpose == Some(Purpose::Raw) && scheme != Scheme::Taproot {
-            let what = "the purpose raw requires an HSM key, or a threshold key of scheme";
-            return Err(Usage(format!("{what} {}: add --backing hsm", Scheme::Taproot)).into());
+            let message = "the purpose raw requires an HSM key, or a threshold key of scheme";
+            return Err(UsageError(format!("{message} {}: add --backing hsm", Scheme::Taproot)).into());
         }
         let n = match self.of {
             Some(n) => n,
             None => signers(&client.node().await?)?,
         };
-        let threshold = Threshold::new(t, n).map_err(|e| Usage(e.to_string()))?;
-        let purpose = self.purpose.unwrap_or(usual_purpose(scheme));
-        Ok(Order::create_key(self.name.clone(), KeySpec { scheme, threshold, purpose }))
+        let threshold = Threshold::new(t, n).map_err(|e| UsageError(e.to_string()))?;
+        let purpose = self.purpose.unwrap_or(default_purpose(scheme));
+        Ok(RequestParams::create_key(self.name.clone(), KeySpec { scheme, threshold, purpose }))
     }
 
-    async fn hsm_order(&self, client: &Client) -> anyhow::Result<Order> {
-        let scheme = HsmScheme::parse(&self.scheme).map_err(|e| Usage(e.to_string()))?;
+    async fn hsm_params(&self, client: &Client) -> anyhow::Result<RequestParams> {
+        let scheme = HsmScheme::parse(&self.scheme).map_err(|e| UsageError(e.to_string()))?;
         if self.purpose == Some(Purpose::Wrap) {
             return Err(
-                Usage("a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into()).into()
+                UsageError("a key-encryption key (KEK) has no signature scheme; create one with `tally wrap create NAME`".into()).into()
             );
         }
         if self.threshold.is_some() || self.of.is_some() {
-            return Err(Usage("a key in an HSM has no shares: leave out --threshold and --of".into()).into());
+            return Err(UsageError("a key in an HSM has no shares: leave out --threshold and --of".into()).into());
         }
         let home = match &self.home {
             Some(home) => home.clone(),
             None => client.node().await?.node,
         };
         let purpose = self.purpose.unwrap_or(Purpose::Message);
-        Ok(Order::create_hsm_key(self.name.clone(), &HsmKeySpec { scheme, purpose, home }))
+        Ok(RequestParams::create_hsm_key(self.name.clone(), &HsmKeySpec { scheme, purpose, home }))
     }
 }
 
@@ -125,7 +125,7 @@ fn signers(node: &NodeInfo) -> anyhow::Result<u32> {
 }
 
 /// Returns the default purpose for a threshold key of this scheme.
-fn usual_purpose(scheme: Scheme) -> Purpose {
+fn default_purpose(scheme: Scheme) -> Purpose {
     match scheme {
         Scheme::EcdsaSecp256k1 => Purpose::Transaction,
         Scheme::Ed25519 | Scheme::Taproot => Purpose::Message,

@@ -2,11 +2,11 @@
 
 use crate::foreign;
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Shown, Usage};
+use crate::intents::IntentStore;
+use crate::output::{CommandOutput, UsageError};
 use anyhow::Context as _;
 use serde_json::json;
-use tally_client::{Client, KeyBacking, Order};
+use tally_client::{Client, KeyBacking, RequestParams};
 use tally_domain::{HsmScheme, KeyName, PublicKey, Purpose, RequestId};
 use x509_cert::der::asn1::{Any, BitString, ObjectIdentifier, Uint};
 use x509_cert::der::pem::LineEnding;
@@ -44,9 +44,9 @@ pub struct Csr {
 
 impl Csr {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let subject: Name = self.subject.parse().map_err(|_| {
-            Usage(format!(
+            UsageError(format!(
                 "`{}` is not a subject: write it as in RFC 4514, such as \"CN=payments,O=Acme\"",
                 self.subject
             ))
@@ -55,9 +55,9 @@ impl Csr {
         let public = match &key.backing {
             KeyBacking::Hsm { public_key, .. } if key.purpose == Purpose::Message => public_key.clone(),
             _ => {
-                let what =
+                let message =
                     format!("{} cannot sign a certificate request: this requires an HSM key with the purpose `message`", key.name);
-                return Err(Usage(what).into());
+                return Err(UsageError(message).into());
             }
         };
         let info = CertReqInfo {
@@ -66,17 +66,17 @@ impl Csr {
             public_key: SubjectPublicKeyInfoOwned::from_der(&public.to_spki())?,
             attributes: x509_cert::attr::Attributes::default(),
         };
-        let order = Order::sign_message(self.name, info.to_der()?).note("certificate request");
-        let asked = kept.seal(client, order, self.request_id)?;
-        let signed = kept.settle(&asked, client.sign(&asked.intent).await)?;
-        foreign::verify(asked.intent.intent(), &signed)?;
+        let params = RequestParams::sign_message(self.name, info.to_der()?).note("certificate request");
+        let prepared = store.prepare(client, params, self.request_id)?;
+        let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
+        foreign::verify(prepared.intent.intent(), &signed)?;
         anyhow::ensure!(signed.public_key == public.to_spki(), "the signature was not made by key {}", key.name);
         let pem = request(info, &public, &signed.signature)?.to_pem(LineEnding::LF)?;
         let json = json!({
             "key": key.name.as_str(), "csr": pem, "rule": signed.rule,
-            "request_id": asked.intent.request_id().to_string(),
+            "request_id": prepared.intent.request_id().to_string(),
         });
-        Ok(Shown::done(pem.trim_end(), json))
+        Ok(CommandOutput::success(pem.trim_end(), json))
     }
 }
 

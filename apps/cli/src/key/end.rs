@@ -1,17 +1,17 @@
 //! `tally key retire` and `tally key destroy`.
 
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Shown, Usage, field};
-use crate::policy::simulated;
+use crate::intents::IntentStore;
+use crate::output::{CommandOutput, UsageError, field};
+use crate::policy::simulate_intent;
 use serde_json::json;
-use tally_client::{Client, EndedKey, Exit, KeyEndAtNode, Order};
-use tally_domain::key::end::{EndState, KeyEnd};
+use tally_client::{Client, RetiredKey, Exit, RetirementAtNode, RequestParams};
+use tally_domain::key::end::{RetirementState, KeyRetirement};
 use tally_domain::{KeyName, Reason, RequestId};
 
 /// The arguments of both commands.
 #[derive(Debug, clap::Args)]
-pub struct End {
+pub struct RetirementArgs {
     /// The name of the key.
     name: KeyName,
     /// Show the key and the policy decision, without changing anything.
@@ -36,57 +36,57 @@ pub struct End {
     note: String,
 }
 
-impl End {
+impl RetirementArgs {
     /// Runs the command. Exits with code 5 if any node has not completed the operation yet.
-    pub async fn run(self, client: &Client, kept: &Kept, end: KeyEnd) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore, retirement: KeyRetirement) -> anyhow::Result<CommandOutput> {
         let Self { name, dry_run, yes, request_id, valid_for, note } = self;
-        let order = match end {
-            KeyEnd::Retire => Order::retire_key(name.clone()),
-            KeyEnd::Destroy => Order::destroy_key(name.clone()),
+        let params = match retirement {
+            KeyRetirement::Retire => RequestParams::retire_key(name.clone()),
+            KeyRetirement::Destroy => RequestParams::destroy_key(name.clone()),
         };
-        let order = valid_for.into_iter().fold(order, Order::valid_for).note(&note);
+        let params = valid_for.into_iter().fold(params, RequestParams::valid_for).note(&note);
         if dry_run {
-            let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
-            let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": judgement });
-            return Ok(Shown::with_exit(exit, format!("{}\nDry run: nothing was changed.", lines.join("\n")), json));
+            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(params)?, None).await?;
+            let json = json!({ "dry_run": true, "key": name.as_str(), "judgement": evaluation });
+            return Ok(CommandOutput::with_exit(exit, format!("{}\nDry run: nothing was changed.", lines.join("\n")), json));
         }
         if !yes {
-            return Err(Usage(format!("{name}: {}; preview with --dry-run, or confirm with --yes", end.consequence())).into());
+            return Err(UsageError(format!("{name}: {}; preview with --dry-run, or confirm with --yes", retirement.consequence())).into());
         }
-        let asked = kept.seal(client, order, request_id)?;
-        let (outcome, goal) = match end {
-            KeyEnd::Retire => (client.retire_key(&asked.intent).await, EndState::Retired),
-            KeyEnd::Destroy => (client.destroy_key(&asked.intent).await, EndState::Destroyed),
+        let prepared = store.prepare(client, params, request_id)?;
+        let (outcome, goal) = match retirement {
+            KeyRetirement::Retire => (client.retire_key(&prepared.intent).await, RetirementState::Retired),
+            KeyRetirement::Destroy => (client.destroy_key(&prepared.intent).await, RetirementState::Destroyed),
         };
-        Ok(shown(&name, goal, &kept.settle(&asked, outcome)?))
+        Ok(render(&name, goal, &store.finish(&prepared, outcome)?))
     }
 }
 
-fn shown(name: &KeyName, goal: EndState, ended: &EndedKey) -> Shown {
-    let missing: Vec<_> = ended.missing(goal).into_iter().map(|node| node.as_str()).collect();
+fn render(name: &KeyName, goal: RetirementState, result: &RetiredKey) -> CommandOutput {
+    let missing: Vec<_> = result.missing(goal).into_iter().map(|node| node.as_str()).collect();
     let (exit, verdict) =
         if missing.is_empty() { (Exit::Done, goal.as_str()) } else { (Exit::Unavailable, "unfinished") };
-    let (all, done) = (ended.nodes.len(), ended.nodes.len() - missing.len());
+    let (all, done) = (result.nodes.len(), result.nodes.len() - missing.len());
     let mut lines = vec![format!("{}: {name} is {} at {done} of {all} nodes", verdict.to_uppercase(), goal.as_str())];
-    lines.extend(ended.nodes.iter().map(|at| field(at.node.as_str(), progress(at))));
-    lines.extend(ended.rule.iter().map(|rule| field("rule", rule)));
-    lines.push(field("request", ended.certified_by));
+    lines.extend(result.nodes.iter().map(|node_state| field(node_state.node.as_str(), progress(node_state))));
+    lines.extend(result.rule.iter().map(|rule| field("rule", rule)));
+    lines.push(field("request", result.certified_by));
     if !missing.is_empty() {
         lines.push("A quorum has approved the operation, and it is final. The remaining nodes apply it when they can. Run the same command again to finish and confirm it.".into());
     }
-    let nodes = ended.nodes.iter().map(|at| {
-        json!({ "node": at.node.as_str(), "state": at.state.map(EndState::as_str), "reason": at.reason.map(Reason::as_str) })
+    let nodes = result.nodes.iter().map(|node_state| {
+        json!({ "node": node_state.node.as_str(), "state": node_state.state.map(RetirementState::as_str), "reason": node_state.reason.map(Reason::as_str) })
     });
     let json = json!({
-        "verdict": verdict, "key": name.as_str(), "rule": ended.rule, "request_id": ended.certified_by.to_string(),
+        "verdict": verdict, "key": name.as_str(), "rule": result.rule, "request_id": result.certified_by.to_string(),
         "nodes": nodes.collect::<Vec<_>>(), "missing": missing,
     });
-    Shown::with_exit(exit, lines.join("\n"), json)
+    CommandOutput::with_exit(exit, lines.join("\n"), json)
 }
 
-fn progress(at: &KeyEndAtNode) -> String {
-    let state = at.state.map_or("unknown", EndState::as_str);
-    match at.reason {
+fn progress(node_state: &RetirementAtNode) -> String {
+    let state = node_state.state.map_or("unknown", RetirementState::as_str);
+    match node_state.reason {
         None => state.into(),
         Some(Reason::Signers) => format!("{state}: the node does not answer"),
         Some(Reason::BundleEdition) => format!("{state}: the node's version cannot retire or destroy keys; update it"),

@@ -1,6 +1,6 @@
 //! `tally key export`: public keys as PEM and as JSON Web Keys (RFC 7517, 7518, 8037, 8812).
 
-use crate::output::{Shown, Usage};
+use crate::output::{CommandOutput, UsageError};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
 use tally_client::{KeyBacking, KeyInfo};
@@ -17,23 +17,23 @@ pub enum Format {
 }
 
 /// Exports the public key in the given format.
-pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<Shown> {
+pub fn export(key: &KeyInfo, format: Format) -> anyhow::Result<CommandOutput> {
     if let KeyBacking::Kek { .. } = &key.backing {
-        return Err(Usage(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
+        return Err(UsageError(format!("{}: {}", key.name, Reason::KeyNotExportable.sentence())).into());
     }
     if let KeyBacking::Threshold { scheme: Scheme::Taproot, .. } = &key.backing {
-        let what = "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
-        return Err(Usage(what.into()).into());
+        let message = "an x-only public key cannot be exported as PEM or JWK; `tally key show` prints it in hex, with the xpub";
+        return Err(UsageError(message.into()).into());
     }
-    let public = key.to_public_key().ok_or_else(|| Usage(format!("cannot parse the public key of {}", key.name)))?;
+    let public = key.to_public_key().ok_or_else(|| UsageError(format!("cannot parse the public key of {}", key.name)))?;
     Ok(match format {
         Format::Pem => {
             let pem = public.to_pem();
-            Shown::done(pem.trim_end(), json!({ "name": key.name.as_str(), "pem": pem }))
+            CommandOutput::success(pem.trim_end(), json!({ "name": key.name.as_str(), "pem": pem }))
         }
         Format::Jwk => {
             let jwk = jwk(key, &public);
-            Shown::done(format!("{jwk:#}"), jwk)
+            CommandOutput::success(format!("{jwk:#}"), jwk)
         }
     })
 }

@@ -1,14 +1,14 @@
 //! `tally key refresh`, `repair` and `reshare`: shows the plan, creates new shares, and switches to them.
 
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Out, Progress, Shown, Usage, field};
-use crate::policy::simulated;
+use crate::intents::IntentStore;
+use crate::output::{Printer, Progress, CommandOutput, UsageError, field};
+use crate::policy::simulate_intent;
 use crate::profile::ProfileArg;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use tally_client::{Client, ClientError, KeyBacking, NewShares, Order};
-use tally_domain::key::change::{Holders, ShareChange, ShareOrder, listed};
+use tally_client::{Client, ClientError, KeyBacking, NewShares, RequestParams};
+use tally_domain::key::change::{Holders, ShareChange, ShareChangeParams, join_names};
 use tally_domain::{Intent, KeyName, NodeName, Reason, RequestId};
 
 /// The arguments of all three commands.
@@ -41,17 +41,17 @@ pub struct Shares {
 }
 
 /// Refuses a name that is given twice: another node was probably meant.
-pub fn distinct(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, Usage> {
+pub fn distinct(nodes: Vec<NodeName>) -> Result<BTreeSet<NodeName>, UsageError> {
     let mut all = BTreeSet::new();
     match nodes.into_iter().find(|node| !all.insert(node.clone())) {
-        Some(twice) => Err(Usage(format!("{twice} is named twice"))),
+        Some(duplicate) => Err(UsageError(format!("{duplicate} is named twice"))),
         None => Ok(all),
     }
 }
 
 struct Plan {
     key: KeyName,
-    order: ShareOrder,
+    order: ShareChangeParams,
     before: Holders,
     after: Holders,
 }
@@ -63,62 +63,62 @@ impl Shares {
         client: &Client,
         profile: &ProfileArg,
         change: ShareChange,
-        out: Out,
-    ) -> anyhow::Result<Shown> {
-        let kept = Kept::beside(profile.path()?);
-        let plan = self.plan(client, &kept, change).await?;
-        let order = Order::change_shares(self.name, &plan.order).note(&self.note);
-        let order = self.valid_for.into_iter().fold(order, Order::valid_for);
+        out: Printer,
+    ) -> anyhow::Result<CommandOutput> {
+        let store = IntentStore::for_profile(profile.path()?);
+        let plan = self.plan(client, &store, change).await?;
+        let order = RequestParams::change_shares(self.name, &plan.order).note(&self.note);
+        let order = self.valid_for.into_iter().fold(order, RequestParams::valid_for);
         if self.dry_run {
-            let (exit, lines, judgement) = simulated(client, &client.seal(order)?, None).await?;
+            let (exit, lines, evaluation) = simulate_intent(client, &client.seal(order)?, None).await?;
             let text = format!("{}\n{}\nDry run: nothing was changed.", plan.text(), lines.join("\n"));
-            return Ok(Shown::with_exit(
+            return Ok(CommandOutput::with_exit(
                 exit,
                 text,
-                json!({ "dry_run": true, "plan": plan.json(), "judgement": judgement }),
+                json!({ "dry_run": true, "plan": plan.json(), "judgement": evaluation }),
             ));
         }
-        let asked = kept.seal(client, order, self.request_id)?;
-        let intent = asked.intent.intent();
-        out.say(&format!("{}\n{}", plan.text(), field("request", intent.request_id)));
+        let request = store.prepare(client, order, self.request_id)?;
+        let intent = request.intent.intent();
+        out.print_line(&format!("{}\n{}", plan.text(), field("request", intent.request_id)));
         let progress = Progress::start("1/2 creating new shares; Ctrl-C keeps the old ones", None);
-        let mut outcome = client.prepare_shares(&asked.intent).await;
+        let mut outcome = client.prepare_shares(&request.intent).await;
         drop(progress);
         if let Ok(prepared @ NewShares { switched: false, .. }) = &outcome {
             if self.prepare {
-                return Ok(plan.shown(intent, prepared));
+                return Ok(plan.render(intent, prepared));
             }
-            out.say(&format!("1/2 new shares are stored at {}", listed(&plan.after.nodes)));
+            out.print_line(&format!("1/2 new shares are stored at {}", join_names(&plan.after.nodes)));
             let _progress = Progress::start("2/2 switching", None);
-            outcome = client.change_shares(&asked.intent).await;
+            outcome = client.change_shares(&request.intent).await;
         }
         if let Err(ClientError::Refused(refused)) = &mut outcome
             && matches!(refused.reason, Reason::Participants | Reason::Signers)
         {
             refused.metadata.insert("until".into(), intent.expires_at.to_string());
         }
-        Ok(plan.shown(intent, &kept.settle(&asked, outcome)?))
+        Ok(plan.render(intent, &store.finish(&request, outcome)?))
     }
 
-    async fn plan(&self, client: &Client, kept: &Kept, change: ShareChange) -> anyhow::Result<Plan> {
+    async fn plan(&self, client: &Client, store: &IntentStore, change: ShareChange) -> anyhow::Result<Plan> {
         let key = self.name.clone();
         let KeyBacking::Threshold { threshold, epoch, participants, .. } = client.key(&key).await?.backing else {
-            return Err(Usage(format!("{key} is in one node's HSM and has no shares")).into());
+            return Err(UsageError(format!("{key} is in one node's HSM and has no shares")).into());
         };
         // A retried request keeps its original epoch, even if it has completed in the meantime.
-        let earlier = self.request_id.map(|id| kept.find(client, id)).transpose()?.flatten();
-        let earlier = earlier.and_then(|sealed| ShareOrder::from_bytes(change.action(), &sealed.intent().content).ok());
+        let earlier = self.request_id.map(|id| store.find(client, id)).transpose()?.flatten();
+        let earlier = earlier.and_then(|sealed| ShareChangeParams::from_bytes(change.action(), &sealed.intent().content).ok());
         let before = Holders { threshold, nodes: participants };
-        if let Some(stranger) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
-            let holders = listed(&before.nodes);
-            let what = format!(
-                "{stranger} holds no share of {key}; the holders are {holders}. Use `tally key reshare` to give shares to other nodes"
+        if let Some(non_holder) = change.repaired().iter().find(|node| !before.nodes.contains(node)) {
+            let holders = join_names(&before.nodes);
+            let message = format!(
+                "{non_holder} holds no share of {key}; the holders are {holders}. Use `tally key reshare` to give shares to other nodes"
             );
-            return Err(Usage(what).into());
+            return Err(UsageError(message).into());
         }
         let after =
-            change.after(&before).map_err(|bad| Usage(bad.metadata.get("detail").cloned().unwrap_or_default()))?;
-        Ok(Plan { key, order: ShareOrder { from: earlier.map_or(epoch, |order| order.from), change }, before, after })
+            change.after(&before).map_err(|bad| UsageError(bad.metadata.get("detail").cloned().unwrap_or_default()))?;
+        Ok(Plan { key, order: ShareChangeParams { from: earlier.map_or(epoch, |order| order.from), change }, before, after })
     }
 }
 
@@ -134,10 +134,10 @@ impl Plan {
             field("now", before),
             field("afterwards", after),
         ];
-        let leaving = listed(before.nodes.iter().filter(|node| !after.nodes.contains(node)));
+        let leaving = join_names(before.nodes.iter().filter(|node| !after.nodes.contains(node)));
         lines.extend((!leaving.is_empty()).then(|| field("leaving", leaving)));
         let repaired = order.change.repaired();
-        let dealers = listed(before.nodes.iter().filter(|node| !repaired.contains(node)));
+        let dealers = join_names(before.nodes.iter().filter(|node| !repaired.contains(node)));
         let consent =
             |node| field("consent", format!("at {dealers}: tallyd --config FILE --accept-repair {key} {node}"));
         lines.extend(repaired.iter().map(consent));
@@ -155,7 +155,7 @@ impl Plan {
         })
     }
 
-    fn shown(&self, intent: &Intent, shares: &NewShares) -> Shown {
+    fn render(&self, intent: &Intent, shares: &NewShares) -> CommandOutput {
         let (key, epoch, id) = (&self.key, shares.epoch.0, intent.request_id);
         let mut lines = if shares.switched {
             vec![
@@ -183,7 +183,7 @@ impl Plan {
             "verdict": if shares.switched { "switched" } else { "prepared" }, "key": key.as_str(), "epoch": epoch,
             "request_id": id.to_string(), "rule": shares.rule, "behind": names(&shares.behind), "plan": self.json(),
         });
-        Shown::done(lines.join("\n"), json)
+        CommandOutput::success(lines.join("\n"), json)
     }
 }
 

@@ -2,13 +2,13 @@
 
 use crate::freeze;
 use crate::node::signers::SignerHealth;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use serde_json::{Value, json};
 use tally_client::{FreezeInfo, KeyBacking, KeyInfo};
 use tally_domain::Network;
 
 /// Lists keys, one per line.
-pub fn list(keys: &[KeyInfo]) -> Shown {
+pub fn list(keys: &[KeyInfo]) -> CommandOutput {
     let shape = |k: &KeyInfo| match &k.backing {
         KeyBacking::Threshold { threshold, .. } => format!("{} of {}", threshold.t(), threshold.n()),
         KeyBacking::Hsm { home, .. } | KeyBacking::Kek { home, .. } => format!("HSM of {home}"),
@@ -21,7 +21,7 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
         let public = match &k.backing {
             KeyBacking::Kek { check_value, .. } => format!("check value {check_value}"),
             _ if let Some(network) = k.network.as_deref().and_then(Network::of_chain) => format!("on {network}"),
-            _ => k.evm_address.clone().unwrap_or_else(|| short(&k.public_key)),
+            _ => k.evm_address.clone().unwrap_or_else(|| abbreviate(&k.public_key)),
         };
         let backup = if is_backed_up(k) == Some(false) { "  not backed up" } else { "" };
         let (scheme, purpose) = (k.backing.scheme(), k.purpose.as_str());
@@ -34,21 +34,21 @@ pub fn list(keys: &[KeyInfo]) -> Shown {
     };
     let lines: Vec<_> = keys.iter().map(line).collect();
     let text = if lines.is_empty() { "no keys".into() } else { lines.join("\n") };
-    Shown::done(text, json!({ "keys": keys.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "keys": keys.iter().map(to_json).collect::<Vec<_>>() }))
 }
 
 /// Shows one key, the freezes that cover it, and the nodes that can currently sign with it.
-pub fn one(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> Shown {
-    let stopping: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
+pub fn details(k: &KeyInfo, freezes: &[FreezeInfo], signers: Option<&SignerHealth>) -> CommandOutput {
+    let covering: Vec<_> = freezes.iter().filter(|f| f.scope.covers(&k.name)).collect();
     let mut lines = vec![record(k)];
-    lines.extend(signers.map(|signers| field(if signers.is_well() { "now" } else { "UNHEALTHY" }, signers.words())));
-    lines.extend(stopping.iter().map(|f| field("FROZEN", freeze::line(f))));
+    lines.extend(signers.map(|signers| field(if signers.is_healthy() { "now" } else { "UNHEALTHY" }, signers.describe())));
+    lines.extend(covering.iter().map(|f| field("FROZEN", freeze::line(f))));
     let mut document = to_json(k);
     if let Value::Object(members) = &mut document {
-        members.insert("freezes".into(), stopping.into_iter().map(freeze::to_json).collect());
+        members.insert("freezes".into(), covering.into_iter().map(freeze::to_json).collect());
         members.insert("signers".into(), signers.map(SignerHealth::to_json).into());
     }
-    Shown::done(lines.join("\n"), document)
+    CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Formats one key as text.
@@ -124,7 +124,7 @@ fn is_backed_up(k: &KeyInfo) -> Option<bool> {
 const SHORT_MAX: usize = 66;
 
 /// Truncates a long public key, because an RSA key does not fit on one line.
-fn short(public_key: &[u8]) -> String {
+fn abbreviate(public_key: &[u8]) -> String {
     let text = hex::encode(public_key);
     match text.char_indices().nth(SHORT_MAX) {
         Some(_) => text.chars().take(SHORT_MAX - 3).chain("...".chars()).collect(),

@@ -12,26 +12,26 @@ type Lines = BTreeSet<String>;
 const VERSIONS: &str = include_str!("../../../../tests/compat/versions");
 
 /// Constraints on an invocation. Adding one can break valid invocations, but removing one cannot.
-const NEEDED: &str = "is needed";
-const NOT_WITH: &str = "not with ";
+const REQUIRED: &str = "is needed";
+const CONFLICTS_WITH: &str = "not with ";
 
 fn lines(command: &Command, path: &str, into: &mut Lines) {
     into.insert(format!("{path}\t\tis there"));
     into.extend(command.get_all_aliases().map(|alias| format!("{path}\t\tis also {alias}")));
-    for argument in command.get_arguments().filter(|a| !is_of_clap(a)) {
+    for argument in command.get_arguments().filter(|a| !is_builtin(a)) {
         let not_with =
-            command.get_arg_conflicts_with(argument).into_iter().map(|other| format!("{NOT_WITH}{}", name(other)));
+            command.get_arg_conflicts_with(argument).into_iter().map(|other| format!("{CONFLICTS_WITH}{}", name(other)));
         let facts = facts(argument).into_iter().chain(not_with);
         into.extend(facts.map(|fact| format!("{path}\t{}\t{fact}", name(argument))));
     }
     let groups = command.get_groups().filter(|group| group.is_required_set());
-    into.extend(groups.map(|group| format!("{path}\tone of {}\t{NEEDED}", group.get_id())));
+    into.extend(groups.map(|group| format!("{path}\tone of {}\t{REQUIRED}", group.get_id())));
     let commands = command.get_subcommands().filter(|sub| sub.get_name() != "help");
     commands.for_each(|sub| lines(sub, &format!("{path} {}", sub.get_name()), into));
 }
 
 /// Returns whether clap added the argument. A command's own `--version N` does not count.
-fn is_of_clap(argument: &Arg) -> bool {
+fn is_builtin(argument: &Arg) -> bool {
     matches!(argument.get_action(), ArgAction::Help | ArgAction::HelpLong | ArgAction::HelpShort | ArgAction::Version)
 }
 
@@ -50,38 +50,38 @@ fn facts(argument: &Arg) -> Vec<String> {
     facts.extend(
         argument.get_possible_values().iter().flat_map(|v| v.get_name_and_aliases()).map(|v| format!("takes {v}")),
     );
-    facts.extend(argument.is_required_set().then(|| NEEDED.to_owned()));
+    facts.extend(argument.is_required_set().then(|| REQUIRED.to_owned()));
     facts
 }
 
-fn is_demand(line: &str) -> bool {
-    line.rsplit('\t').next().is_some_and(|fact| fact == NEEDED || fact.starts_with(NOT_WITH))
+fn is_constraint(line: &str) -> bool {
+    line.rsplit('\t').next().is_some_and(|fact| fact == REQUIRED || fact.starts_with(CONFLICTS_WITH))
 }
 
 /// Returns whether a new constraint affects previously valid invocations. Constraints within a new command, and
 /// conflicts with a new option, do not.
-fn breaks(line: &str, then: &Lines) -> bool {
+fn breaks(line: &str, released: &Lines) -> bool {
     let [command, argument, fact] = line.split('\t').collect::<Vec<_>>().try_into().unwrap();
-    let had = |argument: &str| then.iter().any(|line| line.starts_with(&format!("{command}\t{argument}\t")));
-    match fact.strip_prefix(NOT_WITH) {
+    let had = |argument: &str| released.iter().any(|line| line.starts_with(&format!("{command}\t{argument}\t")));
+    match fact.strip_prefix(CONFLICTS_WITH) {
         Some(other) => had(argument) && had(other),
         None => had(""),
     }
 }
 
 /// Lists the parts of a release's command line that have been removed or further constrained.
-fn broken(then: &Lines, today: &Lines) -> Vec<String> {
-    let gone = then.difference(today).filter(|line| !is_demand(line));
-    let new = today.difference(then).filter(|line| is_demand(line) && breaks(line, then));
+fn breaking_changes(released: &Lines, current: &Lines) -> Vec<String> {
+    let gone = released.difference(current).filter(|line| !is_constraint(line));
+    let new = current.difference(released).filter(|line| is_constraint(line) && breaks(line, released));
     gone.chain(new).map(|line| line.replace('\t', " ")).collect()
 }
 
 /// Returns each release's version and the text of its file `name`. With `TALLY_RECORD`, first overwrites the newest
-/// release's file with `today`.
-pub fn recorded(name: &str, today: &str) -> Vec<(&'static str, String)> {
+/// release's file with `current`.
+pub fn recorded(name: &str, current: &str) -> Vec<(&'static str, String)> {
     let path = |version: &str| format!("{}/../../tests/compat/{version}/{name}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("TALLY_RECORD").is_some() {
-        std::fs::write(path(VERSIONS.lines().next_back().unwrap()), today).unwrap();
+        std::fs::write(path(VERSIONS.lines().next_back().unwrap()), current).unwrap();
     }
     VERSIONS.lines().map(|version| (version, std::fs::read_to_string(path(version)).unwrap())).collect()
 }
@@ -89,15 +89,15 @@ pub fn recorded(name: &str, today: &str) -> Vec<(&'static str, String)> {
 /// Fails if a call that was valid in any release is not valid today.
 pub fn hold(mut command: Command, name: &str) {
     command.build();
-    let mut today = Lines::new();
-    lines(&command, command.get_name(), &mut today);
-    for (version, text) in recorded(name, &today.iter().map(|line| format!("{line}\n")).collect::<String>()) {
-        let then: Lines = text.lines().map(str::to_owned).collect();
-        assert!(!then.is_empty(), "{version}/{name} is empty");
-        let broken = broken(&then, &today);
+    let mut current = Lines::new();
+    lines(&command, command.get_name(), &mut current);
+    for (version, text) in recorded(name, &current.iter().map(|line| format!("{line}\n")).collect::<String>()) {
+        let released: Lines = text.lines().map(str::to_owned).collect();
+        assert!(!released.is_empty(), "{version}/{name} is empty");
+        let breaking_changes = breaking_changes(&released, &current);
         assert!(
-            broken.is_empty(),
-            "scripts for {version} rely on these (docs/reference/compatibility.md): {broken:#?}"
+            breaking_changes.is_empty(),
+            "scripts for {version} rely on these (docs/reference/compatibility.md): {breaking_changes:#?}"
         );
     }
 }
@@ -111,9 +111,9 @@ fn breaking_cli_changes_are_detected_and_additions_are_allowed() {
         into
     };
     let option = |name: &'static str| Arg::new(name).long(name);
-    let then = of(Command::new("p").arg(option("a").default_value("1")).arg(option("b")));
+    let released = of(Command::new("p").arg(option("a").default_value("1")).arg(option("b")));
     let base = || Command::new("p").arg(option("a").default_value("1"));
-    for (today, breaks) in [
+    for (current, breaks) in [
         (
             base().arg(option("b")).arg(option("c")).subcommand(Command::new("new").arg(option("d").required(true))),
             false,
@@ -126,8 +126,8 @@ fn breaking_cli_changes_are_detected_and_additions_are_allowed() {
         (base().arg(option("b").num_args(2)), true),
         (Command::new("p").arg(option("a").default_value("2")).arg(option("b")), true),
     ] {
-        assert_eq!(!broken(&then, &of(today.clone())).is_empty(), breaks, "{today:?}");
+        assert_eq!(!breaking_changes(&released, &of(current.clone())).is_empty(), breaks, "{current:?}");
     }
     assert_eq!(of(base().version("1")), of(base()));
-    assert_eq!(broken(&of(base().arg(option("version"))), &of(base())), ["p --version Set of 1 values"]);
+    assert_eq!(breaking_changes(&of(base().arg(option("version"))), &of(base())), ["p --version Set of 1 values"]);
 }

@@ -6,26 +6,26 @@ use crate::output::field;
 use tally_client::{ClientError, NodeInfo};
 
 /// Formats the overall verdict, which is the first line.
-pub fn verdict(up: usize, all: usize, troubles: usize) -> String {
-    match troubles {
+pub fn verdict(up: usize, all: usize, problem_count: usize) -> String {
+    match problem_count {
         0 => format!("HEALTHY: {up} of {all} nodes respond"),
         1 => format!("UNHEALTHY: {up} of {all} nodes respond; 1 problem"),
-        _ => format!("UNHEALTHY: {up} of {all} nodes respond; {troubles} problems"),
+        _ => format!("UNHEALTHY: {up} of {all} nodes respond; {problem_count} problems"),
     }
 }
 
-pub fn record(endpoint: &str, answer: &Result<NodeInfo, ClientError>) -> String {
-    let node = match answer {
+pub fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
+    let node = match response {
         Ok(node) => node,
         Err(error) => return format!("{endpoint} down\n{}", field("reason", error)),
     };
-    let (role, token) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
+    let (role, hsm) = (node.role.as_str(), if node.hsm.error.is_none() { "ok" } else { "NOT OK" });
     let (reached, peers) = (node.peers.iter().filter(|peer| peer.reachable).count(), node.peers.len());
     let mut lines = vec![format!(
-        "{} up at {endpoint}: {role}, {}, bundle {}, HSM {token}, {reached} of {peers} peers",
+        "{} up at {endpoint}: {role}, {}, bundle {}, HSM {hsm}, {reached} of {peers} peers",
         node.node, node.version, node.bundle_version
     )];
-    lines.extend(super::Validity::of(node).warning().map(|words| field("bundle", words)));
+    lines.extend(super::Validity::of(node).warning().map(|warning| field("bundle", warning)));
     lines.extend(certificates::lines(node));
     lines.extend(replicas::lines(node));
     lines.extend(learning::lines(node));

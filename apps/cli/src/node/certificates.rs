@@ -1,46 +1,46 @@
 //! Warns about certificates that expire soon. Nodes reject a caller whose certificate has expired.
 
-use super::health::Answer;
+use super::health::NodeResponse;
 use crate::output::field;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tally_client::{CertificateInfo, NodeInfo};
-use tally_domain::time::span_words;
+use tally_domain::time::format_duration;
 
 /// How long before expiry to warn. It leaves enough time for a manual renewal.
-const NEAR_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+const WARNING_WINDOW_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-fn of(node: &NodeInfo, certificate: &CertificateInfo) -> String {
+fn owner_name(node: &NodeInfo, certificate: &CertificateInfo) -> String {
     match (certificate.whose.as_str(), &certificate.name) {
         ("node", _) => node.node.to_string(),
         ("authority", _) => format!("the authority of {}", node.node),
-        (whose, Some(name)) => format!("{whose} {name}"),
-        (whose, None) => whose.to_owned(),
+        (owner, Some(name)) => format!("{owner} {name}"),
+        (owner, None) => owner.to_owned(),
     }
 }
 
 /// Lists the certificates that have expired or expire soon, one per line.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
-    let near = node.certificates.iter().filter(|c| c.not_after <= node.time.plus(NEAR_MS));
+    let expiring = node.certificates.iter().filter(|c| c.not_after <= node.time.plus(WARNING_WINDOW_MS));
     let line = |c: &CertificateInfo| {
-        let (whose, end) = (of(node, c), utc(c.not_after));
+        let (owner, end) = (owner_name(node, c), utc(c.not_after));
         match c.not_after.0.saturating_sub(node.time.0) {
-            0 => format!("{whose}: EXPIRED at {end}, and no longer accepted"),
-            left => format!("{whose}: expires at {end}: RENEW IT, only {} are left", span_words(left)),
+            0 => format!("{owner}: EXPIRED at {end}, and no longer accepted"),
+            left => format!("{owner}: expires at {end}: RENEW IT, only {} are left", format_duration(left)),
         }
     };
-    near.map(|c| field("TLS certificate", line(c))).collect()
+    expiring.map(|c| field("TLS certificate", line(c))).collect()
 }
 
 /// Lists expired node and CA certificates. An expired client certificate does not affect the nodes.
-pub fn expired(answers: &[Answer<'_>]) -> BTreeSet<String> {
-    let nodes = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let over = nodes.flat_map(|node| {
-        let over = node.certificates.iter().filter(|c| c.whose != "client" && c.not_after <= node.time);
-        over.map(|c| format!("the TLS certificate of {} has expired", of(node, c).trim_start_matches("peer ")))
+pub fn expired(responses: &[NodeResponse<'_>]) -> BTreeSet<String> {
+    let nodes = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
+    let past_expiry = nodes.flat_map(|node| {
+        let past_expiry = node.certificates.iter().filter(|c| c.whose != "client" && c.not_after <= node.time);
+        past_expiry.map(|c| format!("the TLS certificate of {} has expired", owner_name(node, c).trim_start_matches("peer ")))
     });
-    over.collect()
+    past_expiry.collect()
 }
 
 /// Formats the certificates as JSON.
@@ -59,8 +59,8 @@ mod tests {
     fn expiry_within_30_days_is_reported_and_expired_node_certificate_is_unhealthy() {
         const DAY_MS: u64 = 86_400_000;
         let now = UnixMillis(100 * DAY_MS);
-        let ends = |whose: &str, name: Option<&str>, days: u64| CertificateInfo {
-            whose: whose.into(),
+        let ends = |owner: &str, name: Option<&str>, days: u64| CertificateInfo {
+            whose: owner.into(),
             name: name.map(str::to_owned),
             not_after: UnixMillis(days * DAY_MS),
         };

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{ClientError, NodeInfo, QuorumInfo};
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::roster::NodeRole;
-use tally_domain::time::{most_are_apart, offset_words, span_words};
+use tally_domain::time::{median_offset, format_offset, format_duration};
 use tally_domain::{NodeName, UnixMillis};
 
 /// An endpoint and its response.
-pub type Answer<'a> = (&'a str, Result<NodeInfo, ClientError>);
+pub type NodeResponse<'a> = (&'a str, Result<NodeInfo, ClientError>);
 
 /// How long before the active bundle expires to warn. A week is enough to pack the next bundle, collect signatures, and
 /// wait out the longest usual time lock.
@@ -20,50 +20,50 @@ const EXPIRY_NEAR_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Validity {
     /// An unsigned policy directory, which does not expire.
-    Endless,
+    Unlimited,
     /// Valid for longer than [`EXPIRY_NEAR_MS`].
-    Long(UnixMillis),
+    Valid(UnixMillis),
     /// Expires soon. Holds the expiry time and the remaining milliseconds.
-    Ending(UnixMillis, u64),
+    Expiring(UnixMillis, u64),
     /// Expired, so nothing is signed.
-    Over(UnixMillis),
+    Expired(UnixMillis),
 }
 
 impl Validity {
     /// Returns the validity of a node's bundle, by the node's own clock.
     pub fn of(node: &NodeInfo) -> Self {
-        let Some(until) = node.bundle_not_after else { return Self::Endless };
+        let Some(until) = node.bundle_not_after else { return Self::Unlimited };
         match until.0.checked_sub(node.time.0).filter(|left| *left > 0) {
-            None => Self::Over(until),
-            Some(left) if left <= EXPIRY_NEAR_MS => Self::Ending(until, left),
-            Some(_) => Self::Long(until),
+            None => Self::Expired(until),
+            Some(left) if left <= EXPIRY_NEAR_MS => Self::Expiring(until, left),
+            Some(_) => Self::Valid(until),
         }
     }
 
     /// Returns a warning if the bundle has expired or expires soon.
     pub fn warning(self) -> Option<String> {
-        matches!(self, Self::Ending(..) | Self::Over(_)).then(|| self.words())
+        matches!(self, Self::Expiring(..) | Self::Expired(_)).then(|| self.describe())
     }
 
     /// Describes the validity as text.
-    pub fn words(self) -> String {
+    pub fn describe(self) -> String {
         match self {
-            Self::Endless => "does not expire".into(),
-            Self::Long(until) => format!("valid until {until}"),
-            Self::Ending(until, left) => {
-                format!("valid until {until}: RENEW IT, only {} are left", span_words(left))
+            Self::Unlimited => "does not expire".into(),
+            Self::Valid(until) => format!("valid until {until}"),
+            Self::Expiring(until, left) => {
+                format!("valid until {until}: RENEW IT, only {} are left", format_duration(left))
             }
-            Self::Over(until) => format!("EXPIRED at {until}: nothing is signed until admins sign a new one"),
+            Self::Expired(until) => format!("EXPIRED at {until}: nothing is signed until admins sign a new one"),
         }
     }
 }
 
 /// Lists the problems that keep nodes from working, one sentence each. Empty if the cluster is healthy.
-pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
+pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
     let mut found = Vec::new();
     let mut bundles = BTreeSet::new();
-    for (endpoint, answer) in answers {
-        let node = match answer {
+    for (endpoint, response) in responses {
+        let node = match response {
             Ok(node) => node,
             Err(_) => {
                 found.push(format!("{endpoint} does not respond"));
@@ -71,10 +71,10 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
             }
         };
         bundles.insert(node.bundle_digest);
-        found.extend(super::learning::trouble(node));
-        found.extend(super::sinks::troubles(node));
-        found.extend(super::replicas::troubles(node));
-        found.extend(super::suspicion::troubles(node));
+        found.extend(super::learning::problem(node));
+        found.extend(super::sinks::problems(node));
+        found.extend(super::replicas::problems(node));
+        found.extend(super::suspicion::problems(node));
         if node.recovering {
             found.push(format!("{} was restored from an older copy, and is inactive until its peers accept it", node.node));
         }
@@ -85,35 +85,35 @@ pub fn troubles(answers: &[Answer<'_>]) -> Vec<String> {
         if node.hsm.error.is_some() || standby.is_some_and(|standby| standby.error.is_some()) {
             found.push(format!("an HSM of {} does not work", node.node));
         }
-        if let over @ Validity::Over(_) = Validity::of(node) {
-            found.push(format!("the bundle of {} {}", node.node, over.words()));
+        if let over @ Validity::Expired(_) = Validity::of(node) {
+            found.push(format!("the bundle of {} {}", node.node, over.describe()));
         }
     }
-    found.extend(expired(answers));
-    found.extend(signer_health(answers).iter().filter(|keys| !keys.is_well()).map(SignerHealth::line));
+    found.extend(expired(responses));
+    found.extend(signer_health(responses).iter().filter(|keys| !keys.is_healthy()).map(SignerHealth::line));
     if bundles.len() > 1 {
         found.push("the nodes have different policy bundles".into());
     }
     found.extend(
-        clocks_off(answers)
+        skewed_clocks(responses)
             .iter()
-            .map(|(node, off)| format!("the clock of {node} is {}, compared with most nodes: correct it", offset_words(*off))),
+            .map(|(node, off)| format!("the clock of {node} is {}, compared with most nodes: correct it", format_offset(*off))),
     );
-    found.extend(Votes::of(answers).filter(|votes| !votes.suffice()).map(|votes| votes.words()));
+    found.extend(VoterAvailability::of(responses).filter(|votes| !votes.has_quorum()).map(|votes| votes.describe()));
     found
 }
 
 /// Returns the nodes whose clock offset from the majority is too large for votes on limits, with their offsets.
-pub fn clocks_off(answers: &[Answer<'_>]) -> BTreeMap<NodeName, i64> {
+pub fn skewed_clocks(responses: &[NodeResponse<'_>]) -> BTreeMap<NodeName, i64> {
     let mut off = BTreeMap::new();
-    for node in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
-        let heard = || node.peers.iter().filter(|p| p.reachable).filter_map(|p| Some((&p.node, p.clock_offset_ms?)));
-        let apart = most_are_apart(heard().map(|(_, offset)| offset));
-        if is_off(apart) {
-            off.insert(node.node.clone(), apart.saturating_neg());
+    for node in responses.iter().filter_map(|(_, response)| response.as_ref().ok()) {
+        let peer_offsets = || node.peers.iter().filter(|p| p.reachable).filter_map(|p| Some((&p.node, p.clock_offset_ms?)));
+        let majority_offset = median_offset(peer_offsets().map(|(_, offset)| offset));
+        if is_skewed(majority_offset) {
+            off.insert(node.node.clone(), majority_offset.saturating_neg());
             continue;
         }
-        for (peer, offset) in heard().filter(|(_, offset)| is_off(*offset)) {
+        for (peer, offset) in peer_offsets().filter(|(_, offset)| is_skewed(*offset)) {
             off.entry(peer.clone()).or_insert(offset);
         }
     }
@@ -121,33 +121,33 @@ pub fn clocks_off(answers: &[Answer<'_>]) -> BTreeMap<NodeName, i64> {
 }
 
 /// Returns whether a clock offset exceeds the tolerance.
-pub fn is_off(offset_ms: i64) -> bool {
+pub fn is_skewed(offset_ms: i64) -> bool {
     offset_ms.unsigned_abs() > ISSUED_AT_TOLERANCE_MS
 }
 
 /// The voters available for velocity limits, according to the node that can use the most of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Votes {
+pub struct VoterAvailability {
     quorum: QuorumInfo,
     /// The nodes that cannot vote now.
     missing: Vec<NodeName>,
 }
 
-impl Votes {
+impl VoterAvailability {
     /// Uses the views of the responding signers, because signers lead requests. `None` if no usable signer responds.
-    pub fn of(answers: &[Answer<'_>]) -> Option<Self> {
-        let answering = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    pub fn of(responses: &[NodeResponse<'_>]) -> Option<Self> {
+        let answering = responses.iter().filter_map(|(_, response)| response.as_ref().ok());
         let leaders =
             answering.filter(|node| node.role == NodeRole::Signer && !node.recovering && node.learning.is_none());
         leaders.map(Self::seen_by).min_by_key(|votes| votes.missing.len())
     }
 
     fn seen_by(node: &NodeInfo) -> Self {
-        let cannot = node.peers.iter().filter(|p| {
+        let unable = node.peers.iter().filter(|p| {
             let other_bundle = p.bundle_digest.is_some_and(|digest| digest != node.bundle_digest);
-            !p.reachable || p.fenced || p.learning || other_bundle || p.clock_offset_ms.is_some_and(is_off)
+            !p.reachable || p.fenced || p.learning || other_bundle || p.clock_offset_ms.is_some_and(is_skewed)
         });
-        Self { quorum: node.quorum, missing: cannot.map(|p| p.node.clone()).collect() }
+        Self { quorum: node.quorum, missing: unable.map(|p| p.node.clone()).collect() }
     }
 
     fn present(&self) -> u32 {
@@ -155,16 +155,16 @@ impl Votes {
     }
 
     /// Whether requests under a limit can be signed now.
-    pub fn suffice(&self) -> bool {
+    pub fn has_quorum(&self) -> bool {
         !self.quorum.limits || self.present() >= self.quorum.votes
     }
 
     /// Describes how many votes are needed and how many are available.
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let QuorumInfo { voters, votes, .. } = self.quorum;
         match (self.quorum.limits, voters.saturating_sub(votes)) {
             (false, _) => format!("no limits apply; under a limit {votes} of {voters} voters would have to agree"),
-            _ if !self.suffice() => {
+            _ if !self.has_quorum() => {
                 let names: Vec<_> = self.missing.iter().map(NodeName::as_str).collect();
                 format!(
                     "limits: {votes} of {voters} voters needed, {} can vote: limited requests wait for {}",
@@ -212,52 +212,52 @@ mod tests {
         NodeInfo { peers: others.iter().map(|(name, off)| peer(name, *off, true)).collect(), ..node(name) }
     }
 
-    /// A node in a cluster of five, with `away` peers unreachable.
-    fn without(away: usize) -> NodeInfo {
+    /// A node in a cluster of five, with `down` peers unreachable.
+    fn without(down: usize) -> NodeInfo {
         let names = ["node-2", "node-3", "node-4", "node-5"];
-        let peers = names.iter().enumerate().map(|(i, name)| peer(name, 0, i < names.len() - away));
+        let peers = names.iter().enumerate().map(|(i, name)| peer(name, 0, i < names.len() - down));
         NodeInfo { peers: peers.collect(), quorum: WITNESSED, ..node("node-1") }
     }
 
-    fn of_one(node: NodeInfo) -> Vec<String> {
-        troubles(&[("a", Ok(node))])
+    fn problems_of(node: NodeInfo) -> Vec<String> {
+        problems(&[("a", Ok(node))])
     }
 
     #[test]
     fn status_explains_how_many_voters_a_limit_needs() {
-        let words = |quorum| Votes { quorum, missing: Vec::new() }.words();
-        assert!(words(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be unreachable"));
-        assert_eq!(words(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be unreachable");
+        let describe = |quorum| VoterAvailability { quorum, missing: Vec::new() }.describe();
+        assert!(describe(PLAIN).starts_with("limits apply: all 3 voters must agree, and none may be unreachable"));
+        assert_eq!(describe(WITNESSED), "limits apply: 4 of 5 voters must agree; 1 may be unreachable");
         let none = QuorumInfo { limits: false, ..WITNESSED };
-        assert_eq!(words(none), "no limits apply; under a limit 4 of 5 voters would have to agree");
+        assert_eq!(describe(none), "no limits apply; under a limit 4 of 5 voters would have to agree");
     }
 
     #[test]
     fn voter_shortage_is_reported_with_names_only_if_limits_apply() {
-        assert!(of_one(without(1)).is_empty());
+        assert!(problems_of(without(1)).is_empty());
         let waits = "limits: 4 of 5 voters needed, 3 can vote: limited requests wait for node-4, node-5";
-        assert_eq!(of_one(without(2)), [waits]);
+        assert_eq!(problems_of(without(2)), [waits]);
         let mut no_limits = without(2);
         no_limits.quorum.limits = false;
-        assert!(of_one(no_limits).is_empty());
+        assert!(problems_of(no_limits).is_empty());
         // Peers that are reachable but cannot vote: with a different bundle, fenced, or with a wrong clock.
-        let spoil: [fn(&mut PeerInfo); 3] = [
+        let disqualify: [fn(&mut PeerInfo); 3] = [
             |p| p.bundle_digest = Some(Digest::of(b"another")),
             |p| p.fenced = true,
             |p| p.clock_offset_ms = Some(DAY_MS),
         ];
-        for spoil in spoil {
+        for disqualify in disqualify {
             let mut one = without(1);
-            spoil(&mut one.peers[0]);
-            assert!(of_one(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5")));
+            disqualify(&mut one.peers[0]);
+            assert!(problems_of(one).iter().any(|t| t.contains("3 can vote: limited requests wait for node-2, node-5")));
         }
         // It is sufficient for one leader to reach a quorum.
-        assert!(troubles(&[("a", Ok(without(2))), ("b", Ok(without(0)))]).is_empty());
+        assert!(problems(&[("a", Ok(without(2))), ("b", Ok(without(0)))]).is_empty());
     }
 
     #[test]
     fn clock_skew_of_a_day_is_reported_whichever_node_is_queried() {
-        let off = |answers: &[Answer<'_>]| clocks_off(answers).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect();
+        let off = |responses: &[NodeResponse<'_>]| skewed_clocks(responses).into_iter().map(|(n, ms)| (n.to_string(), ms)).collect();
         let expected: Vec<(String, i64)> = vec![("node-3".into(), DAY_MS)];
         let right = || among("node-1", &[("node-2", 40), ("node-3", DAY_MS)]);
         let wrong = || among("node-3", &[("node-1", -DAY_MS), ("node-2", 40 - DAY_MS)]);
@@ -265,8 +265,8 @@ mod tests {
         assert_eq!(found, expected);
         let found: Vec<_> = off(&[("c", Ok(wrong()))]);
         assert_eq!(found, [("node-3".to_owned(), DAY_MS - 40)]);
-        assert_eq!(of_one(right()), ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]);
-        assert!(of_one(among("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
+        assert_eq!(problems_of(right()), ["the clock of node-3 is 1 day ahead, compared with most nodes: correct it"]);
+        assert!(problems_of(among("node-1", &[("node-2", 4_999), ("node-3", -5_000)])).is_empty());
     }
 
     #[test]
@@ -275,15 +275,15 @@ mod tests {
             let time = UnixMillis(1_000);
             NodeInfo { time, bundle_not_after: until.map(UnixMillis), ..node("node-1") }
         };
-        assert_eq!(Validity::of(&at(None)), Validity::Endless);
+        assert_eq!(Validity::of(&at(None)), Validity::Unlimited);
         let long = at(Some(1_001 + EXPIRY_NEAR_MS));
-        assert_eq!(Validity::of(&long).words(), "valid until 1970-01-08T00:00:01.001Z");
+        assert_eq!(Validity::of(&long).describe(), "valid until 1970-01-08T00:00:01.001Z");
         let ending = at(Some(1_000 + 2 * DAY_MS as u64));
-        assert!(Validity::of(&ending).words().ends_with("RENEW IT, only 2 days are left"));
-        assert!(of_one(long).is_empty() && of_one(ending).is_empty());
+        assert!(Validity::of(&ending).describe().ends_with("RENEW IT, only 2 days are left"));
+        assert!(problems_of(long).is_empty() && problems_of(ending).is_empty());
         let over = at(Some(1_000));
-        assert_eq!(of_one(over).len(), 1);
-        assert!(of_one(at(Some(1)))[0].contains("the bundle of node-1 EXPIRED at 1970-01-01T00:00:00.001Z"));
+        assert_eq!(problems_of(over).len(), 1);
+        assert!(problems_of(at(Some(1)))[0].contains("the bundle of node-1 EXPIRED at 1970-01-01T00:00:00.001Z"));
     }
 
     #[test]
@@ -294,14 +294,14 @@ mod tests {
         broken.hsm.error = Some("the token is gone".into());
         let mut halved = node("node-2");
         halved.hsm.standby = Some(Box::new(broken.hsm.clone()));
-        let away = ClientError::Deadline { endpoint: "b".into() };
+        let down = ClientError::Deadline { endpoint: "b".into() };
         let reloaded = |fault: Option<&str>| {
             let mut node = node("node-2");
             node.work.reload = Some((UnixMillis(1), fault.map(str::to_owned)));
             node
         };
         let restored = NodeInfo { recovering: true, ..node("node-2") };
-        for (second, trouble) in [
+        for (second, problem) in [
             (Ok(node("node-2")), ""),
             (Ok(other), "different policy bundles"),
             (Ok(broken), "an HSM of node-2 does not work"),
@@ -309,11 +309,11 @@ mod tests {
             (Ok(restored), "node-2 was restored"),
             (Ok(reloaded(Some("node.pem is not valid now"))), "the last reload of node-2 was refused"),
             (Ok(reloaded(None)), ""),
-            (Err(away), "b does not respond"),
+            (Err(down), "b does not respond"),
         ] {
-            let found = troubles(&[("a", Ok(node("node-1"))), ("b", second)]);
-            assert_eq!(found.len(), usize::from(!trouble.is_empty()), "{found:?}");
-            assert!(found.iter().all(|f| f.contains(trouble)), "{found:?}");
+            let found = problems(&[("a", Ok(node("node-1"))), ("b", second)]);
+            assert_eq!(found.len(), usize::from(!problem.is_empty()), "{found:?}");
+            assert!(found.iter().all(|f| f.contains(problem)), "{found:?}");
         }
     }
 }

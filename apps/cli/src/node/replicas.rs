@@ -37,7 +37,7 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         .collect()
 }
 
-pub fn troubles(node: &NodeInfo) -> Vec<String> {
+pub fn problems(node: &NodeInfo) -> Vec<String> {
     let (Some(replicas), name) = (&node.replicas, &node.node) else { return Vec::new() };
     let weak = replicas
         .refused_setting

@@ -1,7 +1,7 @@
 //! Works out which nodes can sign with each key, by combining the status of all responding nodes. Each node is the
 //! authority on its own state. Two nodes can sign together only if each accepts the other.
 
-use super::health::Answer;
+use super::health::NodeResponse;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tally_client::{KeySigner, KeySigners};
@@ -17,7 +17,7 @@ struct Holder {
     node: NodeName,
     share: Option<ShareState>,
     /// The reason why the node cannot currently take part in any operation with this key.
-    out: Option<&'static str>,
+    unavailable: Option<&'static str>,
 }
 
 impl Holder {
@@ -26,12 +26,12 @@ impl Holder {
     }
 
     /// Describes the holder's problem, if it has one.
-    fn words(&self) -> Option<String> {
-        match (self.share, self.out) {
+    fn describe(&self) -> Option<String> {
+        match (self.share, self.unavailable) {
             (Some(share), _) if share.is_lost() => Some(format!("{} {}", self.node, share.words())),
             // JSON output keeps the released value.
             (_, Some("is away")) => Some(format!("{} is unreachable", self.node)),
-            (_, Some(out)) => Some(format!("{} {out}", self.node)),
+            (_, Some(unavailable)) => Some(format!("{} {unavailable}", self.node)),
             (None, None) => Some(format!("whether {} has its share is not known", self.node)),
             (Some(_), None) => None,
         }
@@ -54,21 +54,21 @@ pub struct SignerHealth {
 type Views<'a> = Vec<(&'a NodeName, &'a KeySigners)>;
 
 /// The locations of those reports, as pairs of response index and key group index.
-type Places = Vec<(usize, usize)>;
+type ReportIndices = Vec<(usize, usize)>;
 
 /// Returns the health of all keys that the nodes report, worst first.
-pub fn signer_health(answers: &[Answer<'_>]) -> Vec<SignerHealth> {
-    let nodes: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-    let mut said: BTreeMap<&KeyName, Places> = BTreeMap::new();
+pub fn signer_health(responses: &[NodeResponse<'_>]) -> Vec<SignerHealth> {
+    let nodes: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_ref().ok()).collect();
+    let mut reports: BTreeMap<&KeyName, ReportIndices> = BTreeMap::new();
     for (by, node) in nodes.iter().enumerate() {
         for (at, group) in node.key_signers.iter().enumerate() {
-            group.keys.iter().for_each(|key| said.entry(key).or_default().push((by, at)));
+            group.keys.iter().for_each(|key| reports.entry(key).or_default().push((by, at)));
         }
     }
     let is_frozen = |key: &KeyName| nodes.iter().flat_map(|node| &node.freezes).any(|freeze| freeze.scope.covers(key));
-    let mut alike: BTreeMap<(bool, Places), Vec<KeyName>> = BTreeMap::new();
-    for (key, by) in said {
-        alike.entry((is_frozen(key), by)).or_default().push(key.clone());
+    let mut groups: BTreeMap<(bool, ReportIndices), Vec<KeyName>> = BTreeMap::new();
+    for (key, by) in reports {
+        groups.entry((is_frozen(key), by)).or_default().push(key.clone());
     }
     let view = |(by, at): &(usize, usize)| {
         let node = nodes.get(*by)?;
@@ -76,26 +76,26 @@ pub fn signer_health(answers: &[Answer<'_>]) -> Vec<SignerHealth> {
     };
     let views = |by: &[(usize, usize)]| by.iter().filter_map(view).collect::<Views<'_>>();
     let mut all: Vec<SignerHealth> = Vec::new();
-    for standing in alike.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::of(keys, frozen, &views(&by))) {
+    for health in groups.into_iter().filter_map(|((frozen, by), keys)| SignerHealth::from_views(keys, frozen, &views(&by))) {
         match all.iter_mut().find(|other| {
             (other.frozen, other.t, &other.holders, &other.sets)
-                == (standing.frozen, standing.t, &standing.holders, &standing.sets)
+                == (health.frozen, health.t, &health.holders, &health.sets)
         }) {
-            Some(same) => same.keys.extend(standing.keys),
-            None => all.push(standing),
+            Some(same) => same.keys.extend(health.keys),
+            None => all.push(health),
         }
     }
-    all.iter_mut().for_each(|standing| standing.keys.sort());
-    all.sort_by_key(|standing| (standing.sets.len(), standing.keys.first().cloned()));
+    all.iter_mut().for_each(|health| health.keys.sort());
+    all.sort_by_key(|health| (health.sets.len(), health.keys.first().cloned()));
     all
 }
 
 impl SignerHealth {
-    fn of(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
+    fn from_views(keys: Vec<KeyName>, frozen: bool, views: &Views<'_>) -> Option<Self> {
         let (_, first) = views.first()?;
         let holders: Vec<_> = first.signers.iter().map(|signer| holder(&signer.node, views)).collect();
-        let able = bits(&holders, |holder| !holder.has_lost() && holder.out.is_none());
-        let together = |a: &Holder, b: &Holder| sees(views, a, b) && sees(views, b, a);
+        let able = bits(&holders, |holder| !holder.has_lost() && holder.unavailable.is_none());
+        let together = |a: &Holder, b: &Holder| accepts(views, a, b) && accepts(views, b, a);
         // For each holder, the holders that it can sign with, including itself.
         let partners: Vec<u32> =
             holders.iter().map(|a| bits(&holders, |b| a.node == b.node || together(a, b))).collect();
@@ -109,7 +109,7 @@ impl SignerHealth {
     }
 
     /// Returns whether the group contains this key.
-    pub fn is_of(&self, key: &KeyName) -> bool {
+    pub fn contains(&self, key: &KeyName) -> bool {
         self.keys.contains(key)
     }
 
@@ -121,21 +121,21 @@ impl SignerHealth {
     }
 
     /// Returns whether the keys are healthy and need no operator action.
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         !self.sets.is_empty() && !self.is_fragile() && !self.holders.iter().any(Holder::has_lost)
     }
 
-    fn left(&self) -> usize {
+    fn remaining_shares(&self) -> usize {
         self.holders.iter().filter(|holder| !holder.has_lost()).count()
     }
 
     /// Describes which nodes can sign, the effect of one more loss, and the causes.
-    pub fn words(&self) -> String {
-        let (t, left) = (self.t, self.left());
+    pub fn describe(&self) -> String {
+        let (t, left) = (self.t, self.remaining_shares());
         let enough = usize::try_from(t).unwrap_or(usize::MAX);
         let frozen = if self.frozen { "FROZEN until a majority unfreezes it; after that: " } else { "" };
         let restored = self.holders.iter().filter(|holder| holder.share == Some(ShareState::Hollow)).count();
-        let mut said = match self.sets.as_slice() {
+        let mut text = match self.sets.as_slice() {
             [] if left < enough && left + restored >= enough => {
                 "RESTORED: it signs after a refresh or repair".to_owned()
             }
@@ -143,20 +143,20 @@ impl SignerHealth {
                 format!("LOST: {left} of the {t} required shares remain; a lost share must be restored")
             }
             [] => "CANNOT SIGN NOW".to_owned(),
-            sets => self.who(sets),
+            sets => self.describe_sets(sets),
         };
         if !self.sets.is_empty() && self.is_fragile() {
-            said += if left == enough {
+            text += if left == enough {
                 ": losing one more share loses the key"
             } else {
                 ": one more unreachable node can stop signing"
             };
         }
-        let why = self.holders.iter().filter_map(Holder::words);
-        why.fold(format!("{frozen}{said}"), |said, why| format!("{said}; {why}"))
+        let why = self.holders.iter().filter_map(Holder::describe);
+        why.fold(format!("{frozen}{text}"), |text, why| format!("{text}; {why}"))
     }
 
-    fn who(&self, sets: &[u32]) -> String {
+    fn describe_sets(&self, sets: &[u32]) -> String {
         let among = sets.iter().fold(0, |all, set| all | set);
         let any = choose(among.count_ones(), self.t) == sets.len();
         match sets {
@@ -166,9 +166,9 @@ impl SignerHealth {
             [all] => format!("signs with {}", self.names(*all, " and ")),
             _ if any => format!("signs with any {} of {}", self.t, self.names(among, ", ")),
             _ => {
-                let shown: Vec<_> = sets.iter().take(NAMES_MAX).map(|set| self.names(*set, " and ")).collect();
+                let listed: Vec<_> = sets.iter().take(NAMES_MAX).map(|set| self.names(*set, " and ")).collect();
                 let more = if sets.len() > NAMES_MAX { ", and others" } else { "" };
-                format!("signs only with {}{more}", shown.join(", or "))
+                format!("signs only with {}{more}", listed.join(", or "))
             }
         }
     }
@@ -190,14 +190,14 @@ impl SignerHealth {
             more => format!(" and {more} more"),
         };
         let which = if self.keys.len() == 1 { "key" } else { "keys" };
-        format!("{which} {}{more}: {}", named.join(", "), self.words())
+        format!("{which} {}{more}: {}", named.join(", "), self.describe())
     }
 
     /// Formats the group as JSON.
     pub fn to_json(&self) -> Value {
-        let holder = |holder: &Holder| json!({ "node": holder.node.as_str(), "share": holder.share.map(ShareState::as_str), "out": holder.out });
+        let holder = |holder: &Holder| json!({ "node": holder.node.as_str(), "share": holder.share.map(ShareState::as_str), "out": holder.unavailable });
         json!({
-            "keys": self.keys.iter().map(KeyName::as_str).collect::<Vec<_>>(), "t": self.t, "well": self.is_well(),
+            "keys": self.keys.iter().map(KeyName::as_str).collect::<Vec<_>>(), "t": self.t, "well": self.is_healthy(),
             "sets": self.sets.iter().map(|set| self.in_set(*set).collect::<Vec<_>>()).collect::<Vec<_>>(),
             "signers": self.holders.iter().map(holder).collect::<Vec<_>>(),
         })
@@ -213,34 +213,34 @@ fn choose(n: u32, k: u32) -> usize {
     (0..k).fold(1_usize, |sets, i| sets * n.saturating_sub(i) as usize / (i as usize + 1))
 }
 
-fn of<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigner> {
+fn find_signer<'a>(view: &'a KeySigners, node: &NodeName) -> Option<&'a KeySigner> {
     view.signers.iter().find(|signer| signer.node == *node)
 }
 
 /// Builds a holder's state from its own report, or from its peers' reports if it did not respond.
 fn holder(node: &NodeName, views: &Views<'_>) -> Holder {
-    let own = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| of(view, node));
-    let others: Vec<_> = views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| of(view, node)).collect();
-    let told = others.iter().filter_map(|signer| signer.share);
+    let own = views.iter().find(|(by, _)| *by == node).and_then(|(_, view)| find_signer(view, node));
+    let others: Vec<_> = views.iter().filter(|(by, _)| *by != node).filter_map(|(_, view)| find_signer(view, node)).collect();
+    let reported = others.iter().filter_map(|signer| signer.share);
     let is = |signer: &KeySigner, word: &str| signer.barred.as_deref() == Some(word);
-    let away = own.is_none() && !others.is_empty() && others.iter().all(|signer| is(signer, "away"));
+    let is_unreachable = own.is_none() && !others.is_empty() && others.iter().all(|signer| is(signer, "away"));
     let fenced = own.is_some_and(|own| own.barred.is_some()) || others.iter().any(|signer| is(signer, "fenced"));
-    let out = match () {
+    let unavailable = match () {
         () if fenced => Some("was restored from an older copy, and is fenced"),
-        () if away => Some("is away"),
+        () if is_unreachable => Some("is away"),
         () => None,
     };
     // If peers disagree about the share, use the worst state.
-    Holder { node: node.clone(), share: own.and_then(|own| own.share).or_else(|| told.max()), out }
+    Holder { node: node.clone(), share: own.and_then(|own| own.share).or_else(|| reported.max()), unavailable }
 }
 
 /// Returns whether `a` would sign with `b`, according to its status. A node that responded to us is up, even if `a`
 /// reports it as unreachable.
-fn sees(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
-    let answers = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
-    let view = answers(a).and_then(|(_, view)| of(view, &b.node));
+fn accepts(views: &Views<'_>, a: &Holder, b: &Holder) -> bool {
+    let responses = |holder: &Holder| views.iter().find(|(by, _)| **by == holder.node);
+    let view = responses(a).and_then(|(_, view)| find_signer(view, &b.node));
     let barred = view.and_then(|signer| signer.barred.as_deref());
-    barred.is_none_or(|why| why == "away" && answers(b).is_some())
+    barred.is_none_or(|why| why == "away" && responses(b).is_some())
 }
 
 #[cfg(test)]
@@ -254,38 +254,38 @@ mod tests {
     const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
     /// One node's report on the 2-of-3 key `hot`: each holder's share state, and the reason why it is excluded.
-    fn says(by: &str, of: [(&str, &str); 3]) -> NodeInfo {
+    fn report_from(by: &str, states: [(&str, &str); 3]) -> NodeInfo {
         let signer = |(name, (share, barred)): (&&str, (&str, &str))| KeySigner {
             node: NodeName::parse(name).unwrap(),
             share: ShareState::parse(share),
             barred: Some(barred.to_owned()).filter(|barred| !barred.is_empty()),
         };
-        let signers = NODES.iter().zip(of).map(signer).collect();
+        let signers = NODES.iter().zip(states).map(signer).collect();
         let keys = vec![KeyName::parse("hot").unwrap()];
         NodeInfo { key_signers: vec![KeySigners { keys, count: 1, t: 2, signers }], ..node(by) }
     }
 
     fn verdict(nodes: Vec<NodeInfo>) -> (bool, String) {
-        let answers: Vec<Answer<'_>> = nodes.into_iter().map(|node| ("a", Ok(node))).collect();
-        let all = signer_health(&answers);
+        let responses: Vec<NodeResponse<'_>> = nodes.into_iter().map(|node| ("a", Ok(node))).collect();
+        let all = signer_health(&responses);
         assert_eq!(all.len(), 1, "{all:?}");
-        (all[0].is_well(), all[0].line())
+        (all[0].is_healthy(), all[0].line())
     }
 
     const GOOD: (&str, &str) = ("opens", "");
 
     #[test]
     fn key_with_all_shares_intact_signs_with_any_two_nodes() {
-        let all = verdict(vec![says("node-1", [GOOD; 3]), says("node-2", [GOOD; 3])]);
+        let all = verdict(vec![report_from("node-1", [GOOD; 3]), report_from("node-2", [GOOD; 3])]);
         assert_eq!(all, (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
-        let silent = verdict(vec![says("node-1", [GOOD, GOOD, ("", "")])]);
+        let silent = verdict(vec![report_from("node-1", [GOOD, GOOD, ("", "")])]);
         let line = "key hot: signs with any 2 of node-1, node-2, node-3; whether node-3 has its share is not known";
         assert_eq!(silent, (true, line.into()));
     }
 
     #[test]
     fn frozen_key_is_not_reported_as_able_to_sign() {
-        let frozen = NodeInfo { freezes: vec![freeze(Scope::All)], ..says("node-1", [GOOD; 3]) };
+        let frozen = NodeInfo { freezes: vec![freeze(Scope::All)], ..report_from("node-1", [GOOD; 3]) };
         let line = "key hot: FROZEN until a majority unfreezes it; after that: signs with any 2 of node-1, node-2, node-3";
         assert_eq!(verdict(vec![frozen]), (true, line.into()));
     }
@@ -293,31 +293,31 @@ mod tests {
     #[test]
     fn first_lost_share_is_reported() {
         // A node's report on itself outweighs the reports of others.
-        let views = vec![says("node-1", [GOOD; 3]), says("node-3", [GOOD, GOOD, ("unsealable", "")])];
+        let views = vec![report_from("node-1", [GOOD; 3]), report_from("node-3", [GOOD, GOOD, ("unsealable", "")])];
         let line = "key hot: signs only with node-1 and node-2: losing one more share loses the key; node-3 has lost its share: its \
                     HSM does not have the key that encrypted it";
         assert_eq!(verdict(views), (false, line.into()));
-        let (well, line) = verdict(vec![says("node-1", [GOOD, ("missing", ""), ("damaged", "away")])]);
-        assert!(!well && line.starts_with("key hot: LOST: 1 of the 2 required shares remain"), "{line}");
+        let (healthy, line) = verdict(vec![report_from("node-1", [GOOD, ("missing", ""), ("damaged", "away")])]);
+        assert!(!healthy && line.starts_with("key hot: LOST: 1 of the 2 required shares remain"), "{line}");
     }
 
     #[test]
     fn unreachable_fenced_or_banned_nodes_are_in_no_signer_set() {
-        let (well, line) = verdict(vec![says("node-1", [GOOD, GOOD, ("opens", "away")])]);
-        let away = "signs only with node-1 and node-2: one more unreachable node can stop signing; node-3 is unreachable";
-        assert!(!well && line.ends_with(away), "{line}");
+        let (healthy, line) = verdict(vec![report_from("node-1", [GOOD, GOOD, ("opens", "away")])]);
+        let is_unreachable = "signs only with node-1 and node-2: one more unreachable node can stop signing; node-3 is unreachable";
+        assert!(!healthy && line.ends_with(is_unreachable), "{line}");
         // Node 1 has banned node 3; node 2 has not, and signs with it.
-        let banned = vec![says("node-1", [GOOD, GOOD, ("opens", "banned")]), says("node-2", [GOOD; 3])];
-        let (well, line) = verdict(banned);
-        assert!(!well && line.contains("signs only with node-1 and node-2, or node-2 and node-3"), "{line}");
-        let fenced = says("node-3", [GOOD, ("opens", "away"), ("opens", "fenced")]);
-        let (well, line) = verdict(vec![says("node-1", [GOOD, ("opens", "away"), GOOD]), fenced]);
-        assert!(!well && line.contains("CANNOT SIGN NOW; node-2 is unreachable; node-3 was restored"), "{line}");
+        let banned = vec![report_from("node-1", [GOOD, GOOD, ("opens", "banned")]), report_from("node-2", [GOOD; 3])];
+        let (healthy, line) = verdict(banned);
+        assert!(!healthy && line.contains("signs only with node-1 and node-2, or node-2 and node-3"), "{line}");
+        let fenced = report_from("node-3", [GOOD, ("opens", "away"), ("opens", "fenced")]);
+        let (healthy, line) = verdict(vec![report_from("node-1", [GOOD, ("opens", "away"), GOOD]), fenced]);
+        assert!(!healthy && line.contains("CANNOT SIGN NOW; node-2 is unreachable; node-3 was restored"), "{line}");
     }
 
     #[test]
     fn newly_started_node_is_not_unreachable_just_because_a_peer_has_not_seen_it() {
-        let views = vec![says("node-1", [GOOD, GOOD, ("opens", "away")]), says("node-3", [("", "away"), GOOD, GOOD])];
+        let views = vec![report_from("node-1", [GOOD, GOOD, ("opens", "away")]), report_from("node-3", [("", "away"), GOOD, GOOD])];
         assert_eq!(verdict(views), (true, "key hot: signs with any 2 of node-1, node-2, node-3".into()));
     }
 

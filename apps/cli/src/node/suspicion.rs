@@ -8,22 +8,22 @@ use tally_domain::ports::store::INTERRUPTIONS_MAX;
 /// Formats the bans and interrupted checks as text.
 pub fn lines(node: &NodeInfo) -> Vec<String> {
     let bans = node.bans.iter().map(|b| field("BANNED", format!("{} for key {}: {}", b.node, b.key, b.what)));
-    let heard = node.suspicions.heard_bans.iter();
-    let heard = heard.map(|b| field("reported ban", format!("{} reports that it has banned {} for key {}", b.by, b.node, b.key)));
-    let cut = node.suspicions.interrupted_checks.iter().map(|c| {
+    let reported = node.suspicions.heard_bans.iter();
+    let reported = reported.map(|b| field("reported ban", format!("{} reports that it has banned {} for key {}", b.by, b.node, b.key)));
+    let interrupted = node.suspicions.interrupted_checks.iter().map(|c| {
         let ago = node.time.0.saturating_sub(c.last_at.0) / 3_600_000;
-        let again = match c.times {
+        let warning = match c.times {
             0 | 1 => String::new(),
             _ => format!("; an attack could cause this, and {INTERRUPTIONS_MAX} interruptions block the peer until the key is refreshed"),
         };
-        let what = format!("{} x with {} for key {}, last noticed {ago} h ago{again}", c.times, c.node, c.key);
-        field("interrupted checks", what)
+        let message = format!("{} x with {} for key {}, last noticed {ago} h ago{warning}", c.times, c.node, c.key);
+        field("interrupted checks", message)
     });
-    bans.chain(heard).chain(cut).collect()
+    bans.chain(reported).chain(interrupted).collect()
 }
 
 /// The peers that the node has blocked for a key.
-pub fn troubles(node: &NodeInfo) -> Vec<String> {
+pub fn problems(node: &NodeInfo) -> Vec<String> {
     let blocked = node.suspicions.interrupted_checks.iter().filter(|c| c.times >= INTERRUPTIONS_MAX);
     let line = |c: &InterruptedCheckInfo| {
         let InterruptedCheckInfo { key, node: peer, times, .. } = c;
@@ -41,13 +41,13 @@ pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
         .bans
         .iter()
         .map(|b| json!({ "key": b.key.as_str(), "epoch": b.epoch.0, "node": b.node.as_str(), "what": b.what }));
-    let heard = node.suspicions.heard_bans.iter();
-    let heard = heard.map(|b| json!({ "by": b.by.as_str(), "key": b.key.as_str(), "node": b.node.as_str() }));
-    let cut = node.suspicions.interrupted_checks.iter().map(
+    let reported = node.suspicions.heard_bans.iter();
+    let reported = reported.map(|b| json!({ "by": b.by.as_str(), "key": b.key.as_str(), "node": b.node.as_str() }));
+    let interrupted = node.suspicions.interrupted_checks.iter().map(
         |c| json!({ "key": c.key.as_str(), "node": c.node.as_str(), "times": c.times, "last_at_ms": c.last_at.0 }),
     );
     let fields =
-        [("bans", bans.collect::<Vec<_>>()), ("heard_bans", heard.collect()), ("interrupted_checks", cut.collect())];
+        [("bans", bans.collect::<Vec<_>>()), ("heard_bans", reported.collect()), ("interrupted_checks", interrupted.collect())];
     fields.into_iter().map(|(name, list)| (name.to_owned(), Value::Array(list))).collect()
 }
 
@@ -55,22 +55,22 @@ pub fn to_json(node: &NodeInfo) -> Map<String, Value> {
 mod tests {
     use super::*;
     use crate::node::tests::node;
-    use tally_client::{HeardBan, Suspicions};
+    use tally_client::{ReportedBan, Suspicions};
     use tally_domain::{KeyName, NodeName, UnixMillis};
 
     #[test]
     fn peer_reports_and_interrupted_checks_are_shown_separately_from_bans() {
         let name = |text: &str| NodeName::parse(text).unwrap();
         let key = KeyName::parse("hot").unwrap();
-        let cut = |node: &str, times| InterruptedCheckInfo {
+        let interrupted = |node: &str, times| InterruptedCheckInfo {
             key: key.clone(),
             node: name(node),
             times,
             last_at: UnixMillis(3_600_000),
         };
         let suspicions = Suspicions {
-            heard_bans: vec![HeardBan { by: name("node-2"), key: key.clone(), node: name("node-3") }],
-            interrupted_checks: vec![cut("node-2", 1), cut("node-3", 2)],
+            heard_bans: vec![ReportedBan { by: name("node-2"), key: key.clone(), node: name("node-3") }],
+            interrupted_checks: vec![interrupted("node-2", 1), interrupted("node-3", 2)],
         };
         let node = NodeInfo { time: UnixMillis(3 * 3_600_000), suspicions, ..node("node-1") };
         let text = lines(&node).join("\n");
@@ -80,9 +80,9 @@ mod tests {
         );
         assert!(text.contains("1 x with node-2 for key hot, last noticed 2 h ago\n"), "{text}");
         assert!(text.contains("2 x with node-3 for key hot, last noticed 2 h ago; an attack"), "{text}");
-        let told = Value::Object(to_json(&node));
-        assert_eq!(told["bans"], json!([]));
-        assert_eq!(told["heard_bans"], json!([{ "by": "node-2", "key": "hot", "node": "node-3" }]));
-        assert_eq!(told["interrupted_checks"][1]["times"], 2);
+        let document = Value::Object(to_json(&node));
+        assert_eq!(document["bans"], json!([]));
+        assert_eq!(document["heard_bans"], json!([{ "by": "node-2", "key": "hot", "node": "node-3" }]));
+        assert_eq!(document["interrupted_checks"][1]["times"], 2);
     }
 }

@@ -18,12 +18,12 @@ pub fn lines(node: &NodeInfo) -> Vec<String> {
         Some(at) => format!("last signature {} ago", age(now, at)),
         None => "no recent signature".into(),
     };
-    let ahead = |key: &KeyUse| match stock(node, key) {
+    let presignature_text = |key: &KeyUse| match stock(node, key) {
         PresignatureStock { ready: 0, wanted: 0 } => String::new(),
         PresignatureStock { ready, wanted } => format!("; {ready} presignatures ready, {wanted} wanted"),
     };
-    let shown = work.keys.iter().take(KEYS_MAX);
-    lines.extend(shown.map(|key| field("key", format!("{} ({}): {}{}", key.name, key.state, signed(key), ahead(key)))));
+    let listed = work.keys.iter().take(KEYS_MAX);
+    lines.extend(listed.map(|key| field("key", format!("{} ({}): {}{}", key.name, key.state, signed(key), presignature_text(key)))));
     match work.keys.len().saturating_sub(KEYS_MAX) {
         0 => {}
         more => lines.push(field("", format!("and {more} more; --json shows them"))),

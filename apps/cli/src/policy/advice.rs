@@ -1,6 +1,6 @@
 //! Warnings about likely mistakes in a valid bundle.
 
-use tally_policy::{Bundle, EXAMPLE, Effect, Files, Unmet};
+use tally_policy::{Bundle, EXAMPLE, Effect, Files, UnsatisfiableQuorum};
 
 /// Returns the warnings for a bundle. A permit gets one if it does not cap the fee, implicitly affects other tenants,
 /// or requires approvals that cannot be obtained. Other warnings cover content that is probably unintended, empty
@@ -8,7 +8,7 @@ use tally_policy::{Bundle, EXAMPLE, Effect, Files, Unmet};
 pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
     let text = |path: &str| files.get(path).map(|text| String::from_utf8_lossy(text)).unwrap_or_default();
     let policy = text("policy.cedar");
-    let mut found: Vec<String> = bundle.doubts().iter().map(ToString::to_string).collect();
+    let mut found: Vec<String> = bundle.warnings().iter().map(ToString::to_string).collect();
     if !bundle.rules().any(|(_, effect)| effect == Effect::Permit) {
         found.push("no rule permits anything: every request will be denied".into());
     }
@@ -26,40 +26,40 @@ pub fn warnings(bundle: &Bundle, files: &Files) -> Vec<String> {
             "{needed} of {admins} admins can sign a bundle: that many can remove the others immediately, and the others could do the same; require more than half"
         ));
     }
-    found.extend(bundle.sweeping().into_iter().map(|(rule, action)| sweeping(rule, action)));
-    found.extend(bundle.unmet().iter().map(unmet));
+    found.extend(bundle.cluster_wide_permits().into_iter().map(|(rule, action)| cross_tenant_warning(rule, action)));
+    found.extend(bundle.unsatisfiable_quorums().iter().map(unmet));
     let empty = bundle.summary().lists.into_iter().filter(|(_, addresses)| *addresses == 0);
     found.extend(empty.map(|(name, _)| format!("list `{name}` is empty: no address is in it")));
-    let known =
+    let example_key_count =
         example_keys().filter(|key| text("groups.toml").contains(key) || text("roster.toml").contains(key)).count();
-    if known > 0 {
-        found.push(format!("{known} approver or admin keys come from the example bundle: anyone can sign with them"));
+    if example_key_count > 0 {
+        found.push(format!("{example_key_count} approver or admin keys come from the example bundle: anyone can sign with them"));
     }
     found
 }
 
 /// The warning for a permit that lets clients affect other tenants.
-fn sweeping(rule: &str, action: &str) -> String {
-    let how = match action {
+fn cross_tenant_warning(rule: &str, action: &str) -> String {
+    let effect = match action {
         "veto_policy" => "the bundle of all tenants: if that is intended, add `resource == Key::\"*\"`",
         _ => {
             "all keys, including those of other tenants: add `when { context.freeze.scope == \"key\" }`, or name \"all\" there if that is intended"
         }
     };
     format!(
-        "permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {how}"
+        "permit `{rule}` allows {action} without a scope, in a cluster with several tenants; it affects {effect}"
     )
 }
 
 /// Explains which approvals cannot be obtained, for which client, and why.
-pub fn unmet(u: &Unmet) -> String {
-    let (asked, group) = (u.asked.needed, &u.asked.group);
-    let operators: Vec<_> = u.operators.iter().map(|person| person.as_str()).collect();
+pub fn unmet(u: &UnsatisfiableQuorum) -> String {
+    let (required, group) = (u.required.needed, &u.required.group);
+    let operators: Vec<_> = u.operators.iter().map(|approver| approver.as_str()).collect();
     format!(
-        "permit `{}` requires {asked} of {group}, which requests from client `{}` can never get: only {} of {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add approvers to the group",
+        "permit `{}` requires {required} of {group}, which requests from client `{}` can never get: only {} of {group} may approve them, because a client's operators do not count ({}); require fewer approvals, or add approvers to the group",
         u.rule,
         u.client,
-        asked - u.missing,
+        required - u.missing,
         operators.join(", ")
     )
 }

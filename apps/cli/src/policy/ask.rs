@@ -1,24 +1,24 @@
 //! `tally policy simulate|replay`: how a bundle would decide one request, or past requests.
 
-use super::judgement::{self, When, charge, charge_json};
+use super::judgement::{self, UsageTime, charge, charge_json};
 use super::read;
 use crate::bundle;
 use crate::input;
-use crate::output::{Progress, Shown, Usage, field};
+use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
 use crate::sign::Content;
-use crate::sign::wallet::Hints;
-use crate::source::Sources;
+use crate::sign::wallet::WalletOptions;
+use crate::source::RiskProviderArgs;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use tally_client::{Client, Exit, ReplayedChange, SealedIntent};
-use tally_domain::time::parse_span;
+use tally_client::{Client, Exit, ReplayedChange, SignedIntent};
+use tally_domain::time::parse_duration;
 use tally_domain::{DerivationPath, KeyName, Reason};
 use tally_policy::{SignedBundle, VALIDITY_MAX_MS, Validity};
 
 /// A note that the limit figures reflect only one node's view.
-const LIMITS_AS: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their votes decide. A simulation reserves no budget.";
+const LIMITS_NOTE: &str = "Limit usage comes from one node's records. Other nodes may know of more usage, and their votes decide. A simulation reserves no budget.";
 
 /// `tally policy simulate`
 #[derive(Debug, clap::Args)]
@@ -28,9 +28,9 @@ pub struct Simulate {
     #[command(flatten)]
     content: Content,
     #[command(flatten)]
-    hints: Hints,
+    hints: WalletOptions,
     #[command(flatten)]
-    sources: Sources,
+    sources: RiskProviderArgs,
     /// The derivation path of a child key, such as m/0/7. The path m is the key itself.
     #[arg(long, value_parser = input::path, default_value = "m")]
     path: DerivationPath,
@@ -41,35 +41,35 @@ pub struct Simulate {
 
 impl Simulate {
     /// Runs the command. Like signing, it exits with code 3 for a denial, and with code 4 if approval is needed.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         let client = profile.client()?;
         let draft = self.draft.as_deref().map(envelope).transpose()?;
         // An invalid draft is left for the node to report.
-        let hints = match draft.as_deref().and_then(|draft| read::of_bytes(draft, "").ok()) {
-            Some(draft) => self.hints.under(&draft.bundle, &self.key),
+        let hints = match draft.as_deref().and_then(|draft| read::from_bytes(draft, "").ok()) {
+            Some(draft) => self.hints.with_draft(&draft.bundle, &self.key),
             None => self.hints,
         };
-        let order = self.content.order(&client, self.key, self.path, &hints).await?.order;
-        let (exit, lines, json) = simulated(&client, &self.sources.seal(&client, order)?, draft).await?;
-        Ok(Shown::with_exit(exit, lines.join("\n"), json))
+        let params = self.content.to_params(&client, self.key, self.path, &hints).await?.params;
+        let (exit, lines, json) = simulate_intent(&client, &self.sources.sign_intent(&client, params)?, draft).await?;
+        Ok(CommandOutput::with_exit(exit, lines.join("\n"), json))
     }
 }
 
 /// Simulates a request. Returns the exit code that the real request would have, the text lines and the JSON.
-pub async fn simulated(
+pub async fn simulate_intent(
     client: &Client,
-    intent: &SealedIntent,
+    intent: &SignedIntent,
     draft: Option<Vec<u8>>,
 ) -> anyhow::Result<(Exit, Vec<String>, Value)> {
-    let judgement = client.simulate(intent, draft).await?;
-    let exit = match judgement.verdict.as_str() {
+    let evaluation = client.simulate(intent, draft).await?;
+    let exit = match evaluation.verdict.as_str() {
         "permit" => Exit::Done,
         "needs-approval" => Exit::NeedsApproval,
-        _ => judgement.reason.as_deref().and_then(Reason::parse).map_or(Exit::Denied, Exit::of),
+        _ => evaluation.reason.as_deref().and_then(Reason::parse).map_or(Exit::Denied, Exit::of),
     };
-    let mut lines = judgement::lines(&judgement, When::Now(read::now()));
-    lines.extend((!judgement.charges.is_empty()).then(|| LIMITS_AS.to_owned()));
-    Ok((exit, lines, judgement::to_json(&judgement)))
+    let mut lines = judgement::lines(&evaluation, UsageTime::Now(read::now()));
+    lines.extend((!evaluation.charges.is_empty()).then(|| LIMITS_NOTE.to_owned()));
+    Ok((exit, lines, judgement::to_json(&evaluation)))
 }
 
 /// Encodes a draft for the nodes. A directory is packed without signatures.
@@ -84,8 +84,8 @@ fn envelope(path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 /// `tally policy replay DRAFT --since 30d`
-pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::Result<Shown> {
-    let span = parse_span(since).ok_or_else(|| Usage("--since must be a duration such as 24h or 30d".into()))?;
+pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::Result<CommandOutput> {
+    let span = parse_duration(since).ok_or_else(|| UsageError("--since must be a duration such as 24h or 30d".into()))?;
     let since = read::now().minus(u64::from(span) * 1_000);
     let client = profile.client()?;
     let mut changes = Vec::new();
@@ -111,7 +111,7 @@ pub async fn replay(profile: &ProfileArg, draft: &Path, since: &str) -> anyhow::
         "loosened": counts.loosened, "otherwise": counts.otherwise, "skipped": counts.skipped, "changes": listed,
         "assumes": counts.assumes,
     });
-    Ok(Shown::done(lines.join("\n"), json))
+    Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
 fn change_lines(c: &ReplayedChange) -> Vec<String> {
@@ -119,8 +119,8 @@ fn change_lines(c: &ReplayedChange) -> Vec<String> {
     let (was, now) = (rule(&c.was_rule), rule(&c.now_rule));
     let summary = c.summary.lines().map(str::trim).collect::<Vec<_>>().join("; ");
     let mut lines = vec![format!("{} {} {}{was} -> {}{now}: {summary}", utc(c.time), c.request, c.was, c.now)];
-    lines.extend(c.limits.iter().map(|limit| field("limit", charge(limit, When::Then(c.time)))));
-    lines.extend(c.missing.iter().map(|way| field("would need", way)));
+    lines.extend(c.limits.iter().map(|limit| field("limit", charge(limit, UsageTime::Past(c.time)))));
+    lines.extend(c.missing.iter().map(|option| field("would need", option)));
     lines
 }
 

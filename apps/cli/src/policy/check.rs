@@ -2,29 +2,29 @@
 
 use super::advice;
 use crate::bundle;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
 use tally_domain::Edition;
 use tally_policy::{Bundle, Case};
 
-pub fn run(dir: &Path) -> anyhow::Result<Shown> {
+pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let files = bundle::files(dir)?;
-    let bundle = bundle::of(dir, &files)?;
+    let bundle = bundle::load(dir, &files)?;
     let cases = Case::load_all(&bundle, &files).map_err(|e| anyhow::anyhow!("{}/{e}", dir.display()))?;
     let warnings = advice::warnings(&bundle, &files);
     let summary = bundle.summary();
     let mut lines = vec![format!("bundle {} is valid", summary.digest)];
-    lines.extend(lines_of(&bundle));
+    lines.extend(summary_lines(&bundle));
     lines.push(field("cases", cases.len()));
     lines.extend(warnings.iter().map(|warning| field("warning", warning)));
     let json = json!({
         "digest": summary.digest.to_string(), "version": summary.version, "edition": bundle.edition().number(), "nodes": summary.nodes,
         "clients": summary.clients, "assets": summary.assets, "contracts": summary.contracts, "permits": summary.permits, "forbids": summary.forbids,
-        "sources": summary.sources, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
+        "sources": summary.risk_providers, "lists": summary.lists, "limits": summary.limits, "groups": summary.groups, "admins": summary.admins,
         "admins_needed": bundle.admins().needed(), "cases": cases.len(), "warnings": warnings,
     });
-    Ok(Shown::done(lines.join("\n"), json))
+    Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
 /// Describes an edition and its requirements.
@@ -37,7 +37,7 @@ fn edition(edition: Edition) -> String {
 }
 
 /// Summarizes the contents of a bundle as text lines.
-pub fn lines_of(bundle: &Bundle) -> Vec<String> {
+pub fn summary_lines(bundle: &Bundle) -> Vec<String> {
     let summary = bundle.summary();
     let mut lines = vec![
         field("version", summary.version),
@@ -55,8 +55,8 @@ pub fn lines_of(bundle: &Bundle) -> Vec<String> {
     lines.extend(summary.permits.iter().map(|id| field("permit", id)));
     lines.extend(summary.forbids.iter().map(|id| field("forbid", id)));
     lines.extend(summary.limits.iter().map(|id| field("limit", id)));
-    lines.extend(summary.sources.iter().map(|name| field("risk provider", name)));
-    lines.extend(summary.groups.iter().map(|(name, persons)| field("group", format!("{name}, {persons} approvers"))));
+    lines.extend(summary.risk_providers.iter().map(|name| field("risk provider", name)));
+    lines.extend(summary.groups.iter().map(|(name, approvers)| field("group", format!("{name}, {approvers} approvers"))));
     lines.extend(summary.lists.iter().map(|(name, entries)| field("list", format!("{name}, {entries} addresses"))));
     lines
 }

@@ -1,9 +1,9 @@
 //! `tally policy enrol`: adds enrolment files and admins to a bundle's roster, or creates a cluster's first bundle. The
 //! existing roster text is preserved, including comments.
 
-use crate::card::{Card, Entry};
-use crate::output::{Shown, Usage, field};
-use crate::words::quoted;
+use crate::card::{Enrolment, Entry};
+use crate::output::{CommandOutput, UsageError, field};
+use crate::words::shell_quote;
 use crate::{bundle, disk, input, keyfile};
 use serde::Deserialize;
 use serde_json::json;
@@ -59,55 +59,55 @@ pub struct Enrol {
 
 /// The places in `roster.toml` that are changed.
 #[derive(Deserialize)]
-struct Places {
+struct RosterSpans {
     admins_needed: Option<Spanned<usize>>,
     #[serde(default)]
-    client: Vec<ClientPlace>,
+    client: Vec<ClientSpans>,
 }
 
 #[derive(Deserialize)]
-struct ClientPlace {
+struct ClientSpans {
     id: String,
     tls_spki_sha256: Spanned<Vec<String>>,
 }
 
 impl Enrol {
-    pub fn run(self) -> anyhow::Result<Shown> {
-        let cards = self.cards.iter().map(|path| Card::read(path)).collect::<Result<Vec<_>, _>>()?;
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let cards = self.cards.iter().map(|path| Enrolment::read(path)).collect::<Result<Vec<_>, _>>()?;
         let mut files = if self.dir.exists() { bundle::files(&self.dir)? } else { Files::new() };
-        let begins = files.is_empty();
-        let is_first = begins || bundle::of(&self.dir, &files)?.version() == 1;
-        if begins {
+        let is_new = files.is_empty();
+        let is_first = is_new || bundle::load(&self.dir, &files)?.version() == 1;
+        if is_new {
             files = self.first_files(&cards)?;
         }
         let mut text = String::from_utf8(files.remove(ROSTER).unwrap_or_default())?;
         let (mut lines, mut enrolled) = (Vec::new(), Vec::new());
-        for (card, path) in cards.iter().zip(&self.cards) {
+        for (enrolment, path) in cards.iter().zip(&self.cards) {
             let outcome =
-                self.add(&mut text, card, is_first).map_err(|why| Usage(format!("{}: {why}", path.display())))?;
-            lines.extend(card.entry.lines().into_iter().chain([field("roster", outcome)]));
-            enrolled.push(json!({ "card": card.entry.to_json(), "outcome": outcome }));
+                self.add(&mut text, enrolment, is_first).map_err(|why| UsageError(format!("{}: {why}", path.display())))?;
+            lines.extend(enrolment.entry.lines().into_iter().chain([field("roster", outcome)]));
+            enrolled.push(json!({ "card": enrolment.entry.to_json(), "outcome": outcome }));
         }
         self.add_admins(&mut text)?;
         lines.extend(self.admins.iter().map(|(name, key)| format!("admin {name}\n{}", field("key", key))));
         files.insert(ROSTER.into(), text.clone().into_bytes());
-        let loaded = bundle::of(&self.dir, &files).map_err(|e| Usage(format!("nothing was written: {e}")))?;
-        match (self.dry_run, begins) {
+        let loaded = bundle::load(&self.dir, &files).map_err(|e| UsageError(format!("nothing was written: {e}")))?;
+        match (self.dry_run, is_new) {
             (true, _) => lines.push("dry run: nothing was written".into()),
             (false, true) => bundle::create(&self.dir, &files)?,
             (false, false) => disk::replace(&self.dir.join(ROSTER), text)?,
         }
         let (admins, needed) = (loaded.admins().names(), loaded.admins().needed());
         lines.extend(needed.map(|needed| format!("{needed} of {} admins must sign a bundle.", admins.len())));
-        lines.push(format!("Confirm each key with its owner. Then: tally policy check {}", quoted(&self.dir)));
+        lines.push(format!("Confirm each key with its owner. Then: tally policy check {}", shell_quote(&self.dir)));
         let json = json!({ "dir": self.dir, "written": !self.dry_run, "cards": enrolled, "admins": admins, "admins_needed": needed });
-        Ok(Shown::done(lines.join("\n"), json))
+        Ok(CommandOutput::success(lines.join("\n"), json))
     }
 
-    fn first_files(&self, cards: &[Card]) -> Result<Files, Usage> {
-        let node = cards.iter().find(|card| matches!(card.entry, Entry::Node(_))).filter(|_| !self.admins.is_empty());
-        let Some(Card { cluster, .. }) = node else {
-            return Err(Usage(format!(
+    fn first_files(&self, cards: &[Enrolment]) -> Result<Files, UsageError> {
+        let node = cards.iter().find(|enrolment| matches!(enrolment.entry, Entry::Node(_))).filter(|_| !self.admins.is_empty());
+        let Some(Enrolment { cluster, .. }) = node else {
+            return Err(UsageError(format!(
                 "{} holds no bundle, and a first one needs the nodes' enrolment files and --admin",
                 self.dir.display()
             )));
@@ -119,18 +119,18 @@ impl Enrol {
     }
 
     /// Adds an enrolment file's entry to the roster text, and returns the outcome.
-    fn add(&self, text: &mut String, card: &Card, is_first: bool) -> anyhow::Result<&'static str> {
+    fn add(&self, text: &mut String, enrolment: &Enrolment, is_first: bool) -> anyhow::Result<&'static str> {
         let roster = tally_policy::read_roster(text)?;
         anyhow::ensure!(
-            roster.cluster == card.cluster,
+            roster.cluster == enrolment.cluster,
             "it is for cluster `{}`, but the roster is for `{}`",
-            card.cluster,
+            enrolment.cluster,
             roster.cluster
         );
-        let outcome = match &card.entry {
+        let outcome = match &enrolment.entry {
             Entry::Node(node) if roster.node(&node.name) == Some(node) => "unchanged",
             Entry::Node(node) if is_first && roster.node(&node.name).is_none() => {
-                text.push_str(&card.entry.table());
+                text.push_str(&enrolment.entry.table());
                 "added"
             }
             Entry::Node(_) => anyhow::bail!(
@@ -139,7 +139,7 @@ impl Enrol {
             ),
             Entry::Client(client) => match roster.client(&client.id) {
                 None => {
-                    text.push_str(&format!("{}groups = {}\n", card.entry.table(), Value::from(self.groups.clone())));
+                    text.push_str(&format!("{}groups = {}\n", enrolment.entry.table(), Value::from(self.groups.clone())));
                     "added"
                 }
                 Some(old) if (&old.tenant, &old.intent_key) != (&client.tenant, &client.intent_key) => {
@@ -153,7 +153,7 @@ impl Enrol {
                 }
                 Some(old) if client.tls_spki_sha256.iter().all(|key| old.tls_spki_sha256.contains(key)) => "unchanged",
                 Some(_) => {
-                    let places = toml::from_str::<Places>(text)?.client;
+                    let places = toml::from_str::<RosterSpans>(text)?.client;
                     for list in
                         places.iter().filter(|place| place.id == client.id.as_str()).map(|place| &place.tls_spki_sha256)
                     {
@@ -173,7 +173,7 @@ impl Enrol {
         let mut keys: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         self.admins.iter().for_each(|(name, key)| keys.entry(name).or_default().push(key.to_string()));
         let majority = (!keys.is_empty()).then_some(keys.len() / 2 + 1);
-        match (toml::from_str::<Places>(text)?.admins_needed, self.admins_needed, majority) {
+        match (toml::from_str::<RosterSpans>(text)?.admins_needed, self.admins_needed, majority) {
             (Some(old), Some(needed), _) => text.replace_range(old.span(), &needed.to_string()),
             (None, Some(needed), _) | (None, None, Some(needed)) => {
                 text.insert_str(0, &format!("admins_needed = {needed}\n"))

@@ -1,95 +1,95 @@
 //! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
 //! limit usage at the time, and its current state.
 
-use super::judgement::{When, charge, charge_json, fact_lines, to_json as judgement_json, why_lines};
+use super::judgement::{UsageTime, charge, charge_json, fact_lines, to_json as judgement_json, reason_lines};
 use super::read;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::words::{lasting, utc};
+use crate::words::{remaining_time, utc};
 use serde_json::{Value, json};
-use tally_client::{DecidedInfo, ExplainedInfo, HeardInfo, OutcomeInfo};
+use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};
 
 /// `tally policy explain ID`
-pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<Shown> {
+pub async fn run(profile: &ProfileArg, id: RequestId) -> anyhow::Result<CommandOutput> {
     let client = profile.client()?;
-    let mut told: Vec<(String, ExplainedInfo)> = Vec::new();
-    let mut trouble = None;
+    let mut explanations: Vec<(String, ExplanationInfo)> = Vec::new();
+    let mut last_error = None;
     // Each node decided independently, so ask all of them.
     for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
         let name = one.endpoints().next().unwrap_or_default().to_owned();
         match one.once().explain(id).await {
-            Ok(explained) => told.push((name, explained)),
-            Err(error) => trouble = Some(error),
+            Ok(explained) => explanations.push((name, explained)),
+            Err(error) => last_error = Some(error),
         }
     }
-    match trouble {
-        Some(error) if told.is_empty() => Err(error.into()),
-        _ => Ok(shown(id, &told, read::now())),
+    match last_error {
+        Some(error) if explanations.is_empty() => Err(error.into()),
+        _ => Ok(render(id, &explanations, read::now())),
     }
 }
 
-fn shown(id: RequestId, told: &[(String, ExplainedInfo)], now: UnixMillis) -> Shown {
-    let outcome = told.iter().filter_map(|(_, explained)| explained.outcome.as_ref()).min_by_key(|o| rank(o));
-    let mut lines = vec![format!("{id}: {}", outcome.map_or("decided".into(), |o| outcome_words(o, now)))];
+fn render(id: RequestId, explanations: &[(String, ExplanationInfo)], now: UnixMillis) -> CommandOutput {
+    let outcome = explanations.iter().filter_map(|(_, explained)| explained.outcome.as_ref()).min_by_key(|o| rank(o));
+    let mut lines = vec![format!("{id}: {}", outcome.map_or("decided".into(), |o| describe_outcome(o, now)))];
     lines.extend(outcome.iter().flat_map(|o| o.missing.iter().map(|way| field("missing", way))));
-    for (node, explained) in told {
+    for (node, explained) in explanations {
         lines.extend(node_lines(node, explained, now));
     }
-    let decisions = told.iter().flat_map(|(node, e)| e.decisions.iter().map(|d| decided_json(node, d)));
-    let nodes = told.iter().map(|(node, e)| {
+    let decisions = explanations.iter().flat_map(|(node, e)| e.decisions.iter().map(|d| decision_json(node, d)));
+    let nodes = explanations.iter().map(|(node, e)| {
         json!({
             "node": node, "outcome": e.outcome.as_ref().map(outcome_json),
-            "said": e.said.iter().map(heard_json).collect::<Vec<_>>(),
+            "said": e.said.iter().map(approval_json).collect::<Vec<_>>(),
         })
     });
     let document = json!({
         "request_id": id.to_string(), "outcome": outcome.map(outcome_json), "nodes": nodes.collect::<Vec<_>>(),
         "decisions": decisions.collect::<Vec<_>>(),
     });
-    Shown::done(lines.join("\n"), document)
+    CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Ranks outcomes, most informative first: a result, then a rejection or cancellation, then the states that a leader
 /// reports.
 fn rank(outcome: &OutcomeInfo) -> usize {
-    let order = ["completed", "rejected", "cancelled", "expired", "approved", "awaiting-approval", "refused", "denied"];
-    order.iter().position(|state| *state == outcome.state).unwrap_or(order.len())
+    let ranking = ["completed", "rejected", "cancelled", "expired", "approved", "awaiting-approval", "refused", "denied"];
+    ranking.iter().position(|state| *state == outcome.state).unwrap_or(ranking.len())
 }
 
 /// Describes the state of a request.
-fn outcome_words(o: &OutcomeInfo, now: UnixMillis) -> String {
+fn describe_outcome(o: &OutcomeInfo, now: UnixMillis) -> String {
     // Omit the reason if it only repeats the state.
     let reason = o.reason.as_deref().filter(|reason| !reason.eq_ignore_ascii_case(&o.state));
     let reason = reason.map(|reason| format!(" {reason}")).unwrap_or_default();
     let limit = o.limit.as_deref().map(|limit| format!(", limit {limit} has too little budget left")).unwrap_or_default();
-    let room = o.room_at.map(|at| format!("; available in {}", lasting(at.0.saturating_sub(now.0)))).unwrap_or_default();
+    let availability = o.room_at.map(|at| format!("; available in {}", remaining_time(at.0.saturating_sub(now.0)))).unwrap_or_default();
     match o.state.as_str() {
         "approved" if reason.is_empty() => "APPROVED, not signed yet".into(),
-        "approved" => format!("APPROVED, not signed yet:{reason}{limit}{room}"),
+        "approved" => format!("APPROVED, not signed yet:{reason}{limit}{availability}"),
         "received" => "RECEIVED, no result yet".into(),
-        state => format!("{}{reason}{limit}{room}", state.to_uppercase().replace('-', " ")),
+        state => format!("{}{reason}{limit}{availability}", state.to_uppercase().replace('-', " ")),
     }
 }
 
-fn node_lines(node: &str, explained: &ExplainedInfo, now: UnixMillis) -> Vec<String> {
+fn node_lines(node: &str, explained: &ExplanationInfo, now: UnixMillis) -> Vec<String> {
     let mut lines = Vec::new();
     match &explained.outcome {
-        Some(outcome) => lines.push(format!("{node}: {}", outcome_words(outcome, now))),
+        Some(outcome) => lines.push(format!("{node}: {}", describe_outcome(outcome, now))),
         None => lines.push(format!("{node}: voted on the request; only the home node knows the outcome")),
     }
     // In the order of the log. The decoded request does not change, so it is shown once.
-    let mut told: Vec<(u64, Vec<String>)> = Vec::new();
+    let mut explanations: Vec<(u64, Vec<String>)> = Vec::new();
     for (nth, decided) in explained.decisions.iter().enumerate() {
-        told.push((decided.leaf, decided_lines(decided, nth == 0)));
+        explanations.push((decided.leaf, decision_lines(decided, nth == 0)));
     }
-    told.extend(explained.said.iter().map(|heard| (heard.leaf, vec![heard_line(heard)])));
-    told.sort_by_key(|(leaf, _)| *leaf);
-    lines.extend(told.into_iter().flat_map(|(_, lines)| lines));
+    explanations.extend(explained.said.iter().map(|approval| (approval.leaf, vec![approval_line(approval)])));
+    explanations.sort_by_key(|(index, _)| *index);
+    lines.extend(explanations.into_iter().flat_map(|(_, lines)| lines));
     lines
 }
 
-fn decided_lines(d: &DecidedInfo, with_facts: bool) -> Vec<String> {
+fn decision_lines(d: &DecisionInfo, with_facts: bool) -> Vec<String> {
     let verdict = match d.reason.as_deref() {
         Some(reason) if reason == Reason::ApprovalsRequired.as_str() => "needs approvals".to_owned(),
         Some(reason) => format!("{} {reason}", d.verdict),
@@ -100,21 +100,21 @@ fn decided_lines(d: &DecidedInfo, with_facts: bool) -> Vec<String> {
     lines.extend(d.rule.as_ref().map(|rule| field("rule", rule)));
     lines.extend(d.condition.as_ref().map(|condition| field("condition", condition)));
     match &d.again {
-        Some(again) => {
-            lines.extend(with_facts.then(|| fact_lines(again)).into_iter().flatten());
-            lines.extend(why_lines(again));
+        Some(evaluation) => {
+            lines.extend(with_facts.then(|| fact_lines(evaluation)).into_iter().flatten());
+            lines.extend(reason_lines(evaluation));
         }
         None if with_facts => lines.push(field("facts", &d.summary)),
         None => {}
     }
     // If the log entry records no limits, take them from the bundle that was active then.
     let written = !d.limits.is_empty();
-    let charges = if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |again| &again.charges) };
-    lines.extend(charges.iter().map(|c| field("limit", charge(c, When::Then(d.time)))));
+    let charges = if written { &d.limits } else { d.again.as_ref().map_or(&d.limits, |evaluation| &evaluation.charges) };
+    lines.extend(charges.iter().map(|c| field("limit", charge(c, UsageTime::Past(d.time)))));
     lines
 }
 
-fn heard_line(h: &HeardInfo) -> String {
+fn approval_line(h: &LoggedApproval) -> String {
     let counts = h.void.as_deref().map_or("counts".to_owned(), |why| format!("void: {why}"));
     field(&h.verdict, format!("by {} at {}; {counts}", h.person, utc(h.at)))
 }
@@ -125,14 +125,14 @@ fn outcome_json(o: &OutcomeInfo) -> Value {
     })
 }
 
-fn heard_json(h: &HeardInfo) -> Value {
+fn approval_json(h: &LoggedApproval) -> Value {
     json!({
         "person": h.person.as_str(), "verdict": h.verdict, "at_ms": h.at.0, "leaf": h.leaf, "bundle": h.bundle.to_string(),
         "counts": h.void.is_none(), "void": h.void,
     })
 }
 
-fn decided_json(node: &str, d: &DecidedInfo) -> Value {
+fn decision_json(node: &str, d: &DecisionInfo) -> Value {
     json!({
         "node": node, "leaf": d.leaf, "time_ms": d.time.0, "from": d.from, "bundle": d.bundle.to_string(),
         "verdict": d.verdict, "reason": d.reason, "rule": d.rule, "condition": d.condition, "summary": d.summary,
@@ -160,12 +160,12 @@ mod tests {
             ..outcome("approved", Some("VELOCITY_LIMIT"))
         };
         let approved = "APPROVED, not signed yet: VELOCITY_LIMIT, limit hour has too little budget left; available in 1 min 30 s";
-        assert_eq!(outcome_words(&full, now), approved);
-        assert_eq!(outcome_words(&outcome("approved", None), now), "APPROVED, not signed yet");
-        assert_eq!(outcome_words(&outcome("refused", Some("VELOCITY_LIMIT")), now), "REFUSED VELOCITY_LIMIT");
-        assert_eq!(outcome_words(&outcome("expired", Some("EXPIRED")), now), "EXPIRED");
+        assert_eq!(describe_outcome(&full, now), approved);
+        assert_eq!(describe_outcome(&outcome("approved", None), now), "APPROVED, not signed yet");
+        assert_eq!(describe_outcome(&outcome("refused", Some("VELOCITY_LIMIT")), now), "REFUSED VELOCITY_LIMIT");
+        assert_eq!(describe_outcome(&outcome("expired", Some("EXPIRED")), now), "EXPIRED");
         let waits = outcome("awaiting-approval", Some("APPROVALS_REQUIRED"));
-        assert_eq!(outcome_words(&waits, now), "AWAITING APPROVAL APPROVALS_REQUIRED");
+        assert_eq!(describe_outcome(&waits, now), "AWAITING APPROVAL APPROVALS_REQUIRED");
         // A completed outcome outranks a pending one.
         let all = [waits, outcome("received", None), outcome("completed", None), full];
         assert_eq!(all.iter().min_by_key(|o| rank(o)).unwrap().state, "completed");
@@ -174,23 +174,23 @@ mod tests {
     /// Nodes that have not been notified yet still lead the request. A final state at one node is final for all.
     #[test]
     fn rejection_or_cancellation_at_any_node_is_final() {
-        let told = |node: &str, state: &str, reason: Reason| {
+        let explanations = |node: &str, state: &str, reason: Reason| {
             let (reason, missing) = (Some(reason.as_str().to_owned()), Vec::new());
             let outcome = OutcomeInfo { state: state.into(), reason, limit: None, room_at: None, missing };
-            let explained = ExplainedInfo { outcome: Some(outcome), decisions: Vec::new(), said: Vec::new() };
+            let explained = ExplanationInfo { outcome: Some(outcome), decisions: Vec::new(), said: Vec::new() };
             (node.to_owned(), explained)
         };
         for (word, reason) in [("cancelled", Reason::Cancelled), ("rejected", Reason::Rejected)] {
-            let told = [
-                told("node-1", "awaiting-approval", Reason::ApprovalsRequired),
-                told("node-2", word, reason),
-                told("node-3", "approved", Reason::VelocityLimit),
-                told("node-4", "expired", Reason::ApprovalsRequired),
+            let explanations = [
+                explanations("node-1", "awaiting-approval", Reason::ApprovalsRequired),
+                explanations("node-2", word, reason),
+                explanations("node-3", "approved", Reason::VelocityLimit),
+                explanations("node-4", "expired", Reason::ApprovalsRequired),
             ];
-            let shown = format!("{:?}", shown(RequestId([7; 16]), &told, UnixMillis(0)));
+            let render = format!("{:?}", render(RequestId([7; 16]), &explanations, UnixMillis(0)));
             let head = format!("{}: {}", RequestId([7; 16]), word.to_uppercase());
-            assert!(shown.contains(&head), "{head}: {shown}");
-            assert!(shown.contains("node-1: AWAITING APPROVAL") && shown.contains("node-4: EXPIRED"), "{shown}");
+            assert!(render.contains(&head), "{head}: {render}");
+            assert!(render.contains("node-1: AWAITING APPROVAL") && render.contains("node-4: EXPIRED"), "{render}");
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::{read, show};
 use crate::disk::{self, Mode};
-use crate::output::{Shown, Usage, field, sentence};
-use crate::words::quoted;
+use crate::output::{CommandOutput, UsageError, field, error_chain};
+use crate::words::shell_quote;
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -21,49 +21,49 @@ pub struct Fetch {
 }
 
 impl Fetch {
-    pub async fn run(self, client: &Client) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client) -> anyhow::Result<CommandOutput> {
         let dir: PathBuf = self.dir.components().collect();
         let out = self.out.unwrap_or_else(|| disk::with_suffix(&dir, ".bundle"));
         disk::must_be_new(&dir).and_then(|()| disk::must_be_new(&out))?;
         let mut seen = BTreeSet::new();
         let endpoints = client.endpoints().enumerate().filter(|(_, endpoint)| seen.insert(*endpoint));
-        let asked = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-        let answers = join_all(asked.map(async |(endpoint, one)| (endpoint, active(one).await))).await;
-        let said = |answer: &anyhow::Result<read::Read>| match answer {
+        let clients = endpoints.filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
+        let responses = join_all(clients.map(async |(endpoint, one)| (endpoint, active(one).await))).await;
+        let describe = |response: &anyhow::Result<read::LoadedBundle>| match response {
             Ok(read) => format!("version {}, {}", read.bundle.version(), read.bundle.digest()),
-            Err(error) => sentence(error),
+            Err(error) => error_chain(error),
         };
         let lines =
-            answers.iter().map(|(endpoint, answer)| field(endpoint, said(answer))).collect::<Vec<_>>().join("\n");
+            responses.iter().map(|(endpoint, response)| field(endpoint, describe(response))).collect::<Vec<_>>().join("\n");
         let nodes: Vec<_> =
-            answers.iter().map(|(endpoint, answer)| json!({ "endpoint": endpoint, "answer": said(answer) })).collect();
+            responses.iter().map(|(endpoint, response)| json!({ "endpoint": endpoint, "answer": describe(response) })).collect();
         // Admins will edit and sign these files, so require a majority of endpoints instead of trusting one node.
-        let good = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        let good = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
         let agreed = good().find(|one| {
-            2 * good().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > answers.len()
+            2 * good().filter(|other| other.bundle.digest() == one.bundle.digest()).count() > responses.len()
         });
-        let Some(read::Read { bundle, files, signed: Some(signed) }) = agreed else {
+        let Some(read::LoadedBundle { bundle, files, signed: Some(signed) }) = agreed else {
             if good().next().is_none() {
-                answers.into_iter().try_for_each(|(_, answer)| answer.map(drop))?;
+                responses.into_iter().try_for_each(|(_, response)| response.map(drop))?;
             }
             let text =
                 format!("nothing was written: more than half of the profile's endpoints must have the same active bundle\n{lines}");
-            return Ok(Shown::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
+            return Ok(CommandOutput::with_exit(Exit::Unavailable, text, json!({ "bundle": null, "nodes": nodes })));
         };
         disk::create(&out, signed.to_bytes(), Mode::Public)?;
         crate::bundle::create(&dir, files)?;
-        let (version, shown, file) = (bundle.version(), quoted(&dir), quoted(&out));
+        let (version, dir_text, file) = (bundle.version(), shell_quote(&dir), shell_quote(&out));
         let text = format!(
-            "wrote version {version} to {file}, and its files to {shown}\n{lines}\n\
-             For the next bundle, increase `version` in bundle.toml; then: tally policy sign {shown} --previous {file} --dry-run"
+            "wrote version {version} to {file}, and its files to {dir_text}\n{lines}\n\
+             For the next bundle, increase `version` in bundle.toml; then: tally policy sign {dir_text} --previous {file} --dry-run"
         );
         let header = show::header_json(bundle.header(), &bundle.digest().to_string());
-        Ok(Shown::done(text, json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes })))
+        Ok(CommandOutput::success(text, json!({ "bundle": header, "dir": dir, "file": out, "nodes": nodes })))
     }
 }
 
-async fn active(node: Client) -> anyhow::Result<read::Read> {
+async fn active(node: Client) -> anyhow::Result<read::LoadedBundle> {
     let bytes = node.once().signed_policy().await?;
-    let bytes = bytes.ok_or_else(|| Usage("the node's policy is an unsigned directory; copy that directory instead".into()))?;
-    read::of_bytes(&bytes, "the node's bundle")
+    let bytes = bytes.ok_or_else(|| UsageError("the node's policy is an unsigned directory; copy that directory instead".into()))?;
+    read::from_bytes(&bytes, "the node's bundle")
 }

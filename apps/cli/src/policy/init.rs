@@ -1,16 +1,16 @@
 //! `tally policy init`
 
-use crate::output::{Shown, Usage};
-use crate::words::quoted;
+use crate::output::{CommandOutput, UsageError};
+use crate::words::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::path::Path;
 use tally_policy::EXAMPLE;
 
-pub fn run(dir: &Path) -> anyhow::Result<Shown> {
+pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
     let empty = std::fs::read_dir(dir).map(|mut entries| entries.next().is_none());
     if !empty.unwrap_or(true) {
-        return Err(Usage(format!("{} is not empty; choose a new directory", dir.display())).into());
+        return Err(UsageError(format!("{} is not empty; choose a new directory", dir.display())).into());
     }
     for (path, text) in EXAMPLE {
         let path = dir.join(path);
@@ -18,11 +18,11 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
         std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    let dir = quoted(dir);
+    let dir = shell_quote(dir);
     let text = format!(
         "wrote an example bundle to {dir}\n\
          Put your own nodes, clients, approvers and admins into roster.toml and groups.toml.\nThe example's private keys are publicly known. Then: tally policy check {dir}; tally policy test {dir}"
     );
     let files: Vec<_> = EXAMPLE.iter().map(|(path, _)| path).collect();
-    Ok(Shown::done(text, json!({ "dir": dir, "files": files })))
+    Ok(CommandOutput::success(text, json!({ "dir": dir, "files": files })))
 }

@@ -1,42 +1,42 @@
 //! `tally policy limits`: the usage of each velocity limit, combined from the records of all nodes.
 
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use crate::policy::read::now;
-use crate::words::{self, lasting};
+use crate::words::{self, remaining_time};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use tally_client::{Client, Exit, LimitInfo, LimitsInfo, LineInfo, together};
+use tally_client::{Client, Exit, LimitInfo, LimitsInfo, BucketInfo, together};
 use tally_domain::UnixMillis;
 
 /// Asks every endpoint.
-pub async fn run(client: &Client) -> anyhow::Result<Shown> {
+pub async fn run(client: &Client) -> anyhow::Result<CommandOutput> {
     let quorum = client.node().await?.quorum;
-    let asked = (0..client.endpoints().count()).filter_map(|index| client.only(index));
-    let answers = join_all(asked.map(async |one| one.once().limits().await)).await;
-    let answers: Vec<LimitsInfo> = answers.into_iter().filter_map(Result::ok).collect();
-    let (limits, heard, now) = (together(&answers), answers.len(), now());
-    let is_quorum = u32::try_from(heard).is_ok_and(|heard| heard >= quorum.votes);
+    let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
+    let responses = join_all(clients.map(async |one| one.once().limits().await)).await;
+    let responses: Vec<LimitsInfo> = responses.into_iter().filter_map(Result::ok).collect();
+    let (limits, responded, now) = (together(&responses), responses.len(), now());
+    let is_quorum = u32::try_from(responded).is_ok_and(|responded| responded >= quorum.votes);
     let mut lines: Vec<String> = limits.iter().map(|limit| record(limit, now)).collect();
     if limits.is_empty() {
-        lines.push(none(quorum.limits).into());
+        lines.push(empty_message(quorum.limits).into());
     } else {
         lines.push(format!(
-            "Based on the records of {heard} of {} voters. The usage shown is an upper bound{}. Failed attempts count until the window has passed.",
+            "Based on the records of {responded} of {} voters. The usage shown is an upper bound{}. Failed attempts count until the window has passed.",
             quorum.voters,
             if is_quorum { "" } else { ", but fewer than a quorum responded, and other nodes may have recorded more" }
         ));
     }
     let exit = if is_quorum { Exit::Done } else { Exit::Unavailable };
     let document = json!({
-        "voters": quorum.voters, "votes": quorum.votes, "heard": heard, "is_quorum": is_quorum,
+        "voters": quorum.voters, "votes": quorum.votes, "heard": responded, "is_quorum": is_quorum,
         "limits": limits.iter().map(to_json).collect::<Vec<_>>(),
     });
-    Ok(Shown::with_exit(exit, lines.join("\n"), document))
+    Ok(CommandOutput::with_exit(exit, lines.join("\n"), document))
 }
 
 /// Explains an empty list. Only auditors see limits that belong to other tenants or span several tenants.
-fn none(bundle_has_limits: bool) -> &'static str {
+fn empty_message(bundle_has_limits: bool) -> &'static str {
     if bundle_has_limits {
         "this client cannot see any of the bundle's limits: none applies only to its tenant"
     } else {
@@ -45,13 +45,13 @@ fn none(bundle_has_limits: bool) -> &'static str {
 }
 
 /// Returns the remaining budget, in whole units, of the limit bucket for `value`.
-pub async fn left(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
-    let asked = (0..client.endpoints().count()).filter_map(|index| client.only(index));
-    let answers = join_all(asked.map(async |one| one.limits().await)).await;
-    let limits = together(&answers.into_iter().collect::<Result<Vec<_>, _>>()?);
+pub async fn remaining(client: &Client, id: &str, value: &str) -> anyhow::Result<String> {
+    let clients = (0..client.endpoints().count()).filter_map(|index| client.only(index));
+    let responses = join_all(clients.map(async |one| one.limits().await)).await;
+    let limits = together(&responses.into_iter().collect::<Result<Vec<_>, _>>()?);
     let limit = limits.iter().find(|limit| limit.id.as_str() == id).context("there is no such limit")?;
-    let is_it = |line: &&LineInfo| line.by.iter().any(|(_, counted)| counted.eq_ignore_ascii_case(value));
-    let used = limit.lines.iter().find(is_it).map_or(0, LineInfo::used);
+    let is_match = |bucket: &&BucketInfo| bucket.by.iter().any(|(_, counted)| counted.eq_ignore_ascii_case(value));
+    let used = limit.lines.iter().find(is_match).map_or(0, BucketInfo::used);
     Ok(units(limit, limit.max.saturating_sub(used)))
 }
 
@@ -67,21 +67,21 @@ fn record(limit: &LimitInfo, now: UnixMillis) -> String {
     if limit.lines.is_empty() {
         lines.push(field("", "no budget is used"));
     }
-    lines.extend(limit.lines.iter().map(|line| field(&name(line), of_line(limit, line, now))));
+    lines.extend(limit.lines.iter().map(|bucket| field(&name(bucket), bucket_usage(limit, bucket, now))));
     lines.join("\n")
 }
 
-fn name(line: &LineInfo) -> String {
-    line.by.iter().map(|(field, value)| format!("{field} {value}")).collect::<Vec<_>>().join(", ")
+fn name(bucket: &BucketInfo) -> String {
+    bucket.by.iter().map(|(field, value)| format!("{field} {value}")).collect::<Vec<_>>().join(", ")
 }
 
-fn of_line(limit: &LimitInfo, line: &LineInfo, now: UnixMillis) -> String {
-    let (used, left) = (line.used(), limit.max.saturating_sub(line.used()));
-    let next = line
+fn bucket_usage(limit: &LimitInfo, bucket: &BucketInfo, now: UnixMillis) -> String {
+    let (used, remaining) = (bucket.used(), limit.max.saturating_sub(bucket.used()));
+    let next = bucket
         .next_free()
-        .map_or(String::new(), |at| format!("; more becomes available in {}", lasting(at.0.saturating_sub(now.0))));
-    let more = if line.more { " and more" } else { "" };
-    format!("{}{more} used, {} left{next}", units(limit, used), units(limit, left))
+        .map_or(String::new(), |at| format!("; more becomes available in {}", remaining_time(at.0.saturating_sub(now.0))));
+    let more = if bucket.more { " and more" } else { "" };
+    format!("{}{more} used, {} left{next}", units(limit, used), units(limit, remaining))
 }
 
 fn units(limit: &LimitInfo, units: u128) -> String {
@@ -92,16 +92,16 @@ fn to_json(limit: &LimitInfo) -> Value {
     let fields = |fields: &[(String, String)]| {
         Value::Object(fields.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect())
     };
-    let line = |line: &LineInfo| {
+    let bucket = |bucket: &BucketInfo| {
         json!({
-            "line": line.line.0.to_string(), "by": fields(&line.by), "used": units(limit, line.used()),
-            "headroom": units(limit, limit.max.saturating_sub(line.used())), "is_lower_bound": line.more,
-            "next_free_at_ms": line.next_free().map(|at| at.0),
+            "line": bucket.line.0.to_string(), "by": fields(&bucket.by), "used": units(limit, bucket.used()),
+            "headroom": units(limit, limit.max.saturating_sub(bucket.used())), "is_lower_bound": bucket.more,
+            "next_free_at_ms": bucket.next_free().map(|at| at.0),
         })
     };
     json!({
         "id": limit.id.as_str(), "max": units(limit, limit.max), "counts": limit.decimals.is_none(),
-        "window_ms": limit.window_ms, "scope": fields(&limit.scope), "lines": limit.lines.iter().map(line).collect::<Vec<_>>(),
+        "window_ms": limit.window_ms, "scope": fields(&limit.scope), "lines": limit.lines.iter().map(bucket).collect::<Vec<_>>(),
     })
 }
 

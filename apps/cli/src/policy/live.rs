@@ -1,21 +1,21 @@
 //! `tally policy propose|activate|veto|history|show --active`: the bundles that nodes know.
 
 use super::read;
-use crate::freeze::{names, told_lines};
-use crate::intents::Kept;
-use crate::output::{Progress, Shown, field};
+use crate::freeze::{names, delivery_lines};
+use crate::intents::IntentStore;
+use crate::output::{Progress, CommandOutput, field};
 use crate::profile::ProfileArg;
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::Path;
-use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, Order, ProposalInfo, Proposed, Refused};
+use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, RequestParams, ProposalInfo, Proposed, Refused};
 use tally_domain::{NodeName, Reason, UnixMillis};
 
 /// The state of a bundle that is no longer time-locked but not yet active.
 const READY: &str = "ready";
 
 /// `tally policy propose FILE`
-pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Shown> {
+pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<CommandOutput> {
     let signed = read::signed(file)?;
     let client = profile.client()?;
     // A client that cannot read the history may still propose.
@@ -28,18 +28,18 @@ pub async fn propose(profile: &ProfileArg, file: &Path) -> anyhow::Result<Shown>
 }
 
 /// Reports the outcome of a proposal. `before` lists the bundles known beforehand. No node votes for it after `until`.
-fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMillis>) -> Shown {
+fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMillis>) -> CommandOutput {
     let p = &proposed.proposal;
-    let rivals = rivals(before, p);
-    let mut lines = vec![meaning(p)];
-    lines.extend(rivals.iter().filter_map(|rival| overtaking(p, rival.name.version)));
-    lines.extend(proposed.not_active.iter().map(|not| field("not active", missing(not))));
-    let waits_for = || proposed.not_active.iter().flat_map(|not| &not.waits_for);
+    let competing = competing(before, p);
+    let mut lines = vec![headline(p)];
+    lines.extend(competing.iter().filter_map(|competitor| competition_line(p, competitor.name.version)));
+    lines.extend(proposed.not_active.iter().map(|blocker| field("not active", missing(blocker))));
+    let waits_for = || proposed.not_active.iter().flat_map(|blocker| &blocker.waits_for);
     lines.extend(waits_for().map(|node| field("waits for", node)));
     let until = until.filter(|_| proposed.not_active.is_some());
     lines.extend(until.map(|end| field("until", format!("{}, when this bundle expires", utc(end)))));
-    lines.extend(facts(p));
-    lines.extend(told_lines(&proposed.told));
+    lines.extend(detail_lines(p));
+    lines.extend(delivery_lines(&proposed.told));
     if p.state == READY {
         let activate = format!("tally policy activate {}", p.name.version);
         let unaccepted = waits_for().any(|line| line.contains(Reason::NodeNotAccepted.as_str()));
@@ -61,81 +61,81 @@ fn outcome(proposed: &Proposed, before: &[ProposalInfo], until: Option<UnixMilli
     };
     let mut document = to_json(p);
     if let Value::Object(members) = &mut document {
-        let not = proposed.not_active.as_ref();
+        let blocker = proposed.not_active.as_ref();
         members.insert(
             "not_active".into(),
-            not.map_or(Value::Null, |not| {
+            blocker.map_or(Value::Null, |blocker| {
                 json!({
-                    "reason": not.reason, "votes_needed": not.votes_needed, "votes": not.votes,
-                    "waits_for": not.waits_for, "until_ms": until.map(|end| end.0),
+                    "reason": blocker.reason, "votes_needed": blocker.votes_needed, "votes": blocker.votes,
+                    "waits_for": blocker.waits_for, "until_ms": until.map(|end| end.0),
                 })
             }),
         );
-        let overtaken = rivals.iter().filter(|_| p.state == "active").map(|rival| rival.name.version);
+        let overtaken = competing.iter().filter(|_| p.state == "active").map(|competitor| competitor.name.version);
         members.insert("overtakes".into(), overtaken.collect::<Vec<_>>().into());
         members.insert("acknowledged".into(), names(&proposed.told.acknowledged));
         members.insert("waiting".into(), names(&proposed.told.waiting));
     }
-    Shown::with_exit(exit, lines.join("\n"), document)
+    CommandOutput::with_exit(exit, lines.join("\n"), document)
 }
 
 /// Returns the pending bundles that have the same predecessor as `p`. At most one successor ever becomes active.
-fn rivals<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
+fn competing<'a>(known: &'a [ProposalInfo], p: &ProposalInfo) -> Vec<&'a ProposalInfo> {
     let is_open = |other: &ProposalInfo| matches!(other.state.as_str(), "waiting" | READY);
     known.iter().filter(|other| is_open(other) && other.name != p.name && other.previous == p.previous).collect()
 }
 
-fn overtaking(p: &ProposalInfo, rival: u64) -> Option<String> {
+fn competition_line(p: &ProposalInfo, competitor: u64) -> Option<String> {
     match p.state.as_str() {
         "active" => Some(field(
             "supersedes", format!(
-                "version {rival}, which was pending: sign its changes again under the next version number; their time lock restarts"
+                "version {competitor}, which was pending: sign its changes again under the next version number; their time lock restarts"
             ),
         )),
         "waiting" | READY => {
-            Some(field("also pending", format!("version {rival}: the first to become active supersedes the other")))
+            Some(field("also pending", format!("version {competitor}: the first to become active supersedes the other")))
         }
         _ => None,
     }
 }
 
 /// Explains why a bundle that is no longer time-locked is not active.
-fn missing(not: &NotActive) -> String {
-    match not.votes_needed {
-        0 => not.reason.clone(),
+fn missing(blocker: &NotActive) -> String {
+    match blocker.votes_needed {
+        0 => blocker.reason.clone(),
         needed => {
-            format!("{}: {} of the {needed} votes that it needs; the previous bundle remains active", not.reason, not.votes)
+            format!("{}: {} of the {needed} votes that it needs; the previous bundle remains active", blocker.reason, blocker.votes)
         }
     }
 }
 
 /// `tally policy activate VERSION`
-pub async fn activate(profile: &ProfileArg, version: u64) -> anyhow::Result<Shown> {
+pub async fn activate(profile: &ProfileArg, version: u64) -> anyhow::Result<CommandOutput> {
     let activated = profile.client()?.activate(version).await?;
-    let lines: Vec<_> = std::iter::once(meaning(&activated)).chain(facts(&activated)).collect();
-    Ok(Shown::done(lines.join("\n"), to_json(&activated)))
+    let lines: Vec<_> = std::iter::once(headline(&activated)).chain(detail_lines(&activated)).collect();
+    Ok(CommandOutput::success(lines.join("\n"), to_json(&activated)))
 }
 
 /// `tally policy veto VERSION`
-pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Result<Shown> {
-    let (client, kept) = (profile.client()?, Kept::beside(profile.path()?));
+pub async fn veto(profile: &ProfileArg, version: u64, note: &str) -> anyhow::Result<CommandOutput> {
+    let (client, store) = (profile.client()?, IntentStore::for_profile(profile.path()?));
     let history = client.policy_history().await?;
-    let named = history.into_iter().find(|p| p.name.version == version);
-    let named = named.ok_or_else(|| unknown(&client, version))?;
-    let asked = kept.seal(&client, Order::veto_policy(named.name)?.note(note), None)?;
-    let vetoed = kept.settle(&asked, client.veto(&asked.intent).await)?;
+    let proposal = history.into_iter().find(|p| p.name.version == version);
+    let proposal = proposal.ok_or_else(|| bundle_not_found(&client, version))?;
+    let prepared = store.prepare(&client, RequestParams::veto_policy(proposal.name)?.note(note), None)?;
+    let vetoed = store.finish(&prepared, client.veto(&prepared.intent).await)?;
     let mut lines = vec![match &vetoed.rule {
         Some(rule) => format!("VETOED version {version}, permitted by rule {rule}"),
         None => format!("VETOED version {version} (already done by this request)"),
     }];
-    lines.push(field("request", asked.intent.request_id()));
-    lines.extend(facts(&vetoed.proposal));
-    lines.extend(told_lines(&vetoed.told));
-    Ok(Shown::done(lines.join("\n"), to_json(&vetoed.proposal)))
+    lines.push(field("request", prepared.intent.request_id()));
+    lines.extend(detail_lines(&vetoed.proposal));
+    lines.extend(delivery_lines(&vetoed.told));
+    Ok(CommandOutput::success(lines.join("\n"), to_json(&vetoed.proposal)))
 }
 
 /// Builds the error that a node returns when asked to activate an unknown version.
-fn unknown(client: &Client, version: u64) -> ClientError {
+fn bundle_not_found(client: &Client, version: u64) -> ClientError {
     let metadata = std::iter::once(("version".to_owned(), version.to_string())).collect();
     let endpoint = client.endpoints().next().unwrap_or_default().to_owned();
     let (reason, code) = (Reason::BundleNotFound, Code::NotFound);
@@ -143,11 +143,11 @@ fn unknown(client: &Client, version: u64) -> ClientError {
 }
 
 /// `tally policy history`
-pub async fn history(profile: &ProfileArg) -> anyhow::Result<Shown> {
+pub async fn history(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     let all = profile.client()?.policy_history().await?;
     if all.is_empty() {
         let text = "no signed bundle: the policy is an unsigned directory, which is allowed only in development mode";
-        return Ok(Shown::done(text, json!({ "bundles": [] })));
+        return Ok(CommandOutput::success(text, json!({ "bundles": [] })));
     }
     let line = |p: &ProposalInfo| {
         let when = match (p.state.as_str(), p.activated, p.due) {
@@ -159,18 +159,18 @@ pub async fn history(profile: &ProfileArg) -> anyhow::Result<Shown> {
     };
     let lines: Vec<_> = all.iter().map(line).collect();
     let listed: Vec<_> = all.iter().map(to_json).collect();
-    Ok(Shown::done(lines.join("\n"), json!({ "bundles": listed })))
+    Ok(CommandOutput::success(lines.join("\n"), json!({ "bundles": listed })))
 }
 
 /// `tally policy show --active`
-pub async fn active(profile: &ProfileArg) -> anyhow::Result<Shown> {
+pub async fn active(profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
     let client = profile.client()?;
     let active = client.policy().await?;
     let mut lines = vec![format!("bundle {}", active.digest), field("version", active.version)];
     lines.extend(active.not_after.map(|until| field("valid until", utc(until))));
     lines.extend(active.rules.iter().map(|rule| field(&rule.effect, &rule.id)));
     let mut nodes = Vec::new();
-    for node in each(&client).await {
+    for node in node_statuses(&client).await {
         let same = if node.bundle_digest == active.digest { "the same" } else { "DIFFERENT" };
         lines.push(field(node.node.as_str(), format!("version {}, {same}", node.bundle_version)));
         nodes.push(json!({ "node": node.node.as_str(), "version": node.bundle_version, "digest": node.bundle_digest.to_string() }));
@@ -178,11 +178,11 @@ pub async fn active(profile: &ProfileArg) -> anyhow::Result<Shown> {
     let rules: Vec<_> = active.rules.iter().map(|r| json!({ "id": r.id, "effect": r.effect })).collect();
     let json = json!({ "digest": active.digest.to_string(), "version": active.version, "not_after_ms": active.not_after.map(|t| t.0),
             "rules": rules, "nodes": nodes });
-    Ok(Shown::done(lines.join("\n"), json))
+    Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
 /// Returns the status of each node that responds.
-async fn each(client: &Client) -> Vec<NodeInfo> {
+async fn node_statuses(client: &Client) -> Vec<NodeInfo> {
     let mut nodes = Vec::new();
     for one in (0..client.endpoints().count()).filter_map(|i| client.only(i)) {
         nodes.extend(one.once().node().await);
@@ -190,7 +190,7 @@ async fn each(client: &Client) -> Vec<NodeInfo> {
     nodes
 }
 
-fn meaning(p: &ProposalInfo) -> String {
+fn headline(p: &ProposalInfo) -> String {
     let version = p.name.version;
     match (p.state.as_str(), p.due) {
         ("active", _) => format!("ACTIVE version {version}"),
@@ -200,7 +200,7 @@ fn meaning(p: &ProposalInfo) -> String {
     }
 }
 
-fn facts(p: &ProposalInfo) -> Vec<String> {
+fn detail_lines(p: &ProposalInfo) -> Vec<String> {
     let names = |nodes: &[NodeName]| nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let mut lines = vec![field("bundle", p.name.digest)];
     for (name, nodes) in [("voted by", &p.voted_by), ("vetoed by", &p.vetoed_by)] {
@@ -232,7 +232,7 @@ fn to_json(p: &ProposalInfo) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tally_client::Told;
+    use tally_client::Acknowledgements;
     use tally_domain::Digest;
     use tally_domain::activation::BundleName;
 
@@ -250,13 +250,13 @@ mod tests {
             voted_by: vec![],
             changes: vec![],
         };
-        Proposed { proposal, told: Told { acknowledged: vec![node(2)], waiting: vec![node(3)] }, not_active }
+        Proposed { proposal, told: Acknowledgements { acknowledged: vec![node(2)], waiting: vec![node(3)] }, not_active }
     }
 
     #[test]
     fn ready_but_inactive_bundle_is_reported_with_what_is_missing_and_the_next_step() {
-        let not = NotActive { reason: "PARTICIPANTS".into(), votes_needed: 3, votes: 2, waits_for: vec![] };
-        let shown = format!("{:?}", outcome(&proposed("ready", Some(not)), &[], None));
+        let blocker = NotActive { reason: "PARTICIPANTS".into(), votes_needed: 3, votes: 2, waits_for: vec![] };
+        let output = format!("{:?}", outcome(&proposed("ready", Some(blocker)), &[], None));
         for part in [
             "NOT ACTIVE at any node",
             "PARTICIPANTS: 2 of the 3 votes that it needs",
@@ -265,11 +265,11 @@ mod tests {
             "tally policy activate 3",
             "exit: Unavailable",
         ] {
-            assert!(shown.contains(part), "{part}: {shown}");
+            assert!(output.contains(part), "{part}: {output}");
         }
         for (state, exit) in [("active", "Done"), ("waiting", "Done"), ("vetoed", "Denied"), ("overtaken", "Other")] {
-            let shown = format!("{:?}", outcome(&proposed(state, None), &[], None));
-            assert!(shown.contains(&format!("exit: {exit}")) && !shown.contains("policy activate"), "{shown}");
+            let output = format!("{:?}", outcome(&proposed(state, None), &[], None));
+            assert!(output.contains(&format!("exit: {exit}")) && !output.contains("policy activate"), "{output}");
         }
     }
 
@@ -280,14 +280,14 @@ mod tests {
             previous: Some(Digest([previous; 32])),
             ..proposed(state, None).proposal
         };
-        let shown = |state: &str, before: &[ProposalInfo]| {
+        let output = |state: &str, before: &[ProposalInfo]| {
             let new = Proposed { proposal: of(3, 1, state), ..proposed(state, None) };
             format!("{:?}", outcome(&new, before, None))
         };
         let waiting = [of(2, 1, "waiting")];
-        assert!(shown("active", &waiting).contains("supersedes       version 2, which was pending"));
-        assert!(shown("waiting", &waiting).contains("also pending     version 2: the first"));
+        assert!(output("active", &waiting).contains("supersedes       version 2, which was pending"));
+        assert!(output("waiting", &waiting).contains("also pending     version 2: the first"));
         // An active bundle that is proposed again overtakes neither its successors nor vetoed bundles.
-        assert!(!shown("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which was pending"));
+        assert!(!output("active", &[of(4, 3, "waiting"), of(2, 1, "vetoed")]).contains("which was pending"));
     }
 }

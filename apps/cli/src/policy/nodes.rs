@@ -1,18 +1,18 @@
 //! `tally policy nodes`: writes a membership change into a bundle's directory, and lists the steps that it requires.
 
 use super::diff;
-use crate::card::{Card, Entry};
-use crate::output::{Shown, Usage, field};
-use crate::words::quoted;
+use crate::card::{Enrolment, Entry};
+use crate::output::{CommandOutput, UsageError, field};
+use crate::words::shell_quote;
 use crate::{bundle, disk};
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use tally_domain::quorum::{BadChange, Change, Tolerance, consents, staying, survives_a_loss, tellers};
+use tally_domain::quorum::{BadRosterChange, RosterChange, Tolerance, consents, quorum_without, survives_a_loss, sync_sources};
 use tally_domain::roster::{Roster, RosterNode};
 use tally_domain::{KeyName, NodeName};
-use tally_policy::{Files, OpenError, node_change, with_nodes_and_voting};
+use tally_policy::{Files, BundleVerifyError, node_change, with_nodes_and_voting};
 
 const ROSTER: &str = "roster.toml";
 const HEADER: &str = "bundle.toml";
@@ -53,17 +53,17 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         let files = bundle::files(&self.dir)?;
-        let old = bundle::of(&self.dir, &files)?;
+        let old = bundle::load(&self.dir, &files)?;
         let voting = if let [faulty, restored] = self.voting[..] { Some(Tolerance { faulty, restored }) } else { None };
-        let unwritten = |why: &dyn std::fmt::Display| Usage(format!("nothing was written: {why}"));
+        let unwritten = |why: &dyn std::fmt::Display| UsageError(format!("nothing was written: {why}"));
         let version = old.version().saturating_add(1);
         let files =
-            edited(files, version, &self.nodes(old.roster())?, voting, &self.key_lost).map_err(|e| unwritten(&e))?;
-        let new = bundle::of(&self.dir, &files).map_err(|e| unwritten(&e))?;
+            edit_files(files, version, &self.nodes(old.roster())?, voting, &self.key_lost).map_err(|e| unwritten(&e))?;
+        let new = bundle::load(&self.dir, &files).map_err(|e| unwritten(&e))?;
         let (mut lines, diff) = match node_change(&old, &new) {
-            Err(OpenError::Nodes(BadChange::TooFewStay { .. })) if self.rebuild => {
+            Err(BundleVerifyError::Nodes(BadRosterChange::TooFewStay { .. })) if self.rebuild => {
                 check_all_can_vote(new.roster()).map_err(|why| unwritten(&why))?;
                 let text = "the first bundle of a rebuilt cluster: every node begins with an empty store and pins it.\n\
                     Used request ids and spent limits are forgotten";
@@ -74,39 +74,39 @@ impl Nodes {
             Ok(_) if self.rebuild => {
                 return Err(unwritten(&"enough nodes stay to replace the others; leave out --rebuild").into());
             }
-            Ok(_) => diff::between(&old, &new),
+            Ok(_) => diff::describe(&old, &new),
         };
         if self.dry_run {
             lines.push("dry run: nothing was written".into());
         } else {
             save(&self.dir, &files)?;
             let previous = if self.rebuild { "" } else { " --previous ACTIVE.bundle" };
-            let dir = quoted(&self.dir);
+            let dir = shell_quote(&self.dir);
             lines
                 .push(format!("wrote version {version}. Next: tally policy sign {dir}{previous} --key KEY --out FILE"));
         }
-        Ok(Shown::done(lines.join("\n"), json!({ "written": !self.dry_run, "version": version, "diff": diff })))
+        Ok(CommandOutput::success(lines.join("\n"), json!({ "written": !self.dry_run, "version": version, "diff": diff })))
     }
 
     /// The nodes of the next roster.
     fn nodes(&self, roster: &Roster) -> anyhow::Result<Vec<RosterNode>> {
-        let known = |name: &NodeName| {
+        let find_node = |name: &NodeName| {
             let all = || roster.nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-            roster.node(name).ok_or_else(|| Usage(format!("the roster has no node {name}, only {}", all())))
+            roster.node(name).ok_or_else(|| UsageError(format!("the roster has no node {name}, only {}", all())))
         };
-        let mut changed = self.cards.iter().map(|path| of_card(roster, path)).collect::<Result<Vec<_>, _>>()?;
+        let mut changed = self.cards.iter().map(|path| node_from_enrolment(roster, path)).collect::<Result<Vec<_>, _>>()?;
         for name in &self.drop_old_tls_key {
-            let mut node = known(name)?.clone();
+            let mut node = find_node(name)?.clone();
             let next = node.next_tls_spki_sha256.take();
             node.tls_spki_sha256 =
-                next.ok_or_else(|| Usage(format!("{name} has one TLS key; add the new one first")))?;
+                next.ok_or_else(|| UsageError(format!("{name} has one TLS key; add the new one first")))?;
             changed.push(node);
         }
-        self.remove.iter().try_for_each(|name| known(name).map(drop))?;
+        self.remove.iter().try_for_each(|name| find_node(name).map(drop))?;
         let mut named = BTreeSet::new();
-        if let Some(twice) = changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
+        if let Some(duplicate) = changed.iter().map(|node| &node.name).chain(&self.remove).find(|name| !named.insert(*name))
         {
-            return Err(Usage(format!("{twice} is named twice; an enrolment file is enough to replace the node with that name")).into());
+            return Err(UsageError(format!("{duplicate} is named twice; an enrolment file is enough to replace the node with that name")).into());
         }
         Ok(roster.nodes.iter().filter(|node| !named.contains(&node.name)).chain(&changed).cloned().collect())
     }
@@ -115,8 +115,8 @@ impl Nodes {
 /// Checks that every node of a rebuilt cluster will be able to vote. A machine that joined later repeats state sync on
 /// an empty store, and its sync sources may no longer exist.
 fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
-    let never_learns = |node: &&RosterNode| tellers(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
-    let stuck: Vec<_> = roster.nodes.iter().filter(never_learns).map(|node| node.name.as_str()).collect();
+    let cannot_sync = |node: &&RosterNode| sync_sources(roster, &node.name).is_some_and(|quorum| quorum.spare().is_none());
+    let stuck: Vec<_> = roster.nodes.iter().filter(cannot_sync).map(|node| node.name.as_str()).collect();
     if stuck.is_empty() {
         return Ok(());
     }
@@ -127,13 +127,13 @@ fn check_all_can_vote(roster: &Roster) -> Result<(), String> {
 }
 
 /// Converts an enrolment file to an entry of the next roster.
-fn of_card(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
-    let wrong = |why: String| Err(Usage(format!("{}: {why}", path.display())).into());
-    let Card { cluster, entry: Entry::Node(new) } = Card::read(path)? else {
-        return wrong("this is a client's enrolment file; use `tally policy enrol`".into());
+fn node_from_enrolment(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
+    let invalid = |why: String| Err(UsageError(format!("{}: {why}", path.display())).into());
+    let Enrolment { cluster, entry: Entry::Node(new) } = Enrolment::read(path)? else {
+        return invalid("this is a client's enrolment file; use `tally policy enrol`".into());
     };
     if cluster != roster.cluster {
-        return wrong(format!("it is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
+        return invalid(format!("it is for cluster `{cluster}`, but the roster is for `{}`", roster.cluster));
     }
     let Some(old) = roster.node(&new.name).filter(|old| old.identity == new.identity) else { return Ok(new) };
     let mut node = RosterNode { role: new.role, address: new.address, ..old.clone() };
@@ -144,7 +144,7 @@ fn of_card(roster: &Roster, path: &Path) -> anyhow::Result<RosterNode> {
 }
 
 /// Returns the bundle's files with a new version and node list.
-pub fn edited(
+pub fn edit_files(
     mut files: Files,
     version: u64,
     nodes: &[RosterNode],
@@ -163,22 +163,22 @@ pub fn edited(
     Ok(files)
 }
 
-/// Writes the files that [`edited`] changes. The version goes first: raising it twice does no harm.
+/// Writes the files that [`edit_files`] changes. The version goes first: raising it twice does no harm.
 pub fn save(dir: &Path, files: &Files) -> anyhow::Result<()> {
     [HEADER, ROSTER].into_iter().try_for_each(|name| disk::replace(&dir.join(name), files.get(name).context(name)?))
 }
 
 /// Lists the votes and operator actions that a membership change needs, as text lines and as JSON.
-pub(super) fn plan(before: &Roster, after: &Roster, change: &Change) -> (Vec<String>, Value) {
+pub(super) fn plan(before: &Roster, after: &Roster, change: &RosterChange) -> (Vec<String>, Value) {
     let listed = |names: &BTreeSet<NodeName>| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let quorum = staying(before, &change.gone);
+    let quorum = quorum_without(before, &change.removed);
     let consents: Vec<_> = consents(before, after).iter().map(ToString::to_string).collect();
     let mut lines = vec![field("votes", format!("{} of {}", quorum.votes(), listed(quorum.voters())))];
     lines.extend(
         consents.iter().map(|consent| field("their operators", format!("tallyd --config node.toml {consent}"))),
     );
-    if !change.come.is_empty() {
-        let new = listed(&change.come);
+    if !change.added.is_empty() {
+        let new = listed(&change.added);
         lines
             .push(field("caution", format!("operators must get the keys from the operator of {new}, not from this text")));
         lines.push(field("then", format!("start {new} with this bundle pinned; do not restore any node until state sync has finished")));
@@ -187,7 +187,7 @@ pub(super) fn plan(before: &Roster, after: &Roster, change: &Change) -> (Vec<Str
         lines.push(field("WARNING", "with so few nodes, one that is lost cannot be replaced; add a node"));
     }
     let json = json!({
-        "gone": change.gone, "come": change.come, "altered": change.altered, "voters": quorum.voters(),
+        "gone": change.removed, "come": change.added, "altered": change.altered, "voters": quorum.voters(),
         "votes_needed": quorum.votes(), "consents": consents, "survives_a_loss": survives_a_loss(after),
     });
     (lines, json)

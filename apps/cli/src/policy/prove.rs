@@ -7,11 +7,11 @@
 mod solver;
 
 use super::{advice, read};
-use crate::output::{Progress, Shown, field};
+use crate::output::{Progress, CommandOutput, field};
 use anyhow::{Context as _, bail};
 use cedar_policy::{Policy, PolicyId, PolicySet};
 use serde_json::{Value, json};
-use solver::{Example, Prover};
+use solver::{Counterexample, Prover};
 use std::path::Path;
 use std::str::FromStr as _;
 use tally_client::Exit;
@@ -34,9 +34,9 @@ forbid (principal, action == Action::"sign_raw", resource) when { context.raw.by
 forbid (principal, action == Action::"create_key", resource) when { context.spec.t < 1 || context.spec.n < context.spec.t };
 "#;
 
-pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
-    let draft = read::any(dir)?.bundle;
-    let old = against.map(read::any).transpose()?.map(|read| read.bundle);
+pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<CommandOutput> {
+    let draft = read::load(dir)?.bundle;
+    let old = against.map(read::load).transpose()?.map(|read| read.bundle);
     let progress = Progress::start("proving", None);
     if old.as_ref().is_some_and(|old| old.schema() != draft.schema()) {
         bail!(
@@ -46,17 +46,17 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
     }
     let mut prover = Prover::new(&draft)?;
     let mut findings = Vec::new();
-    for rule in draft.rules_in_full() {
-        if let Some(example) = prover.fails(&policy(rule)?).await? {
+    for rule in draft.full_rules() {
+        if let Some(example) = prover.find_failure(&policy(rule)?).await? {
             // Plain Cedar would skip a failing rule. Here a failure denies the request, so the rule does decide.
-            findings.push(Finding { what: "can fail", rule: rule.id.clone(), example: Some(example) });
-        } else if never_decides(&mut prover, &draft, rule).await? {
-            findings.push(Finding { what: "never decides", rule: rule.id.clone(), example: None });
+            findings.push(Finding { kind: "can fail", rule: rule.id.clone(), example: Some(example) });
+        } else if is_redundant(&mut prover, &draft, rule).await? {
+            findings.push(Finding { kind: "never decides", rule: rule.id.clone(), example: None });
         }
     }
-    for rule in old.iter().flat_map(Bundle::rules_in_full) {
+    for rule in old.iter().flat_map(Bundle::full_rules) {
         // A rule that fails denies the request, but the solver would count that request as permitted.
-        if prover.fails(&policy(rule)?).await?.is_some() {
+        if prover.find_failure(&policy(rule)?).await?.is_some() {
             bail!(
                 "rule `{}` of the old bundle can fail during evaluation, so nothing can be proven against that \
                  bundle",
@@ -64,54 +64,54 @@ pub async fn run(dir: &Path, against: Option<&Path>) -> anyhow::Result<Shown> {
             );
         }
     }
-    for rule in draft.rules_in_full().iter().filter(|rule| rule.effect == Effect::Permit) {
+    for rule in draft.full_rules().iter().filter(|rule| rule.effect == Effect::Permit) {
         let Some(old) = &old else { break };
-        let (new, before) = (alone(&draft, rule)?, as_easy(old, rule, None)?);
+        let (new, before) = (permit_with_forbids(&draft, rule)?, no_stricter_rules(old, rule, None)?);
         if let Some(example) = prover.permits_more(&new, &before).await? {
-            findings.push(Finding { what: "permits more", rule: rule.id.clone(), example: Some(example) });
+            findings.push(Finding { kind: "permits more", rule: rule.id.clone(), example: Some(example) });
         }
     }
     drop(progress);
-    Ok(shown(&draft, old.as_ref(), &findings))
+    Ok(render(&draft, old.as_ref(), &findings))
 }
 
 struct Finding {
-    what: &'static str,
+    kind: &'static str,
     rule: String,
-    example: Option<Example>,
+    example: Option<Counterexample>,
 }
 
 /// Returns whether the rule is redundant. A permit is redundant if other permits cover all its requests without needing
 /// more approvals. A forbid is redundant if its requests are denied anyway.
-async fn never_decides(prover: &mut Prover, bundle: &Bundle, rule: &Rule) -> anyhow::Result<bool> {
+async fn is_redundant(prover: &mut Prover, bundle: &Bundle, rule: &Rule) -> anyhow::Result<bool> {
     let example = match rule.effect {
         Effect::Permit => {
-            let (with, without) = (alone(bundle, rule)?, as_easy(bundle, rule, Some(rule))?);
+            let (with, without) = (permit_with_forbids(bundle, rule)?, no_stricter_rules(bundle, rule, Some(rule))?);
             prover.permits_more(&with, &without).await?
         }
         Effect::Forbid => {
-            let without = set(bundle.rules_in_full().iter().filter(|other| other.id != rule.id))?;
-            prover.permits_more(&without, &set(bundle.rules_in_full().iter())?).await?
+            let without = set(bundle.full_rules().iter().filter(|other| other.id != rule.id))?;
+            prover.permits_more(&without, &set(bundle.full_rules().iter())?).await?
         }
     };
     Ok(example.is_none())
 }
 
 /// Returns one permit together with all forbids.
-fn alone(bundle: &Bundle, permit: &Rule) -> anyhow::Result<PolicySet> {
-    set(bundle.rules_in_full().iter().filter(|rule| rule.effect == Effect::Forbid || rule.id == permit.id))
+fn permit_with_forbids(bundle: &Bundle, permit: &Rule) -> anyhow::Result<PolicySet> {
+    set(bundle.full_rules().iter().filter(|rule| rule.effect == Effect::Forbid || rule.id == permit.id))
 }
 
-/// Returns all forbids, and the permits that need no more approvals than `permit`, except `but`.
-fn as_easy(bundle: &Bundle, permit: &Rule, but: Option<&Rule>) -> anyhow::Result<PolicySet> {
-    let is_easy = |rule: &&Rule| {
-        let permits = but.is_none_or(|but| but.id != rule.id) && asks_no_more(&rule.approvals, &permit.approvals);
+/// Returns all forbids, and the permits that need no more approvals than `permit`, except `except`.
+fn no_stricter_rules(bundle: &Bundle, permit: &Rule, except: Option<&Rule>) -> anyhow::Result<PolicySet> {
+    let is_no_stricter = |rule: &&Rule| {
+        let permits = except.is_none_or(|except| except.id != rule.id) && requires_no_more(&rule.approvals, &permit.approvals);
         rule.effect == Effect::Forbid || permits
     };
-    set(bundle.rules_in_full().iter().filter(is_easy))
+    set(bundle.full_rules().iter().filter(is_no_stricter))
 }
 
-fn asks_no_more(easy: &[Quorum], hard: &[Quorum]) -> bool {
+fn requires_no_more(easy: &[Quorum], hard: &[Quorum]) -> bool {
     easy.iter().all(|e| hard.iter().any(|h| h.group == e.group && h.needed >= e.needed))
 }
 
@@ -127,19 +127,19 @@ fn set<'a>(rules: impl Iterator<Item = &'a Rule>) -> anyhow::Result<PolicySet> {
 fn policy(rule: &Rule) -> anyhow::Result<Policy> {
     // A name that none of the policies of `IMPOSSIBLE` has.
     let id = PolicyId::new(format!("rule {}", rule.id));
-    Policy::from_json(Some(id), rule.meaning.clone()).context("cannot load a rule from its Cedar JSON form")
+    Policy::from_json(Some(id), rule.ast.clone()).context("cannot load a rule from its Cedar JSON form")
 }
 
-fn shown(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Shown {
-    let rules = draft.rules_in_full().len();
+fn render(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> CommandOutput {
+    let rules = draft.full_rules().len();
     let mut lines = Vec::new();
     for finding in findings {
-        lines.push(field(finding.what, &finding.rule));
+        lines.push(field(finding.kind, &finding.rule));
         lines.extend(finding.example.iter().flat_map(|example| example.lines.iter().map(|line| field("", line))));
     }
-    let unmet: Vec<_> = draft.unmet().iter().map(advice::unmet).collect();
+    let unmet: Vec<_> = draft.unsatisfiable_quorums().iter().map(advice::unmet).collect();
     lines.extend(unmet.iter().map(|warning| field("warning", warning)));
-    let count = |what| findings.iter().filter(|f| f.what == what).count();
+    let count = |kind| findings.iter().filter(|f| f.kind == kind).count();
     lines.push(match count("can fail") {
         0 => format!("proven: none of the {rules} rules can fail"),
         n => format!("{n} of the {rules} rules can fail, and then deny the request regardless of other rules"),
@@ -158,8 +158,8 @@ fn shown(draft: &Bundle, old: Option<&Bundle>, findings: &[Finding]) -> Shown {
     }
     let listed: Vec<Value> = findings
         .iter()
-        .map(|f| json!({ "what": f.what, "rule": f.rule, "example": f.example.as_ref().map(|e| &e.lines) }))
+        .map(|f| json!({ "what": f.kind, "rule": f.rule, "example": f.example.as_ref().map(|e| &e.lines) }))
         .collect();
     let exit = if count("can fail") == 0 { Exit::Done } else { Exit::Other };
-    Shown::with_exit(exit, lines.join("\n"), json!({ "rules": rules, "findings": listed, "warnings": unmet }))
+    CommandOutput::with_exit(exit, lines.join("\n"), json!({ "rules": rules, "findings": listed, "warnings": unmet }))
 }

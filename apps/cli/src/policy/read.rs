@@ -8,29 +8,29 @@ use tally_domain::UnixMillis;
 use tally_policy::{Bundle, Files, SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
 
 /// A bundle, its files, and the envelope where it has one.
-pub struct Read {
+pub struct LoadedBundle {
     pub bundle: Bundle,
     pub files: Files,
     pub signed: Option<SignedBundle>,
 }
 
 /// Reads a directory or a file. The caller must check a signed bundle's signatures and validity if it relies on them.
-pub fn any(path: &Path) -> anyhow::Result<Read> {
+pub fn load(path: &Path) -> anyhow::Result<LoadedBundle> {
     if path.is_dir() {
         let files = bundle::files(path)?;
-        let bundle = bundle::of(path, &files)?;
-        return Ok(Read { bundle, files, signed: None });
+        let bundle = bundle::load(path, &files)?;
+        return Ok(LoadedBundle { bundle, files, signed: None });
     }
     let bytes = input::file(path, SIGNED_BUNDLE_MAX_BYTES as u64)?;
-    of_bytes(&bytes, &path.display().to_string())
+    from_bytes(&bytes, &path.display().to_string())
 }
 
 /// Parses a signed bundle. `name` identifies its origin in error messages.
-pub fn of_bytes(bytes: &[u8], name: &str) -> anyhow::Result<Read> {
-    let named = |e| anyhow::anyhow!("{name}: {e}");
-    let signed = SignedBundle::from_bytes(bytes).map_err(named)?;
-    let bundle = signed.open(Trust::Reopened(signed.digest()), UnixMillis(0)).map_err(named)?;
-    Ok(Read { bundle, files: signed.files().map_err(named)?, signed: Some(signed) })
+pub fn from_bytes(bytes: &[u8], name: &str) -> anyhow::Result<LoadedBundle> {
+    let with_name = |e| anyhow::anyhow!("{name}: {e}");
+    let signed = SignedBundle::from_bytes(bytes).map_err(with_name)?;
+    let bundle = signed.verify(Trust::Reopened(signed.digest()), UnixMillis(0)).map_err(with_name)?;
+    Ok(LoadedBundle { bundle, files: signed.files().map_err(with_name)?, signed: Some(signed) })
 }
 
 /// Reads the file of a signed bundle.

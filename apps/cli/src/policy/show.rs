@@ -1,15 +1,15 @@
 //! `tally policy show`
 
 use super::{check, diff, read};
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_policy::{Admins, Header, SignedBundle, span_words};
 
-pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<Shown> {
-    let read = read::any(path)?;
-    let previous = previous.map(read::any).transpose()?;
+pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<CommandOutput> {
+    let read = read::load(path)?;
+    let previous = previous.map(read::load).transpose()?;
     let header = read.bundle.header();
     let mut lines = vec![format!("bundle {}", read.bundle.digest())];
     lines.extend(header_lines(header));
@@ -25,8 +25,8 @@ pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<Shown> {
         lines.push(field("signed by", line));
         signatures = json;
     }
-    lines.extend(check::lines_of(&read.bundle));
-    let (change_lines, changes) = previous.map(|previous| diff::between(&previous.bundle, &read.bundle)).unzip();
+    lines.extend(check::summary_lines(&read.bundle));
+    let (change_lines, changes) = previous.map(|previous| diff::describe(&previous.bundle, &read.bundle)).unzip();
     lines.extend(change_lines.into_iter().flatten());
     let text = |path: &str| read.files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     for path in ["policy.cedar", "limits.toml", "groups.toml", "contracts.toml"] {
@@ -37,7 +37,7 @@ pub fn run(path: &Path, previous: Option<&Path>) -> anyhow::Result<Shown> {
     let files: serde_json::Map<_, _> =
         read.files.keys().filter_map(|path| Some((path.clone(), text(path)?.into()))).collect();
     let json = json!({ "bundle": header_json(header, &read.bundle.digest().to_string()), "signatures": signatures, "files": files, "diff": changes });
-    Ok(Shown::done(lines.join("\n"), json))
+    Ok(CommandOutput::success(lines.join("\n"), json))
 }
 
 /// Lists the admins who have signed. Without `admins`, reports that the signatures were not checked.
@@ -48,8 +48,8 @@ fn signed_by(signed: &SignedBundle, admins: Option<&Admins>) -> anyhow::Result<(
     };
     let names: Vec<_> = signed.signers(admins)?.into_iter().collect();
     let needed = admins.needed().unwrap_or_default();
-    let shown = if names.is_empty() { "nobody".to_owned() } else { names.join(", ") };
-    Ok((format!("{shown}; {} of {needed} needed", names.len()), json!({ "admins": names, "needed": needed })))
+    let signers = if names.is_empty() { "nobody".to_owned() } else { names.join(", ") };
+    Ok((format!("{signers}; {} of {needed} needed", names.len()), json!({ "admins": names, "needed": needed })))
 }
 
 /// Formats a bundle's header as text lines.
@@ -65,7 +65,7 @@ pub fn header_lines(header: &Header) -> Vec<String> {
         }
         None => lines.push(field("validity", "none: not packed")),
     }
-    lines.push(field("time lock", format!("{} for permissive changes", span_words(header.loosening_delay_ms))));
+    lines.push(field("time lock", format!("{} for permissive changes", span_words(header.time_lock_ms))));
     lines
 }
 
@@ -76,6 +76,6 @@ pub fn header_json(header: &Header, digest: &str) -> Value {
         "previous": header.previous.map(|d| d.to_string()),
         "not_before_ms": header.validity.map(|v| v.not_before.0),
         "not_after_ms": header.validity.map(|v| v.not_after.0),
-        "loosening_delay_ms": header.loosening_delay_ms,
+        "loosening_delay_ms": header.time_lock_ms,
     })
 }

@@ -2,7 +2,7 @@
 
 use super::{diff, read, show};
 use crate::bundle;
-use crate::output::{Shown, Usage, field};
+use crate::output::{CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use tally_policy::{Admins, Bundle, Files, SignedBundle, VALIDITY_MAX_MS, Validit
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// How far an admin's clock may be ahead of the nodes'. Nodes reject a bundle before its validity begins.
-const AHEAD_MS: u64 = 5 * 60_000;
+const CLOCK_SKEW_MS: u64 = 5 * 60_000;
 
 /// `tally policy sign`
 #[derive(Debug, clap::Args)]
@@ -43,14 +43,14 @@ pub struct Sign {
 }
 
 impl Sign {
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
         if !self.dry_run && (self.keys.is_empty() || self.out.is_none()) {
-            return Err(Usage("--key and --out are needed, or --dry-run".into()).into());
+            return Err(UsageError("--key and --out are needed, or --dry-run".into()).into());
         }
         let files = bundle::files(&self.dir)?;
-        let bundle = bundle::of(&self.dir, &files)?;
-        let previous = self.previous.as_deref().map(read::any).transpose()?.map(|read| read.bundle);
-        let mut signed = self.packed(&files, previous.as_ref())?;
+        let bundle = bundle::load(&self.dir, &files)?;
+        let previous = self.previous.as_deref().map(read::load).transpose()?.map(|read| read.bundle);
+        let mut signed = self.load_or_pack(&files, previous.as_ref())?;
         if let Some(previous) = &previous {
             tally_policy::node_change(previous, &bundle).context("no node would accept this bundle")?;
         }
@@ -59,24 +59,24 @@ impl Sign {
         let admins = previous.as_ref().unwrap_or(&bundle).admins();
         if !self.dry_run {
             for path in &self.keys {
-                let key = tally_client::signing_key(path).map_err(|e| Usage(e.to_string()))?;
+                let key = tally_client::signing_key(path).map_err(|e| UsageError(e.to_string()))?;
                 add(&mut signed, &key, admins, path)?;
             }
             if let Some(out) = &self.out {
                 write(out, &signed.to_bytes())?;
             }
         }
-        let mut changes = previous.as_ref().map(|previous| diff::between(previous, &bundle));
+        let mut changes = previous.as_ref().map(|previous| diff::describe(previous, &bundle));
         changes.iter_mut().for_each(|(lines, _)| lines.extend(warning.clone()));
-        shown(&signed, admins, changes)
+        render(&signed, admins, changes)
     }
 
     /// Returns the bundle that other admins have signed, which must match these files. Packs a new one if there is
     /// none.
-    fn packed(&self, files: &Files, previous: Option<&Bundle>) -> anyhow::Result<SignedBundle> {
+    fn load_or_pack(&self, files: &Files, previous: Option<&Bundle>) -> anyhow::Result<SignedBundle> {
         let existing = self.out.as_deref().filter(|out| out.exists());
         let Some(out) = existing else {
-            let not_before = read::now().minus(AHEAD_MS);
+            let not_before = read::now().minus(CLOCK_SKEW_MS);
             let validity = Validity { not_before, not_after: not_before.plus(self.days.saturating_mul(DAY_MS)) };
             return Ok(SignedBundle::pack(files, previous, validity)?);
         };
@@ -94,28 +94,28 @@ impl Sign {
 /// Refuses to sign a bundle with passkeys if some nodes cannot read it. Returns a warning if a node's edition is
 /// unknown.
 async fn check_nodes(profile: &ProfileArg, bundle: &Bundle) -> anyhow::Result<Option<String>> {
-    let mut said = Vec::new();
+    let mut statuses = Vec::new();
     if let Ok(client) = profile.client() {
         for one in (0..).map_while(|index| client.only(index)) {
-            said.extend(one.once().node().await.ok());
+            statuses.extend(one.once().node().await.ok());
         }
     }
     let needed = bundle.edition().number();
-    let reads = |name: &NodeName| {
-        let told = said
+    let supported = |name: &NodeName| {
+        let reported = statuses
             .iter()
             .flat_map(|status| &status.peers)
             .filter(|peer| peer.node == *name)
             .find_map(|peer| peer.edition);
         // A node of the first release is recognized by not reporting its peers' editions.
-        let own = || said.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
-        told.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
+        let own = || statuses.iter().find(|status| status.node == *name)?.peers.iter().find(|peer| peer.reachable);
+        reported.or_else(|| own().map(|peer| peer.edition.map_or(Edition::One, |_| Edition::NEWEST).number()))
     };
     let named = |is: &dyn Fn(Option<u32>) -> bool| {
-        let nodes = bundle.roster().nodes.iter().filter(|node| is(reads(&node.name)));
+        let nodes = bundle.roster().nodes.iter().filter(|node| is(supported(&node.name)));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
     };
-    let (old, unknown) = (named(&|reads| reads.is_some_and(|reads| reads < needed)), named(&|reads| reads.is_none()));
+    let (old, unknown) = (named(&|supported| supported.is_some_and(|supported| supported < needed)), named(&|supported| supported.is_none()));
     anyhow::ensure!(
         old.is_empty(),
         "nothing was signed: {old} cannot read console.toml and bundle edition {needed}; update them first"
@@ -135,7 +135,7 @@ fn add(signed: &mut SignedBundle, key: &SigningKey, admins: &Admins, path: &Path
     if signed.signers(admins).is_err() {
         let names: Vec<_> = admins.names().into_iter().collect();
         let (path, key, names) = (path.display(), key.verifying_key(), names.join(", "));
-        return Err(Usage(format!("{path} holds the private key for {key}, which belongs to none of the admins: {names}")).into());
+        return Err(UsageError(format!("{path} holds the private key for {key}, which belongs to none of the admins: {names}")).into());
     }
     Ok(())
 }
@@ -153,25 +153,25 @@ fn write(out: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn shown(signed: &SignedBundle, admins: &Admins, changes: Option<(Vec<String>, Value)>) -> anyhow::Result<Shown> {
+fn render(signed: &SignedBundle, admins: &Admins, changes: Option<(Vec<String>, Value)>) -> anyhow::Result<CommandOutput> {
     let (header, digest) = (signed.header(), signed.digest().to_string());
     let names: Vec<_> = signed.signers(admins)?.into_iter().collect();
     let needed = admins.needed();
     let mut lines = vec![format!("bundle {digest}"), field("version", header.version)];
     lines.extend(show::header_lines(header));
-    let short = needed.map_or(0, |needed| needed.saturating_sub(names.len()));
-    lines.push(match (needed, short) {
+    let missing = needed.map_or(0, |needed| needed.saturating_sub(names.len()));
+    lines.push(match (needed, missing) {
         (None, _) => field("signed by", "nobody: the roster names no admins"),
         (_, 0) => field("signed by", format!("{}; that is enough", names.join(", "))),
-        (_, short) if names.is_empty() => field("signed by", format!("nobody; {short} needed")),
-        (_, short) => field("signed by", format!("{}; {short} more needed", names.join(", "))),
+        (_, missing) if names.is_empty() => field("signed by", format!("nobody; {missing} needed")),
+        (_, missing) => field("signed by", format!("{}; {missing} more needed", names.join(", "))),
     });
     let (change_lines, change_json) = changes.unzip();
     lines.extend(
         change_lines.unwrap_or_else(|| vec!["the first bundle: pin its digest at each node".into()]),
     );
     let json = json!({
-        "bundle": show::header_json(header, &digest), "signed_by": names, "missing": short, "diff": change_json,
+        "bundle": show::header_json(header, &digest), "signed_by": names, "missing": missing, "diff": change_json,
     });
-    Ok(Shown::done(lines.join("\n"), json))
+    Ok(CommandOutput::success(lines.join("\n"), json))
 }

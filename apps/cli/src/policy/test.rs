@@ -1,11 +1,11 @@
 //! `tally policy test`
 
 use crate::bundle;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use serde_json::json;
 use std::path::Path;
 use tally_client::Exit;
-use tally_policy::{Case, CaseReport, Threshold, unnoticed};
+use tally_policy::{Case, CaseReport, Threshold, untested_thresholds};
 
 /// The advice shown when a bundle has no test cases.
 const NO_CASES: &str = "\
@@ -19,17 +19,17 @@ there are no test cases, so nothing was tested. Add some to tests/NAME.case.toml
   transfer = { chain = \"eip155:1\", asset = \"USDC\", amount = \"1\", to = \"0x70997970C51812dc3A010C7d01b50e0d17dc79C8\", fee = \"0.01\" }
   expect = \"permit\"";
 
-pub fn run(dir: &Path) -> anyhow::Result<Shown> {
-    let named = |e| anyhow::anyhow!("{}/{e}", dir.display());
+pub fn run(dir: &Path) -> anyhow::Result<CommandOutput> {
+    let with_dir = |e| anyhow::anyhow!("{}/{e}", dir.display());
     let files = bundle::files(dir)?;
-    let bundle = bundle::of(dir, &files)?;
-    let cases = Case::load_all(&bundle, &files).map_err(named)?;
+    let bundle = bundle::load(dir, &files)?;
+    let cases = Case::load_all(&bundle, &files).map_err(with_dir)?;
     let reports: Vec<_> = cases.iter().map(|case| case.run(&bundle)).collect();
-    let failed = reports.iter().filter(|report| report.wrong.is_some()).count();
+    let failed = reports.iter().filter(|report| report.mismatch.is_some()).count();
     // Varying thresholds needs passing cases. A failing case would flag every change, and an empty suite none.
-    let missed = if failed == 0 && !cases.is_empty() { unnoticed(&files, &cases).map_err(named)? } else { Vec::new() };
+    let missed = if failed == 0 && !cases.is_empty() { untested_thresholds(&files, &cases).map_err(with_dir)? } else { Vec::new() };
     let mut lines: Vec<_> = reports.iter().map(line).collect();
-    lines.extend(missed.iter().map(|t| field("not covered", words(t))));
+    lines.extend(missed.iter().map(|t| field("not covered", describe(t))));
     lines.push(match (failed, reports.len(), missed.len()) {
         (0, 0, _) => NO_CASES.into(),
         (0, all, 0) => format!("{all} cases passed; they detect a one-step change to any threshold"),
@@ -38,29 +38,29 @@ pub fn run(dir: &Path) -> anyhow::Result<Shown> {
     });
     let json = json!({
         "cases": reports.iter().map(|r| json!({
-            "file": r.file, "name": r.name, "passed": r.wrong.is_none(), "found": r.found, "expected": r.wrong,
+            "file": r.file, "name": r.name, "passed": r.mismatch.is_none(), "found": r.actual, "expected": r.mismatch,
         })).collect::<Vec<_>>(),
         "failed": failed,
         "unnoticed": missed.iter().map(|t| json!({
-            "file": t.file, "line": t.place.line, "column": t.place.column, "is": t.is, "could_be": t.could_be,
+            "file": t.file, "line": t.location.line, "column": t.location.column, "is": t.current, "could_be": t.mutated,
         })).collect::<Vec<_>>(),
     });
     // A run without any test does not pass.
     let exit = if failed == 0 && !reports.is_empty() { Exit::Done } else { Exit::Other };
-    Ok(Shown::with_exit(exit, lines.join("\n"), json))
+    Ok(CommandOutput::with_exit(exit, lines.join("\n"), json))
 }
 
 fn line(report: &CaseReport) -> String {
-    match &report.wrong {
+    match &report.mismatch {
         None => field("ok", format!("{}: {}", report.file, report.name)),
         Some(expected) => {
-            let what = format!("{}: {}: {}; expected {expected}", report.file, report.name, report.found);
-            field("FAILED", what)
+            let message = format!("{}: {}: {}; expected {expected}", report.file, report.name, report.actual);
+            field("FAILED", message)
         }
     }
 }
 
-fn words(threshold: &Threshold) -> String {
-    let Threshold { file, place, is, could_be } = threshold;
+fn describe(threshold: &Threshold) -> String {
+    let Threshold { file, location: place, current: is, mutated: could_be } = threshold;
     format!("{file}:{}:{}: {is} could be {could_be}", place.line, place.column)
 }

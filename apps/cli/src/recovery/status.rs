@@ -1,31 +1,31 @@
 //! `tally recovery status`: prints one block for each node.
 
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tally_client::{BackupItem, BackupsInfo, Client, ClientError, Exit, OldBackup};
 use tally_domain::UnixMillis;
-use tally_domain::time::span_words;
+use tally_domain::time::format_duration;
 
 /// Requests the backup status from every endpoint.
-pub async fn ask(client: &Client) -> Vec<(String, Result<BackupsInfo, ClientError>)> {
-    let asked = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
-    join_all(asked.map(async |(endpoint, one)| (endpoint.to_owned(), one.once().backups().await))).await
+pub async fn fetch_all(client: &Client) -> Vec<(String, Result<BackupsInfo, ClientError>)> {
+    let clients = client.endpoints().enumerate().filter_map(|(i, endpoint)| Some((endpoint, client.only(i)?)));
+    join_all(clients.map(async |(endpoint, one)| (endpoint.to_owned(), one.once().backups().await))).await
 }
 
-pub async fn run(client: &Client) -> Shown {
-    let answers = ask(client).await;
-    let told = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+pub async fn run(client: &Client) -> CommandOutput {
+    let responses = fetch_all(client).await;
+    let reports = || responses.iter().filter_map(|(_, response)| response.as_ref().ok());
     let peers = client.node().await.map(|node| node.peers).unwrap_or_default().into_iter().map(|peer| peer.node);
-    let unheard: Vec<_> = peers.filter(|peer| told().all(|backups| backups.node != *peer)).collect();
+    let silent: Vec<_> = peers.filter(|peer| reports().all(|backups| backups.node != *peer)).collect();
     let exit = match () {
-        () if !told().all(is_well) => Exit::Other,
-        () if told().count() < answers.len() || !unheard.is_empty() => Exit::Unavailable,
+        () if !reports().all(is_healthy) => Exit::Other,
+        () if reports().count() < responses.len() || !silent.is_empty() => Exit::Unavailable,
         () => Exit::Done,
     };
-    let (mut text, nodes): (Vec<_>, Vec<_>) = answers
+    let (mut text, nodes): (Vec<_>, Vec<_>) = responses
         .iter()
-        .map(|(endpoint, answer)| match answer {
+        .map(|(endpoint, response)| match response {
             Ok(backups) => (block(backups), document(endpoint, backups)),
             Err(error) => (
                 format!("{endpoint} did not report its backup status\n{}", field("reason", error)),
@@ -34,25 +34,25 @@ pub async fn run(client: &Client) -> Shown {
         })
         .unzip();
     text.extend(
-        unheard.iter().map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
+        silent.iter().map(|node| format!("{node} is in the roster, but does not respond at any of the profile's endpoints")),
     );
-    if told().any(|backups| backups.old_count > 0) {
+    if reports().any(|backups| backups.old_count > 0) {
         text.push(
             "Any t old backups of one epoch can still reconstruct the key. At each node: tally recovery prune BACKUP_DIR --node NODE"
                 .into(),
         );
     }
-    Shown::with_exit(exit, text.join("\n"), json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": unheard }))
+    CommandOutput::with_exit(exit, text.join("\n"), json!({ "well": exit == Exit::Done, "nodes": nodes, "unheard": silent }))
 }
 
-fn is_well(b: &BackupsInfo) -> bool {
+fn is_healthy(b: &BackupsInfo) -> bool {
     let drill = b.drill.as_ref().is_none_or(|(outcome, _)| outcome == "passed");
     b.missing_count == 0 && b.faults.is_empty() && b.same_key_peers.is_empty() && drill
 }
 
 fn block(b: &BackupsInfo) -> String {
-    let ago = |at: UnixMillis| format!("{} ago", span_words(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
-    let verdict = if is_well(b) { "" } else { " UNHEALTHY" };
+    let ago = |at: UnixMillis| format!("{} ago", format_duration(b.time.0.saturating_sub(at.0) / 1_000 * 1_000));
+    let verdict = if is_healthy(b) { "" } else { " UNHEALTHY" };
     let mut lines = vec![format!(
         "{}{verdict}: {} to back up, {} missing, {} old",
         b.node, b.item_count, b.missing_count, b.old_count
@@ -83,8 +83,8 @@ fn block(b: &BackupsInfo) -> String {
         lines.push(field(&item.kind, format!("{}, {unit} {}: {state}", item.name, item.version)));
     }
     for old in &b.old {
-        let fate = old.keep.as_ref().map_or("may be destroyed".into(), |why| format!("must be kept: {why}"));
-        lines.push(field("old", format!("{}, created {}, {}; {fate}", old.file, ago(old.made), old.why)));
+        let disposition = old.keep.as_ref().map_or("may be destroyed".into(), |why| format!("must be kept: {why}"));
+        lines.push(field("old", format!("{}, created {}, {}; {disposition}", old.file, ago(old.made), old.why)));
     }
     let more = b.item_count.saturating_add(b.old_count).saturating_sub((b.items.len() + b.old.len()) as u64);
     lines.extend((more > 0).then(|| field("", format!("and {more} more"))));
@@ -101,7 +101,7 @@ fn document(endpoint: &str, b: &BackupsInfo) -> Value {
         json!({ "file": o.file, "sha256": sha256, "made_ms": o.made.0, "why": o.why, "keep": o.keep })
     };
     json!({
-        "endpoint": endpoint, "up": true, "node": b.node, "well": is_well(b), "time_ms": b.time.0,
+        "endpoint": endpoint, "up": true, "node": b.node, "well": is_healthy(b), "time_ms": b.time.0,
         "recovery_key": b.recovery_key.map(|key| key.to_string()), "same_key_peers": b.same_key_peers,
         "faults": b.faults, "item_count": b.item_count, "missing_count": b.missing_count, "old_count": b.old_count,
         "items": b.items.iter().map(item).collect::<Vec<_>>(), "old": b.old.iter().map(old).collect::<Vec<_>>(),

@@ -1,13 +1,13 @@
 //! `tally request list`: the newest requests, or those that a filter finds.
 
-use super::{line, with};
-use crate::output::{Out, Shown, Usage};
+use super::{line, to_json_with};
+use crate::output::{Printer, CommandOutput, UsageError};
 use crate::policy::now;
 use crate::words::utc;
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
 use tally_domain::UnixMillis;
-use tally_domain::time::parse_span;
+use tally_domain::time::parse_duration;
 
 /// The maximum page size, which the nodes also enforce.
 const PAGE_MAX: u32 = 200;
@@ -51,16 +51,16 @@ pub struct List {
 }
 
 /// Reads the beginning of a period.
-pub fn since(text: &str) -> Result<UnixMillis, Usage> {
-    let ago = parse_span(text).map(|seconds| now().minus(u64::from(seconds) * 1_000));
-    let wrong = || {
-        Usage("expected a duration such as 30d, or a UTC date or time such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
+pub fn since(text: &str) -> Result<UnixMillis, UsageError> {
+    let ago = parse_duration(text).map(|seconds| now().minus(u64::from(seconds) * 1_000));
+    let invalid = || {
+        UsageError("expected a duration such as 30d, or a UTC date or time such as 2026-12-01 or 2026-12-01T08:00:00Z".into())
     };
-    ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(wrong)
+    ago.or_else(|| day(text)).or_else(|| UnixMillis::parse_utc(text)).ok_or_else(invalid)
 }
 
 /// Parses the exclusive end of a period.
-pub fn until(text: &str) -> Result<UnixMillis, Usage> {
+pub fn until(text: &str) -> Result<UnixMillis, UsageError> {
     day(text).map_or_else(|| since(text), |day| Ok(day.plus(DAY_MS)))
 }
 
@@ -69,19 +69,19 @@ fn day(text: &str) -> Option<UnixMillis> {
 }
 
 /// Repeats a query until the node has indexed its whole audit log.
-pub async fn indexed<T>(
-    out: Out,
-    ask: impl AsyncFn() -> Result<Indexed<T>, ClientError>,
+pub async fn when_indexed<T>(
+    out: Printer,
+    query: impl AsyncFn() -> Result<Indexed<T>, ClientError>,
 ) -> Result<Indexed<T>, ClientError> {
     loop {
-        match ask().await? {
-            answer if answer.behind == 0 => return Ok(answer),
-            answer => out.note(&format!("the node is indexing its audit log: {} entries remain", answer.behind)),
+        match query().await? {
+            response if response.behind == 0 => return Ok(response),
+            response => out.note(&format!("the node is indexing its audit log: {} entries remain", response.behind)),
         }
     }
 }
 
-type Found = Vec<(RequestInfo, Option<RequestDetails>)>;
+type RequestRows = Vec<(RequestInfo, Option<RequestDetails>)>;
 
 impl List {
     fn filter(&self) -> RequestFilter {
@@ -102,7 +102,7 @@ impl List {
         }
     }
 
-    pub async fn run(self, client: &Client, out: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, out: Printer) -> anyhow::Result<CommandOutput> {
         let limit = usize::try_from(self.limit).unwrap_or(usize::MAX);
         let (mut requests, mut page) = (Vec::new(), None);
         while requests.len() < limit {
@@ -115,43 +115,43 @@ impl List {
             page = next;
         }
         requests.truncate(limit);
-        let lines: Vec<_> = requests.iter().map(|(request, details)| detailed(request, details.as_ref())).collect();
+        let lines: Vec<_> = requests.iter().map(|(request, details)| detail_line(request, details.as_ref())).collect();
         let text = if lines.is_empty() { "no requests".into() } else { lines.join("\n") };
         let listed = requests
             .iter()
-            .map(|(request, details)| with(request, json!({ "details": details.as_ref().map(to_json) })));
-        Ok(Shown::done(text, json!({ "requests": listed.collect::<Vec<_>>() })))
+            .map(|(request, details)| to_json_with(request, json!({ "details": details.as_ref().map(to_json) })));
+        Ok(CommandOutput::success(text, json!({ "requests": listed.collect::<Vec<_>>() })))
     }
 
     async fn page(
         &self,
         client: &Client,
-        out: Out,
+        out: Printer,
         page: Option<&str>,
-    ) -> Result<(Found, Option<String>), ClientError> {
+    ) -> Result<(RequestRows, Option<String>), ClientError> {
         let size = self.limit.min(PAGE_MAX);
         let search = async || client.search_requests(self.filter(), size, page).await;
         if self.filter() != RequestFilter::default() {
-            return indexed(out, search).await.map(|answer| (answer.found, answer.next));
+            return when_indexed(out, search).await.map(|response| (response.found, response.next));
         }
         match search().await {
-            Ok(answer) => {
-                if answer.behind > 0 {
+            Ok(response) => {
+                if response.behind > 0 {
                     out.note("amounts and payees are missing until the node has indexed its audit log");
                 }
-                Ok((answer.found, answer.next))
+                Ok((response.found, response.next))
             }
             // Nodes of the first release do not implement search.
             Err(ClientError::Status { code: Code::Unimplemented, .. }) => {
-                let answer = client.requests(size, page).await?;
-                Ok((answer.requests.into_iter().map(|request| (request, None)).collect(), answer.next))
+                let response = client.requests(size, page).await?;
+                Ok((response.requests.into_iter().map(|request| (request, None)).collect(), response.next))
             }
             Err(error) => Err(error),
         }
     }
 }
 
-fn detailed(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
+fn detail_line(request: &RequestInfo, details: Option<&RequestDetails>) -> String {
     let mut parts = vec![utc(request.received_at)];
     if let Some(details) = details {
         parts.extend(details.payments.first().map(|RequestPayment { asset, amount, address, payee }| {

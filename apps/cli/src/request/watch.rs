@@ -1,76 +1,76 @@
 //! `tally request watch`: selects the node to watch, and resumes after it has been unreachable.
 
 use super::{line, to_json};
-use crate::output::{Out, Shown, Usage};
+use crate::output::{Printer, CommandOutput, UsageError};
 use futures_util::future::join_all;
 use serde_json::json;
 use std::ops::ControlFlow;
 use std::time::Duration;
-use tally_client::{Client, ClientError, Exit, Watched};
+use tally_client::{Client, ClientError, Exit, RequestUpdate};
 
 /// The delay before retrying an unreachable node.
-pub const AGAIN: Duration = Duration::from_secs(1);
+pub const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Watches a node. Cursors stay valid across outages, so the watch resumes when the node returns.
-pub async fn run(client: &Client, out: Out, mut from: String, count: Option<u64>) -> anyhow::Result<Shown> {
-    let mut away = Away::new(out, true);
-    let one = found(client, &from, &mut away).await?;
+pub async fn run(client: &Client, out: Printer, mut from: String, count: Option<u64>) -> anyhow::Result<CommandOutput> {
+    let mut outage = OutageNotice::new(out, true);
+    let one = find_node(client, &from, &mut outage).await?;
     let mut left = count.unwrap_or(u64::MAX);
     loop {
         let cursor = from.clone();
-        let told = one.watch_requests(&cursor, |watched: Watched| {
+        let result = one.watch_requests(&cursor, |watched: RequestUpdate| {
             from = watched.cursor;
-            away.is_back();
+            outage.reset();
             match watched.request {
-                None => out.say(&format!("watching from {from}")),
+                None => out.print_line(&format!("watching from {from}")),
                 Some(request) => {
-                    out.say(&line(&request));
+                    out.print_line(&line(&request));
                     out.json_line(&json!({ "cursor": from, "request": to_json(&request) }));
                     left = left.saturating_sub(1);
                 }
             }
             if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        match told.await {
-            Ok(()) if left == 0 => return Ok(Shown::nothing(Exit::Done)),
+        match result.await {
+            Ok(()) if left == 0 => return Ok(CommandOutput::empty(Exit::Done)),
             Err(error) if !error.is_transient() => return Err(error.into()),
-            Err(error) => away.note(&error.to_string()),
+            Err(error) => outage.note(&error.to_string()),
             Ok(()) => {}
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Prints one note per outage, saying that the command is waiting for the node.
-pub struct Away {
-    out: Out,
+pub struct OutageNotice {
+    out: Printer,
     /// Whether to wait for a node at all.
-    waits: bool,
-    told: bool,
+    should_wait: bool,
+    printed: bool,
 }
 
-impl Away {
-    pub fn new(out: Out, waits: bool) -> Self {
-        Self { out, waits, told: false }
+impl OutageNotice {
+    pub fn new(out: Printer, should_wait: bool) -> Self {
+        Self { out, should_wait, printed: false }
     }
 
-    pub fn is_back(&mut self) {
-        self.told = false;
+    pub fn reset(&mut self) {
+        self.printed = false;
     }
 
     pub fn note(&mut self, why: &str) {
-        if !std::mem::replace(&mut self.told, true) {
+        if !std::mem::replace(&mut self.printed, true) {
             self.out.note(&format!("{why}; retrying every second until interrupted"));
         }
     }
 }
 
 /// An endpoint and the node name that it reports.
-type Answer = (String, Result<String, ClientError>);
+type NodeResponse = (String, Result<String, ClientError>);
 
 /// The result of matching a cursor to an endpoint.
 #[derive(Debug, PartialEq, Eq)]
-enum Which {
+enum CursorMatch {
     At(usize),
     /// The cursor's node may be one of the endpoints that did not respond.
     Wait(String),
@@ -79,41 +79,41 @@ enum Which {
 }
 
 /// Returns a client for the node that the cursor names or, without a cursor, for the first node that responds.
-pub async fn found(client: &Client, cursor: &str, away: &mut Away) -> anyhow::Result<Client> {
+pub async fn find_node(client: &Client, cursor: &str, outage: &mut OutageNotice) -> anyhow::Result<Client> {
     loop {
         let endpoints: Vec<_> = client.endpoints().map(str::to_owned).collect();
         let all = (0..endpoints.len()).filter_map(|index| client.only(index));
         let names = all.map(async |one| one.once().node().await.map(|node| node.node.to_string()));
-        let answers: Vec<Answer> = endpoints.into_iter().zip(join_all(names).await).collect();
-        match which(cursor, &answers) {
-            Which::At(index) => return Ok(client.only(index).unwrap_or_else(|| client.clone())),
-            Which::None(why) => return Err(Usage(why).into()),
-            Which::Wait(why) => match answers.into_iter().find_map(|(_, answer)| answer.err()) {
-                Some(error) if !error.is_transient() || !away.waits => return Err(error.into()),
-                _ => away.note(&why),
+        let responses: Vec<NodeResponse> = endpoints.into_iter().zip(join_all(names).await).collect();
+        match match_cursor(cursor, &responses) {
+            CursorMatch::At(index) => return Ok(client.only(index).unwrap_or_else(|| client.clone())),
+            CursorMatch::None(why) => return Err(UsageError(why).into()),
+            CursorMatch::Wait(why) => match responses.into_iter().find_map(|(_, response)| response.err()) {
+                Some(error) if !error.is_transient() || !outage.should_wait => return Err(error.into()),
+                _ => outage.note(&why),
             },
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-fn which(cursor: &str, answers: &[Answer]) -> Which {
+fn match_cursor(cursor: &str, responses: &[NodeResponse]) -> CursorMatch {
     let named = cursor.rsplit_once('/').map(|(name, _)| name);
-    let is_it = |answer: &Answer| answer.1.as_ref().is_ok_and(|node| named.is_none_or(|name| name == node));
+    let is_match = |response: &NodeResponse| response.1.as_ref().is_ok_and(|node| named.is_none_or(|name| name == node));
     if !cursor.is_empty() && named.is_none() {
-        return Which::None("a cursor is a node's name, / and a number, such as node-1/0".into());
+        return CursorMatch::None("a cursor is a node's name, / and a number, such as node-1/0".into());
     }
-    if let Some(index) = answers.iter().position(is_it) {
-        return Which::At(index);
+    if let Some(index) = responses.iter().position(is_match) {
+        return CursorMatch::At(index);
     }
-    let away: Vec<_> = answers.iter().filter_map(|(_, answer)| Some(answer.as_ref().err()?.to_string())).collect();
-    let names: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_deref().ok()).collect();
+    let down: Vec<_> = responses.iter().filter_map(|(_, response)| Some(response.as_ref().err()?.to_string())).collect();
+    let names: Vec<_> = responses.iter().filter_map(|(_, response)| response.as_deref().ok()).collect();
     match named {
-        _ if !away.is_empty() && names.is_empty() => Which::Wait(away.join("; ")),
-        Some(name) if !away.is_empty() => {
-            Which::Wait(format!("{name} is not among the endpoints that respond ({})", away.join("; ")))
+        _ if !down.is_empty() && names.is_empty() => CursorMatch::Wait(down.join("; ")),
+        Some(name) if !down.is_empty() => {
+            CursorMatch::Wait(format!("{name} is not among the endpoints that respond ({})", down.join("; ")))
         }
-        named => Which::None(format!(
+        named => CursorMatch::None(format!(
             "{} is not in the profile, whose endpoints are {}; use a profile with that node, or watch another one: \
              its cursors begin at {}/0",
             named.unwrap_or_default(),
@@ -127,31 +127,31 @@ fn which(cursor: &str, answers: &[Answer]) -> Which {
 mod tests {
     use super::*;
 
-    fn is(node: &str) -> Answer {
+    fn up(node: &str) -> NodeResponse {
         (format!("https://{node}"), Ok(node.to_owned()))
     }
 
-    fn away(node: &str) -> Answer {
-        let what = "connection refused".to_owned();
+    fn down(node: &str) -> NodeResponse {
+        let message = "connection refused".to_owned();
         let endpoint = format!("https://{node}");
-        (endpoint.clone(), Err(ClientError::Unreachable { endpoint, what }))
+        (endpoint.clone(), Err(ClientError::Unreachable { endpoint, what: message }))
     }
 
     #[test]
     fn watch_uses_the_node_in_the_cursor_regardless_of_profile_order() {
-        assert_eq!(which("node-2/0", &[away("node-1"), is("node-2")]), Which::At(1));
-        assert_eq!(which("node-2/17", &[is("node-1"), is("node-2")]), Which::At(1));
-        assert_eq!(which("", &[away("node-1"), is("node-2"), is("node-3")]), Which::At(1), "the first that answers");
+        assert_eq!(match_cursor("node-2/0", &[down("node-1"), up("node-2")]), CursorMatch::At(1));
+        assert_eq!(match_cursor("node-2/17", &[up("node-1"), up("node-2")]), CursorMatch::At(1));
+        assert_eq!(match_cursor("", &[down("node-1"), up("node-2"), up("node-3")]), CursorMatch::At(1), "the first that answers");
     }
 
     #[test]
     fn watch_names_the_unreachable_node_it_waits_for_and_rejects_an_unknown_node() {
-        let said = |cursor, answers: &[Answer]| format!("{:?}", which(cursor, answers));
-        let waits = said("node-1/0", &[away("node-1"), is("node-2")]);
-        assert!(waits.starts_with("Wait") && waits.contains("https://node-1 cannot be reached"), "{waits}");
-        assert!(said("", &[away("node-1")]).starts_with("Wait(\"https://node-1 cannot be reached"));
-        let nowhere = said("node-9/0", &[is("node-1"), is("node-2")]);
+        let describe = |cursor, responses: &[NodeResponse]| format!("{:?}", match_cursor(cursor, responses));
+        let should_wait = describe("node-1/0", &[down("node-1"), up("node-2")]);
+        assert!(should_wait.starts_with("Wait") && should_wait.contains("https://node-1 cannot be reached"), "{should_wait}");
+        assert!(describe("", &[down("node-1")]).starts_with("Wait(\"https://node-1 cannot be reached"));
+        let nowhere = describe("node-9/0", &[up("node-1"), up("node-2")]);
         assert!(nowhere.starts_with("None") && nowhere.contains("are node-1, node-2;"), "{nowhere}");
-        assert!(said("node-9", &[is("node-1")]).contains("such as node-1/0"));
+        assert!(describe("node-9", &[up("node-1")]).contains("such as node-1/0"));
     }
 }

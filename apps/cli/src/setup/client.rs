@@ -1,12 +1,12 @@
 //! `tally client init|card`
 
 use super::Address;
-use crate::card::{Card, Entry};
-use crate::cert::holder::{PROFILE, ProfileToml, settings};
+use crate::card::{Enrolment, Entry};
+use crate::cert::holder::{PROFILE, ProfileToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};
 use crate::keyfile::{self, Scheme};
-use crate::output::{Shown, Usage};
+use crate::output::{CommandOutput, UsageError};
 use std::path::{Path, PathBuf};
 use tally_client::ENDPOINTS_MAX;
 use tally_domain::roster::RosterClient;
@@ -54,26 +54,26 @@ pub struct Init {
 
 impl Client {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
-            Self::Card { dir } => card(&dir),
+            Self::Card { dir } => write_enrolment(&dir),
         }
     }
 }
 
 impl Init {
-    fn run(self) -> anyhow::Result<Shown> {
+    fn run(self) -> anyhow::Result<CommandOutput> {
         let Self { dir, cluster, tenant, id, endpoints, scheme } = self;
         if endpoints.len() > ENDPOINTS_MAX {
-            return Err(Usage(format!("a profile has at most {ENDPOINTS_MAX} endpoints")).into());
+            return Err(UsageError(format!("a profile has at most {ENDPOINTS_MAX} endpoints")).into());
         }
         super::prepare(&dir, &[TLS_KEY, INTENT_KEY, "client.csr"])?;
         keyfile::create(&dir.join(INTENT_KEY), scheme)?;
         pem::create_key(&dir.join(TLS_KEY))?;
         let text = profile([tenant.as_str(), id.as_str(), cluster.as_str()], &endpoints, "ca.pem");
         disk::create(&dir.join(PROFILE), text, Mode::Public)?;
-        card(&dir)?;
+        write_enrolment(&dir)?;
         super::first_request(&dir)
     }
 }
@@ -87,9 +87,9 @@ pub fn profile([tenant, id, cluster]: [&str; 3], addresses: &[impl std::fmt::Dis
     )
 }
 
-fn card(dir: &Path) -> anyhow::Result<Shown> {
-    let profile: ProfileToml = settings(&dir.join(PROFILE))?;
-    let missing = || Usage("an enrolment file needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
+fn write_enrolment(dir: &Path) -> anyhow::Result<CommandOutput> {
+    let profile: ProfileToml = read_settings(&dir.join(PROFILE))?;
+    let missing = || UsageError("an enrolment file needs `intent_key` in the profile; `tally keyfile new FILE` makes one".into());
     let client = RosterClient {
         id: profile.client,
         tenant: profile.tenant,
@@ -98,5 +98,5 @@ fn card(dir: &Path) -> anyhow::Result<Shown> {
         groups: Default::default(),
         operators: Vec::new(),
     };
-    super::write_card(dir, &Card { cluster: profile.cluster, entry: Entry::Client(client) })
+    super::write_enrolment(dir, &Enrolment { cluster: profile.cluster, entry: Entry::Client(client) })
 }

@@ -1,11 +1,11 @@
 //! `tally node init|card|pin`
 
 use super::Address;
-use crate::card::{Card, Entry};
-use crate::cert::holder::{CONFIG, NodeToml, settings};
+use crate::card::{Enrolment, Entry};
+use crate::cert::holder::{CONFIG, NodeToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};
-use crate::output::Shown;
+use crate::output::CommandOutput;
 use crate::programs;
 use anyhow::{Context as _, bail};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -90,24 +90,24 @@ pub struct Init {
 
 impl Setup {
     /// Runs the command.
-    pub fn run(self) -> anyhow::Result<Shown> {
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
         match self {
             Self::Init(init) => init.run(),
-            Self::Card(machine) => machine.card(machine.identity()?),
+            Self::Card(machine) => machine.write_enrolment(machine.identity()?),
             Self::Pin(pin) => pin.run(),
         }
     }
 }
 
 impl Init {
-    fn run(&self) -> anyhow::Result<Shown> {
+    fn run(&self) -> anyhow::Result<CommandOutput> {
         let (dir, text) = (&self.machine.dir, self.config()?);
         super::prepare(dir, &[TLS_KEY, "node.csr"])?;
         disk::create(&dir.join(CONFIG), text, Mode::Public)?;
         // The HSM step is the most likely to fail. Remove the configuration then, so that the command can be run again.
         let identity = self.machine.identity().inspect_err(|_| drop(std::fs::remove_file(dir.join(CONFIG))))?;
         pem::create_key(&dir.join(TLS_KEY))?;
-        self.machine.card(identity)?;
+        self.machine.write_enrolment(identity)?;
         super::first_request(dir)
     }
 
@@ -144,22 +144,22 @@ impl Machine {
         identity(&programs::find("tallyd", "--tallyd", self.tallyd.as_deref())?, &self.dir.join(CONFIG))
     }
 
-    fn card(&self, identity: VerifyingKey) -> anyhow::Result<Shown> {
-        let config: NodeToml = settings(&self.dir.join(CONFIG))?;
+    fn write_enrolment(&self, identity: VerifyingKey) -> anyhow::Result<CommandOutput> {
+        let config: NodeToml = read_settings(&self.dir.join(CONFIG))?;
         let role = if self.witness { NodeRole::Witness } else { NodeRole::Signer };
         let node = RosterNode {
             address: self.address.to_string(),
             tls_spki_sha256: pem::spki_sha256(&pem::read_key(&self.dir.join(config.tls.key))?),
             ..RosterNode::voter(config.name, role, identity)
         };
-        super::write_card(&self.dir, &Card { cluster: config.cluster, entry: Entry::Node(node) })
+        super::write_enrolment(&self.dir, &Enrolment { cluster: config.cluster, entry: Entry::Node(node) })
     }
 }
 
 /// Runs `tallyd` to create the identity key in the HSM, unless it already exists.
 pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
     #[derive(serde::Deserialize)]
-    struct Answer {
+    struct InitOutput {
         identity: String,
     }
     let run = Command::new(tallyd).arg("--config").arg(config).arg("--init").output();
@@ -168,16 +168,16 @@ pub fn identity(tallyd: &Path, config: &Path) -> anyhow::Result<VerifyingKey> {
         let why = String::from_utf8_lossy(&output.stderr);
         bail!("{} --init failed for {}: {}", tallyd.display(), config.display(), why.trim());
     }
-    let what = || format!("{} --init printed no identity", tallyd.display());
-    let answer: Answer = serde_json::from_slice(&output.stdout).with_context(what)?;
-    VerifyingKey::parse(&answer.identity).with_context(what)
+    let message = || format!("{} --init printed no identity", tallyd.display());
+    let response: InitOutput = serde_json::from_slice(&output.stdout).with_context(message)?;
+    VerifyingKey::parse(&response.identity).with_context(message)
 }
 
 fn absolute(path: &Path) -> anyhow::Result<toml::Value> {
-    let whole = std::path::absolute(path).context("cannot determine the current directory")?;
-    Ok(whole
+    let full_path = std::path::absolute(path).context("cannot determine the current directory")?;
+    Ok(full_path
         .to_str()
-        .with_context(|| format!("the path {} is not valid UTF-8, which TOML requires", whole.display()))?
+        .with_context(|| format!("the path {} is not valid UTF-8, which TOML requires", full_path.display()))?
         .into())
 }
 

@@ -1,9 +1,9 @@
 //! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later ones (S-2.4).
 
-use crate::card::{Card, Entry};
-use crate::cert::holder::{CARD, CONFIG, NodeToml, settings};
-use crate::output::{Shown, Usage};
-use crate::words::quoted;
+use crate::card::{Enrolment, Entry};
+use crate::cert::holder::{ENROLMENT_FILE, CONFIG, NodeToml, read_settings};
+use crate::output::{CommandOutput, UsageError};
+use crate::words::shell_quote;
 use crate::{disk, input, policy};
 use anyhow::Context as _;
 use serde_json::json;
@@ -27,25 +27,25 @@ pub struct Pin {
 }
 
 impl Pin {
-    pub fn run(self) -> anyhow::Result<Shown> {
-        let (file, shown) = (self.dir.join(CONFIG), self.bundle.display());
-        let config: NodeToml = settings(&file)?;
-        let signed = policy::any(&self.bundle)?.signed;
+    pub fn run(self) -> anyhow::Result<CommandOutput> {
+        let (file, bundle_path) = (self.dir.join(CONFIG), self.bundle.display());
+        let config: NodeToml = read_settings(&file)?;
+        let signed = policy::load(&self.bundle)?.signed;
         let signed =
-            signed.ok_or_else(|| Usage(format!("{shown} is a directory; pass the signed bundle written by `tally policy sign`")))?;
+            signed.ok_or_else(|| UsageError(format!("{bundle_path} is a directory; pass the signed bundle written by `tally policy sign`")))?;
         let bundle =
-            signed.open(Trust::Pinned(self.digest), policy::now()).with_context(|| format!("cannot pin {shown}"))?;
-        if !names(bundle.roster(), &Card::read(&self.dir.join(CARD))?) {
-            let what =
-                format!("{shown} does not list {} as in its enrolment file: the cluster, role, address and both keys must match", config.name);
-            return Err(Usage(what).into());
+            signed.verify(Trust::Pinned(self.digest), policy::now()).with_context(|| format!("cannot pin {bundle_path}"))?;
+        if !lists_node(bundle.roster(), &Enrolment::read(&self.dir.join(ENROLMENT_FILE))?) {
+            let message =
+                format!("{bundle_path} does not list {} as in its enrolment file: the cluster, role, address and both keys must match", config.name);
+            return Err(UsageError(message).into());
         }
         let pinned = format!("sha256:{}", self.digest);
         match config.policy {
             Some(policy) if policy.get("pinned").and_then(toml::Value::as_str) == Some(&pinned) => {}
             Some(_) => {
-                let todo = "a node that has run must keep its first bundle; if this node has never run, remove the [policy] section";
-                return Err(Usage(format!("{} pins another bundle: {todo}", file.display())).into());
+                let advice = "a node that has run must keep its first bundle; if this node has never run, remove the [policy] section";
+                return Err(UsageError(format!("{} pins another bundle: {advice}", file.display())).into());
             }
             None => {
                 disk::replace(&self.dir.join(BUNDLE), signed.to_bytes())?;
@@ -53,7 +53,7 @@ impl Pin {
                 disk::replace(&file, format!("{text}\n[policy]\npinned = \"{pinned}\"\nbundle = \"{BUNDLE}\"\n"))?;
             }
         }
-        let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", quoted(&file)));
+        let (name, version, run) = (&config.name, bundle.version(), format!("tallyd --config {}", shell_quote(&file)));
         // With the package, root sets up the node, but the node must not run as root.
         let start = match file.starts_with("/etc/tigertally") {
             true => {
@@ -63,12 +63,12 @@ impl Pin {
             false => format!("{run} --check-config && {run}"),
         };
         let text = format!("{name} will start with bundle version {version}, {pinned}\nCheck and start it: {start}");
-        Ok(Shown::done(text, json!({ "config": file, "pinned": pinned, "version": version })))
+        Ok(CommandOutput::success(text, json!({ "config": file, "pinned": pinned, "version": version })))
     }
 }
 
-fn names(roster: &Roster, card: &Card) -> bool {
-    matches!(&card.entry, Entry::Node(own) if roster.cluster == card.cluster && roster.node(&own.name) == Some(own))
+fn lists_node(roster: &Roster, enrolment: &Enrolment) -> bool {
+    matches!(&enrolment.entry, Entry::Node(own) if roster.cluster == enrolment.cluster && roster.node(&own.name) == Some(own))
 }
 
 fn digest(text: &str) -> Result<Digest, &'static str> {

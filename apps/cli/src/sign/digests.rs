@@ -1,30 +1,30 @@
 //! Reads raw digests: one from the command line, or a list from a file with one on each line.
 
 use crate::input;
-use crate::output::Usage;
+use crate::output::UsageError;
 use std::path::Path;
 use tally_domain::signatures::{RawDigest, SIGNATURES_MAX};
 use tally_domain::{DerivationPath, Digest, text};
 
 /// Parses a hex digest, optionally followed by the Merkle root of its output's scripts.
-pub(super) fn one(text: &str) -> Result<RawDigest, String> {
-    let wrong = || "a digest is 64 hex digits, or 128 with a Merkle root appended".to_owned();
+pub(super) fn parse_digest(text: &str) -> Result<RawDigest, String> {
+    let invalid = || "a digest is 64 hex digits, or 128 with a Merkle root appended".to_owned();
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
-    let bytes = hex::decode(digits).map_err(|_| wrong())?;
-    let (digest, root) = bytes.split_at_checked(32).ok_or_else(wrong)?;
-    let digest = Digest::from_slice(digest).ok_or_else(wrong)?;
-    let merkle_root = if root.is_empty() { None } else { Some(Digest::from_slice(root).ok_or_else(wrong)?) };
+    let bytes = hex::decode(digits).map_err(|_| invalid())?;
+    let (digest, root) = bytes.split_at_checked(32).ok_or_else(invalid)?;
+    let digest = Digest::from_slice(digest).ok_or_else(invalid)?;
+    let merkle_root = if root.is_empty() { None } else { Some(Digest::from_slice(root).ok_or_else(invalid)?) };
     Ok(RawDigest { digest, path: DerivationPath::default(), merkle_root })
 }
 
 /// Reads the file of `--raw-digests`.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<RawDigest>> {
-    Ok(list(&input::read(path)?).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+    Ok(parse_list(&input::read(path)?).map_err(|why| UsageError(format!("{}: {why}", path.display())))?)
 }
 
 /// Skips only empty lines, comments and column headers. Any other line could be a mistyped digest, and skipping it
 /// would misalign all later signatures.
-fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
+fn parse_list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
     let text = text::read(file).map_err(|e| e.to_string())?.to_lowercase().replace("\r\n", "\n");
     let mut digests = Vec::new();
     for (line, number) in text.split(['\n', '\r']).zip(1..) {
@@ -32,7 +32,7 @@ fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
         let cells: Vec<_> = cells.filter(|cell| !cell.is_empty()).take_while(|cell| !cell.starts_with('#')).collect();
         let read = match cells.as_slice() {
             [] | ["sep=" | "digest"] | ["digest", "path"] | ["path", "digest"] => continue,
-            [digest] => one(digest),
+            [digest] => parse_digest(digest),
             [path, digest] if *path == "m" || path.starts_with("m/") => at_path(digest, path),
             [digest, path] => at_path(digest, path),
             _ => Err("a line must have a digest in hex, an optional path such as m/0/7, and no third column".into()),
@@ -47,8 +47,8 @@ fn list(file: &[u8]) -> Result<Vec<RawDigest>, String> {
 }
 
 fn at_path(digest: &str, path: &str) -> Result<RawDigest, String> {
-    let alone = one(digest)?;
-    Ok(RawDigest { path: input::path(path)?, ..alone })
+    let parsed = parse_digest(digest)?;
+    Ok(RawDigest { path: input::path(path)?, ..parsed })
 }
 
 #[cfg(test)]
@@ -60,14 +60,14 @@ mod tests {
         let (a, b, root) = ("ab".repeat(32), "cd".repeat(32), "ef".repeat(32));
         let wanted = Ok(vec![
             RawDigest { digest: Digest([0xab; 32]), path: input::path("m/0/7").unwrap(), merkle_root: None },
-            RawDigest { merkle_root: Some(Digest([0xef; 32])), ..one(&b).unwrap() },
+            RawDigest { merkle_root: Some(Digest([0xef; 32])), ..parse_digest(&b).unwrap() },
         ]);
         for file in [
             format!("{a} m/0/7\n{b}{root}"),
             format!("\u{feff}sep=;\r\nDigest;Path\r\n\"0x{a}\";M/0/7\r\n;\r\n{b}{root};\r\n").to_uppercase(),
             format!("# inputs\rm/0/7\t{a} # first\r\r{b}{root}\r"),
         ] {
-            assert_eq!(list(file.as_bytes()), wanted, "{file}");
+            assert_eq!(parse_list(file.as_bytes()), wanted, "{file}");
         }
     }
 
@@ -81,7 +81,7 @@ mod tests {
             ("digest,path\n".into(), "no digests"),
             (format!("{a}\n").repeat(101), "101 digests, but only 100 fit"),
         ] {
-            assert!(list(file.as_bytes()).unwrap_err().contains(why), "{why}");
+            assert!(parse_list(file.as_bytes()).unwrap_err().contains(why), "{why}");
         }
     }
 }

@@ -2,7 +2,7 @@
 //! inside a wallet's JSON response.
 
 use crate::input;
-use crate::output::Usage;
+use crate::output::UsageError;
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde_json::Value;
@@ -62,23 +62,23 @@ impl Encoding {
 
 /// Reads the file of `--psbt`.
 pub(super) fn psbt(path: &Path) -> anyhow::Result<(Vec<u8>, Encoding)> {
-    let file = input::read_most(path, FILE_MAX_BYTES)?;
-    Ok(psbt_in(file).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+    let file = input::read_limited(path, FILE_MAX_BYTES)?;
+    Ok(parse_psbt(file).map_err(|why| UsageError(format!("{}: {why}", path.display())))?)
 }
 
 /// Reads the file of `--solana-tx`.
 pub(super) fn solana(path: &Path) -> anyhow::Result<(Vec<u8>, Encoding)> {
-    let file = input::read_most(path, SOLANA_FILE_MAX_BYTES)?;
-    Ok(solana_in(file).map_err(|why| Usage(format!("{}: {why}", path.display())))?)
+    let file = input::read_limited(path, SOLANA_FILE_MAX_BYTES)?;
+    Ok(parse_solana(file).map_err(|why| UsageError(format!("{}: {why}", path.display())))?)
 }
 
-fn psbt_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
+fn parse_psbt(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     let (bytes, encoding) = if file.starts_with(MAGIC) {
         (file, Encoding::Binary)
-    } else if text::without_mark(&file).starts_with(b"psbt") && !file.is_ascii() {
+    } else if text::strip_bom(&file).starts_with(b"psbt") && !file.is_ascii() {
         return Err("this binary PSBT was corrupted by a program that treated it as text; export it again".into());
     } else {
-        psbt_in_text(&words(&file)?)?
+        parse_psbt_text(&words(&file)?)?
     };
     if bytes.len() > PSBT_MAX_BYTES {
         return Err(format!("the PSBT is larger than {} MiB; spend fewer coins at once", PSBT_MAX_BYTES >> 20));
@@ -87,7 +87,7 @@ fn psbt_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
 }
 
 /// Text before the PSBT is treated as a title. Everything after its start must be part of it.
-fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
+fn parse_psbt_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
     let begins = |word: &String| {
         let start = word.chars().take(12).collect::<String>().to_ascii_lowercase();
         let is_hex = start.trim_start_matches("0x").starts_with("70736274ff");
@@ -113,29 +113,29 @@ fn psbt_in_text(words: &[String]) -> Result<(Vec<u8>, Encoding), String> {
 }
 
 /// A Solana transaction has no magic bytes, so this uses whichever decoding yields a well-formed transaction.
-fn solana_in(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
+fn parse_solana(file: Vec<u8>) -> Result<(Vec<u8>, Encoding), String> {
     if solana::is_framed(&file) {
         return Ok((file, Encoding::Binary));
     }
     if file.starts_with(MAGIC) || file.starts_with(b"cHNidP") {
         return Err("this is a Bitcoin PSBT; pass it with --psbt".into());
     }
-    let none = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 or hex, of at most \
+    let not_found = "the file contains no Solana transaction (legacy or version 0): expected binary, Base64, Base58 or hex, of at most \
                 1,232 bytes, with nothing after it";
-    let words = words(&file).map_err(|why| format!("{none} ({why})"))?;
+    let words = words(&file).map_err(|why| format!("{not_found} ({why})"))?;
     // A title has few words.
     let texts = (0..words.len().min(32)).map(|title| words.get(title..).unwrap_or_default().concat());
     let mut found = texts.flat_map(|text| {
         [Encoding::Hex, Encoding::Base64, Encoding::Base58].map(|encoding| Some((encoding.read(&text)?, encoding)))
     });
     let read = found.find_map(|read| read.filter(|(bytes, _)| solana::is_framed(bytes)));
-    let is_one = |word: &String| {
+    let is_transaction = |word: &String| {
         [Encoding::Hex, Encoding::Base64].iter().any(|e| e.read(word).is_some_and(|b| solana::is_framed(&b)))
     };
-    if words.iter().filter(|word| is_one(word)).count() > 1 {
+    if words.iter().filter(|word| is_transaction(word)).count() > 1 {
         return Err("the file contains several transactions; sign one at a time".into());
     }
-    read.ok_or_else(|| none.into())
+    read.ok_or_else(|| not_found.into())
 }
 
 /// Splits a text file into words, dropping quotes. For JSON, returns the string in a known member.
@@ -178,10 +178,10 @@ mod tests {
     #[test]
     fn psbt_is_read_in_common_encodings_and_returned_in_the_same_one() {
         let psbt = [MAGIC, &[0xfb; 200]].concat();
-        assert_eq!(psbt_in(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
+        assert_eq!(parse_psbt(psbt.clone()), Ok((psbt.clone(), Encoding::Binary)));
         for encoding in [Encoding::Base64, Encoding::Hex] {
             for file in saved(String::from_utf8(encoding.write(&psbt)).unwrap().trim()) {
-                assert_eq!(psbt_in(file), Ok((psbt.clone(), encoding)));
+                assert_eq!(parse_psbt(file), Ok((psbt.clone(), encoding)));
             }
         }
         let text = BASE64.encode(&psbt);
@@ -194,7 +194,7 @@ mod tests {
             (String::from_utf8_lossy(&psbt).into(), "treated it as text"),
             (String::new(), "no PSBT"),
         ] {
-            assert!(psbt_in(file.into()).unwrap_err().contains(why), "{why}");
+            assert!(parse_psbt(file.into()).unwrap_err().contains(why), "{why}");
         }
     }
 
@@ -202,14 +202,14 @@ mod tests {
     fn solana_transaction_is_read_in_common_encodings() {
         let message = [&[1, 0, 1, 2][..], &[7; 32], &[0; 32], &[9; 32], &[1, 1, 1, 0, 0]].concat();
         for bytes in [[&[1][..], &[0; 64], &message].concat(), message] {
-            assert_eq!(solana_in(bytes.clone()), Ok((bytes.clone(), Encoding::Binary)));
+            assert_eq!(parse_solana(bytes.clone()), Ok((bytes.clone(), Encoding::Binary)));
             for encoding in [Encoding::Base64, Encoding::Hex, Encoding::Base58] {
                 for file in saved(String::from_utf8(encoding.write(&bytes)).unwrap().trim()) {
-                    assert_eq!(solana_in(file), Ok((bytes.clone(), encoding)));
+                    assert_eq!(parse_solana(file), Ok((bytes.clone(), encoding)));
                 }
             }
-            assert!(solana_in(Encoding::Base64.write(&bytes).repeat(2)).unwrap_err().contains("several"));
-            assert!(solana_in(Encoding::Base64.write(&bytes[1..])).unwrap_err().contains("no Solana transaction"));
+            assert!(parse_solana(Encoding::Base64.write(&bytes).repeat(2)).unwrap_err().contains("several"));
+            assert!(parse_solana(Encoding::Base64.write(&bytes[1..])).unwrap_err().contains("no Solana transaction"));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads a payment file to sign. For one that is too large, the error says how many of its transfers fit.
 
 use crate::input;
-use crate::output::Usage;
+use crate::output::UsageError;
 use std::path::Path;
 use tally_chains::iso20022::{FILE_MAX_BYTES, TRANSFERS_MAX};
 
@@ -10,12 +10,12 @@ const TRANSFER: &str = "CdtTrfTxInf>";
 
 /// Reads the file, stopping once it exceeds the size limit of a request.
 pub(super) fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    let file = input::read_start(path, FILE_MAX_BYTES as u64 + 1)?;
+    let file = input::read_prefix(path, FILE_MAX_BYTES as u64 + 1)?;
     if file.len() <= FILE_MAX_BYTES {
         return Ok(file);
     }
     let size = format!("{}: the file is larger than the {} MiB of one request", path.display(), FILE_MAX_BYTES >> 20);
-    Err(Usage(match transfers_that_fit(file) {
+    Err(UsageError(match transfers_that_fit(file) {
         0 => format!("{size}; send the payments in several files"),
         fit => format!("{size}; {fit} of its transfers fit into one, so send them in several files"),
     })

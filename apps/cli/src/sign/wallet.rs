@@ -2,7 +2,7 @@
 
 use super::encoded::{self, Encoding};
 use crate::input;
-use crate::output::{Usage, field};
+use crate::output::{UsageError, field};
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -10,17 +10,17 @@ use std::path::Path;
 use std::time::Duration;
 use tally_chains::bitcoin::{AddressType, address, replacing};
 use tally_chains::{Wallet, solana};
-use tally_client::{Client, Order, RequestState, Signed};
+use tally_client::{Client, RequestParams, RequestState, Signed};
 use tally_domain::solana::SolanaTransaction;
 use tally_domain::{DerivationPath, Intent, KeyName, Network, RequestId, WalletKind};
 use tally_policy::Bundle;
 
 /// The age at which a blockhash has certainly expired. Its 150 blocks take 60 to 90 seconds.
-const BLOCKHASH_LIFE: Duration = Duration::from_secs(120);
+const BLOCKHASH_LIFETIME: Duration = Duration::from_secs(120);
 
 /// What a request for Bitcoin or Solana may add to its file.
 #[derive(Debug, clap::Args)]
-pub struct Hints {
+pub struct WalletOptions {
     /// The Bitcoin or Solana network, such as bitcoin-signet or solana-devnet.
     ///
     /// Defaults to the key's network. The nodes refuse any other network.
@@ -55,38 +55,38 @@ fn solana_address(text: &str) -> Result<String, String> {
 }
 
 /// The request parameters, and details about the input file.
-pub struct Read {
-    pub order: Order,
+pub struct SignInput {
+    pub params: RequestParams,
     /// The encoding of the input file, which is also used for the output.
     pub encoding: Encoding,
     /// Notes to show to the user.
     pub notes: Vec<String>,
 }
 
-impl From<Order> for Read {
-    fn from(order: Order) -> Self {
-        Self { order, encoding: Encoding::Base64, notes: Vec::new() }
+impl From<RequestParams> for SignInput {
+    fn from(params: RequestParams) -> Self {
+        Self { params, encoding: Encoding::Base64, notes: Vec::new() }
     }
 }
 
-impl Hints {
+impl WalletOptions {
     /// Takes the key's network from a draft bundle. The nodes would report the network in the active bundle.
-    pub fn under(self, draft: &Bundle, key: &KeyName) -> Self {
+    pub fn with_draft(self, draft: &Bundle, key: &KeyName) -> Self {
         Self { of_draft: Some(draft.network_of(key).and_then(Network::of_chain)), ..self }
     }
 
     /// Rejects `--network` for content that is neither Bitcoin nor Solana.
-    pub(super) fn check_unused(&self) -> Result<(), Usage> {
-        self.network.map_or(Ok(()), |_| Err(Usage("--network applies only to Bitcoin and Solana; omit it".into())))
+    pub(super) fn check_unused(&self) -> Result<(), UsageError> {
+        self.network.map_or(Ok(()), |_| Err(UsageError("--network applies only to Bitcoin and Solana; omit it".into())))
     }
 
-    pub(super) async fn order(
+    pub(super) async fn to_params(
         &self,
         client: &Client,
         key: KeyName,
         kind: WalletKind,
         file: &Path,
-    ) -> anyhow::Result<Read> {
+    ) -> anyhow::Result<SignInput> {
         let (bytes, encoding) = match kind {
             WalletKind::Psbt => encoded::psbt(file)?,
             WalletKind::SolanaTransaction => encoded::solana(file)?,
@@ -99,30 +99,30 @@ impl Hints {
             (None, None) => client.key(&key).await?.network_of(main),
         };
         let mut notes = Vec::new();
-        let order = match kind {
-            WalletKind::Psbt => Order::sign_psbt(key, network, self.marked(client, bytes).await?),
-            WalletKind::BitcoinMessage => Order::sign_bitcoin_message(key, network, bytes),
-            WalletKind::SolanaMessage => Order::sign_solana_message(key, network, bytes),
+        let params = match kind {
+            WalletKind::Psbt => RequestParams::sign_psbt(key, network, self.mark_replacement(client, bytes).await?),
+            WalletKind::BitcoinMessage => RequestParams::sign_bitcoin_message(key, network, bytes),
+            WalletKind::SolanaMessage => RequestParams::sign_solana_message(key, network, bytes),
             WalletKind::SolanaTransaction => {
                 let (signers, payees, mints) = (self.signer.clone(), self.payee.clone(), self.mint.clone());
                 let content = SolanaTransaction { transaction: bytes, signers, payees, mints };
-                let order = Order::sign_solana(key, network, &content);
+                let params = RequestParams::sign_solana(key, network, &content);
                 let expires = solana::expires(&content.to_bytes());
                 notes.extend(expires.then(|| blockhash_note(file)));
-                if expires { order.valid_for(BLOCKHASH_LIFE.as_secs() * 1_000) } else { order }
+                if expires { params.valid_for(BLOCKHASH_LIFETIME.as_secs() * 1_000) } else { params }
             }
         };
-        Ok(Read { order, encoding, notes })
+        Ok(SignInput { params, encoding, notes })
     }
 
     /// Returns the PSBT, marked as a replacement if `--replaces` was given.
-    async fn marked(&self, client: &Client, psbt: Vec<u8>) -> anyhow::Result<Vec<u8>> {
+    async fn mark_replacement(&self, client: &Client, psbt: Vec<u8>) -> anyhow::Result<Vec<u8>> {
         let Some(id) = self.replaces else { return Ok(psbt) };
         match client.find_request(id).await?.state {
             RequestState::Completed(Some(earlier)) if earlier.format == Some(WalletKind::Psbt) => {
-                Ok(replacing(&psbt, &earlier.signed_payload).map_err(|e| Usage(format!("PSBT: {e}")))?)
+                Ok(replacing(&psbt, &earlier.signed_payload).map_err(|e| UsageError(format!("PSBT: {e}")))?)
             }
-            _ => Err(Usage(format!("request {id} has no signed PSBT that this one could replace")).into()),
+            _ => Err(UsageError(format!("request {id} has no signed PSBT that this one could replace")).into()),
         }
     }
 }
@@ -130,7 +130,7 @@ impl Hints {
 /// Warns about blockhash expiry. Nodes cannot see the chain, but a blockhash is at least as old as its file.
 fn blockhash_note(file: &Path) -> String {
     match file.metadata().and_then(|file| file.modified()).ok().and_then(|written| written.elapsed().ok()) {
-        Some(age) if age > BLOCKHASH_LIFE => {
+        Some(age) if age > BLOCKHASH_LIFETIME => {
             format!("ITS BLOCKHASH HAS EXPIRED: the file is {} minutes old; rebuild the transaction", age.as_secs() / 60)
         }
         _ => "submit the transaction immediately: its blockhash expires 60 to 90 seconds after it was fetched".into(),
@@ -163,9 +163,9 @@ pub fn lines(kind: WalletKind, signed: &Signed, is_saved: bool) -> Vec<String> {
     let state = if signed.transaction_id.is_some() { "ready to send" } else { "others have yet to sign" };
     let mut lines: Vec<_> =
         (!kind.is_message()).then(|| field("signatures", format!("{count}; {state}"))).into_iter().collect();
-    let shown =
+    let visible =
         parts(kind, signed).into_iter().filter(|(name, _)| !is_saved || !["psbt", "transaction"].contains(name));
-    lines.extend(shown.map(|(name, value)| field(&name.replace("bip322_", "").replace('_', " "), value)));
+    lines.extend(visible.map(|(name, value)| field(&name.replace("bip322_", "").replace('_', " "), value)));
     lines
 }
 
@@ -179,7 +179,7 @@ pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (Strin
 /// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
-    let key = crate::foreign::made(signed).first().map(|made| made.bare_key()).unwrap_or_default();
+    let key = crate::foreign::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
     Ok(Some(match kind {
         WalletKind::Psbt | WalletKind::SolanaTransaction => return Ok(None),
         WalletKind::SolanaMessage => solana::address(&key),

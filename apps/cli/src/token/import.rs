@@ -16,16 +16,16 @@ mod object;
 mod rows;
 mod survey;
 
-use crate::output::{Progress, Shown, Usage, field};
+use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use answers::{quoted, resumed};
+use answers::{csv_cell, open_for_resume};
 use anyhow::Context as _;
-use cells::Number;
+use cells::PanCell;
 use columns::ColumnOptions;
-use domain::Asked;
+use domain::DomainCheck;
 use lines::{Line, Lines};
 use names::Role;
-use rows::{Bad, Card, Read};
+use rows::{LineError, Card, ParsedLine};
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -33,14 +33,14 @@ use std::io::{Seek as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use survey::{Found, Survey, survey};
-use tally_client::{CardRow, CardStream, Client, Exit, GivenToken, MESSAGE_ROWS_MAX, Order, Row};
+use survey::{LineStats, Survey, survey};
+use tally_client::{CardRow, CardStream, Client, Exit, GivenToken, MESSAGE_ROWS_MAX, RequestParams, Row};
 use tally_domain::{KeyName, Reason, RequestId, SecretBytes};
 use tally_tokenization::Call;
 use tally_tokenization::call::{Import as Source, ROWS_MAX};
 
 /// The maximum number of messages in flight: one at the HSM, one at the disk and one on the network.
-const AHEAD_MAX: usize = 3;
+const IN_FLIGHT_MAX: usize = 3;
 
 /// `tally token import`
 #[derive(Debug, clap::Args)]
@@ -79,7 +79,7 @@ pub struct Import {
 
 /// The result counters of an import.
 #[derive(Default)]
-struct Tally {
+struct Counts {
     tokens: u64,
     created: u64,
     rejected: u64,
@@ -87,29 +87,29 @@ struct Tally {
 
 impl Import {
     /// Runs the command.
-    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<Shown> {
-        let shown = self.file.display().to_string();
-        let file = File::open(&self.file).map_err(|e| Usage(format!("cannot read {shown}: {e}")))?;
-        let about = file.metadata()?;
-        if !about.is_file() {
-            return Err(Usage(format!("{shown} is not a regular file; the import must read it twice")).into());
+    pub async fn run(self, profile: &ProfileArg) -> anyhow::Result<CommandOutput> {
+        let file_name = self.file.display().to_string();
+        let file = File::open(&self.file).map_err(|e| UsageError(format!("cannot read {file_name}: {e}")))?;
+        let metadata = file.metadata()?;
+        if !metadata.is_file() {
+            return Err(UsageError(format!("{file_name} is not a regular file; the import must read it twice")).into());
         }
-        let (progress, read) = Progress::counted("reading", about.len());
+        let (progress, read) = Progress::counted("reading", metadata.len());
         let surveyed = survey(&file, &self.said, &read);
         drop(progress);
-        let survey = surveyed.map_err(|error| match error.downcast::<Usage>() {
-            Ok(Usage(why)) => Usage(format!("{shown}: {why}. Nothing was sent")).into(),
-            Err(error) => error.context(format!("cannot read {shown}")),
+        let survey = surveyed.map_err(|error| match error.downcast::<UsageError>() {
+            Ok(UsageError(why)) => UsageError(format!("{file_name}: {why}. Nothing was sent")).into(),
+            Err(error) => error.context(format!("cannot read {file_name}")),
         })?;
         if self.dry_run {
-            let asked = match &self.domain {
-                Some(domain) => Some(domain::ask(domain, profile, &survey).await?),
+            let domain_check = match &self.domain {
+                Some(domain) => Some(domain::check(domain, profile, &survey).await?),
                 None => None,
             };
-            return Ok(survey.shown(&shown, asked.as_ref()));
+            return Ok(survey.render_dry_run(&file_name, domain_check.as_ref()));
         }
         let (Some(domain), Some(out), Some(rejects)) = (&self.domain, &self.out, &self.rejects) else {
-            return Err(Usage("--domain, --out and --rejects are needed, or --dry-run".into()).into());
+            return Err(UsageError("--domain, --out and --rejects are needed, or --dry-run".into()).into());
         };
         self.send(&profile.client()?, (&file, &survey), domain, (out, rejects)).await
     }
@@ -120,76 +120,76 @@ impl Import {
         (file, survey): (&File, &Survey),
         domain: &KeyName,
         (out_path, rejects_path): (&Path, &Path),
-    ) -> anyhow::Result<Shown> {
+    ) -> anyhow::Result<CommandOutput> {
         let id = import_id(domain, &survey.digest, &self.said)?;
         check_files([&self.file, out_path, rejects_path])?;
         let heading = format!("import,{id}\n");
-        let (mut out, from, _) = resumed(out_path, &heading, None)?;
-        let (mut rejects, _, rejected_before) = resumed(rejects_path, &heading, Some(from))?;
+        let (mut out, from, _) = open_for_resume(out_path, &heading, None)?;
+        let (mut rejects, _, rejected_before) = open_for_resume(rejects_path, &heading, Some(from))?;
         // Declare no more rows than remain, because rules and limits are evaluated for this count.
         let left = survey.rows().min(survey.lines.saturating_sub(from));
         let rows_max = u32::try_from(left).unwrap_or(u32::MAX).max(1);
         if rows_max > ROWS_MAX {
-            return Err(Usage(format!("the file has more than {ROWS_MAX} cards; split it")).into());
+            return Err(UsageError(format!("the file has more than {ROWS_MAX} cards; split it")).into());
         }
         let call = Call::TokenizeMany { rows_max, import: Some(Source { id, source: survey.digest }) };
-        let intent = client.seal(Order::tokens(domain.clone(), "", call).note(&self.note))?;
+        let intent = client.seal(RequestParams::tokens(domain.clone(), "", call).note(&self.note))?;
         let mut stream = client.tokenize_many(&intent).await?;
         let (progress, read) = Progress::counted(&format!("importing from line {}", from + 1), file.metadata()?.len());
-        let mut tally = Tally::default();
-        let outcome = all(&mut stream, (file, survey, from, &read), (&mut out, &mut rejects), &mut tally).await;
+        let mut counts = Counts::default();
+        let outcome = stream_file(&mut stream, (file, survey, from, &read), (&mut out, &mut rejects), &mut counts).await;
         drop(progress);
-        if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<Usage>())
-            && let Some(Usage(why)) = error
+        if let Err(error) = outcome.as_ref().map_err(|error| error.downcast_ref::<UsageError>())
+            && let Some(UsageError(why)) = error
         {
-            return Err(Usage(why.clone()).into());
+            return Err(UsageError(why.clone()).into());
         }
         out.sync_all()
             .and_then(|()| rejects.sync_all())
             .context("cannot write the node's answers to the --out and --rejects files")?;
         outcome.context("the import stopped; run the same command again to resume")?;
-        let rejected = tally.rejected + rejected_before;
+        let rejected = counts.rejected + rejected_before;
         let exit = if rejected == 0 { Exit::Done } else { Exit::Other };
         let mut text = vec![
             format!("PERMITTED by rule {}", stream.rule),
-            field("tokens", format!("{}, {} of them new, in {}", tally.tokens, tally.created, out_path.display())),
+            field("tokens", format!("{}, {} of them new, in {}", counts.tokens, counts.created, out_path.display())),
             field("rejected", format!("{rejected}, in {}", rejects_path.display())),
             field("earlier lines", from),
         ];
         text.extend(survey.column_lines());
         let document = json!({
-            "verdict": "permitted", "rule": stream.rule, "import": id.to_string(), "tokens": tally.tokens,
-            "created": tally.created, "rejected": rejected, "lines_before": from,
-            "columns": survey.columns(), "left_out": survey.found.left_out,
+            "verdict": "permitted", "rule": stream.rule, "import": id.to_string(), "tokens": counts.tokens,
+            "created": counts.created, "rejected": rejected, "lines_before": from,
+            "columns": survey.columns(), "left_out": survey.stats.skipped,
         });
-        Ok(Shown::with_exit(exit, text.join("\n"), document))
+        Ok(CommandOutput::with_exit(exit, text.join("\n"), document))
     }
 }
 
 impl Survey {
     /// Formats the columns as JSON, each with its position (from 1), name and role.
     fn columns(&self) -> Value {
-        let columns = self.reading.layout.iter().flat_map(|layout| layout.columns.iter().zip(1_u32..));
+        let columns = self.parser.layout.iter().flat_map(|layout| layout.columns.iter().zip(1_u32..));
         let one = |(column, place): (&layout::Column, u32)| {
-            let what = match column.role {
+            let message = match column.role {
                 Role::Number => "number",
                 Role::Subject => "subject",
                 Role::Ignored | Role::Unknown | Role::Secret => "ignored",
             };
-            json!({ "column": place, "name": column.name, "read_as": what })
+            json!({ "column": place, "name": column.name, "read_as": message })
         };
         columns.map(one).collect()
     }
 
     /// Describes how each column is interpreted, as text.
     fn column_lines(&self) -> Vec<String> {
-        let Some(layout) = &self.reading.layout else { return Vec::new() };
+        let Some(layout) = &self.parser.layout else { return Vec::new() };
         let of = |name: &str, role: Role| {
-            let all = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
-            let all: Vec<_> = all.map(|(place, column)| columns::label(&column.name, Some(place))).collect();
-            (!all.is_empty()).then(|| field(name, all.join(", ")))
+            let matching = layout.columns.iter().enumerate().filter(|(_, column)| column.role == role);
+            let matching: Vec<_> = matching.map(|(place, column)| columns::label(&column.name, Some(place))).collect();
+            (!matching.is_empty()).then(|| field(name, matching.join(", ")))
         };
-        let left_out = &self.found.left_out;
+        let left_out = &self.stats.skipped;
         let lines = (!left_out.is_empty()).then(|| {
             let lines: Vec<_> = left_out.iter().map(u64::to_string).collect();
             field("skipped lines", format!("{} (headings, titles or totals)", lines.join(", ")))
@@ -201,149 +201,149 @@ impl Survey {
     }
 
     /// Builds the output of a dry run.
-    fn shown(&self, file: &str, asked: Option<&Asked>) -> Shown {
-        let Found { first, wrong, named, .. } = &self.found;
+    fn render_dry_run(&self, file: &str, domain_check: Option<&DomainCheck>) -> CommandOutput {
+        let LineStats { first, rejected: wrong, first_rejected: named, .. } = &self.stats;
         let mut text =
             vec![format!("{file} can be imported; nothing was sent"), field("encoding", self.encoding.name())];
-        text.extend(asked.map(|asked| field("domain", &asked.told)));
+        text.extend(domain_check.map(|domain_check| field("domain", &domain_check.text)));
         text.extend(self.column_lines());
         let masked =
             first.as_ref().map_or_else(String::new, |(line, card)| format!(", the first {card} in line {line}"));
-        text.push(field("cards", format!("{}{masked}", self.found.good())));
+        text.push(field("cards", format!("{}{masked}", self.stats.good())));
         text.push(field("invalid lines", wrong));
         text.extend(named.iter().map(|(line, why)| field(&format!("  line {line}"), why)));
         let document = json!({
-            "dry_run": true, "domain_checked": asked.is_some_and(|asked| asked.is_checked),
-            "encoding": self.encoding.name(), "columns": self.columns(), "left_out": self.found.left_out,
-            "cards": self.found.good(), "wrong": wrong,
+            "dry_run": true, "domain_checked": domain_check.is_some_and(|domain_check| domain_check.is_checked),
+            "encoding": self.encoding.name(), "columns": self.columns(), "left_out": self.stats.skipped,
+            "cards": self.stats.good(), "wrong": wrong,
             "first": first.as_ref().map(|(line, card)| json!({ "line": line, "card": card })),
             "named": named.iter().map(|(line, why)| json!({ "line": line, "why": why })).collect::<Vec<_>>(),
         });
-        Shown::with_exit(if *wrong == 0 { Exit::Done } else { Exit::Other }, text.join("\n"), document)
+        CommandOutput::with_exit(if *wrong == 0 { Exit::Done } else { Exit::Other }, text.join("\n"), document)
     }
 }
 
 /// Refuses to use one file twice: that would overwrite the cards, or mix tokens with rejects.
-fn check_files(paths: [&Path; 3]) -> Result<(), Usage> {
+fn check_files(paths: [&Path; 3]) -> Result<(), UsageError> {
     let ids = paths.map(|path| std::fs::metadata(path).map(|m| (m.dev(), m.ino())));
     let same = |a: usize, b: usize| matches!((ids.get(a), ids.get(b)), (Some(Ok(a)), Some(Ok(b))) if a == b);
     let [_, out, rejects] = paths;
     if same(0, 1) || same(0, 2) || same(1, 2) || out == rejects {
-        return Err(Usage("the input file, --out and --rejects must be three different files".into()));
+        return Err(UsageError("the input file, --out and --rejects must be three different files".into()));
     }
     Ok(())
 }
 
 /// The line numbers of a message that has no response yet.
 #[derive(Default)]
-struct Message {
-    sent: Vec<u64>,
-    bad: Vec<(u64, Bad)>,
+struct PendingMessage {
+    sent_lines: Vec<u64>,
+    bad: Vec<(u64, LineError)>,
 }
 
 /// Converts a card to a request row. An invalid number is sent too, so that the node reports the error.
-fn sent(card: Card, line: u64) -> CardRow {
+fn to_row(card: Card, line: u64) -> CardRow {
     let number = match card.number {
-        Number::Card(pan) => SecretBytes::new(pan.expose().to_vec()),
-        Number::Not(text, _) => text,
-        Number::Shortened => SecretBytes::new(Vec::new()),
+        PanCell::Card(pan) => SecretBytes::new(pan.expose().to_vec()),
+        PanCell::Invalid(text, _) => text,
+        PanCell::Truncated => SecretBytes::new(Vec::new()),
     };
     CardRow { number, subject: card.subject, line }
 }
 
 /// Reads the file, sends its rows, and writes the results.
-async fn all(
+async fn stream_file(
     stream: &mut CardStream,
     (mut file, survey, from, read): (&File, &Survey, u64, &AtomicU64),
     (out, rejects): (&mut File, &mut File),
-    tally: &mut Tally,
+    counts: &mut Counts,
 ) -> anyhow::Result<()> {
     file.rewind()?;
     let mut lines = Lines::new(file);
-    let (mut ended, mut whole) = (false, false);
-    let mut waiting: VecDeque<Message> = VecDeque::new();
-    while !ended || !waiting.is_empty() {
-        if !ended && waiting.len() < AHEAD_MAX {
-            let (mut message, mut rows) = (Message::default(), Vec::with_capacity(MESSAGE_ROWS_MAX));
+    let (mut ended, mut read_to_end) = (false, false);
+    let mut in_flight: VecDeque<PendingMessage> = VecDeque::new();
+    while !ended || !in_flight.is_empty() {
+        if !ended && in_flight.len() < IN_FLIGHT_MAX {
+            let (mut message, mut rows) = (PendingMessage::default(), Vec::with_capacity(MESSAGE_ROWS_MAX));
             while rows.len() < MESSAGE_ROWS_MAX {
                 let Some(Line { number, text }) = lines.next()? else {
-                    (ended, whole) = (true, true);
+                    (ended, read_to_end) = (true, true);
                     break;
                 };
                 read.store(lines.read(), Ordering::Relaxed);
                 if number <= from {
                     continue;
                 }
-                match survey.reading.line(number, text.as_ref().map(|text| text.as_str()))? {
-                    Read::Nothing | Read::LeftOut => {}
-                    Read::Card(card) => {
-                        message.sent.push(number);
-                        rows.push(sent(card, number));
+                match survey.parser.line(number, text.as_ref().map(|text| text.as_str()))? {
+                    ParsedLine::Empty | ParsedLine::Skipped => {}
+                    ParsedLine::Card(card) => {
+                        message.sent_lines.push(number);
+                        rows.push(to_row(card, number));
                     }
-                    Read::Bad(why) => message.bad.push((number, why)),
+                    ParsedLine::Rejected(why) => message.bad.push((number, why)),
                 }
             }
             // If sending fails, reading from the stream reports the cause.
             ended |= !rows.is_empty() && stream.send(rows).await.is_err();
-            waiting.push_back(message);
+            in_flight.push_back(message);
             if ended {
                 stream.end();
             }
             continue;
         }
-        let Some(message) = waiting.pop_front() else { break };
-        let answered = match message.sent.len() {
+        let Some(message) = in_flight.pop_front() else { break };
+        let results = match message.sent_lines.len() {
             0 => Vec::new(),
             _ => stream.next().await?.context("the stream ended early")?,
         };
-        let is_not_kept =
-            |row: &Row<GivenToken>| matches!(&row.outcome, Err(no) if no.reason == Reason::SubjectNotKept);
-        if from == 0 && tally.tokens + tally.rejected == 0 && answered.iter().any(is_not_kept) {
+        let is_subject_refused =
+            |row: &Row<GivenToken>| matches!(&row.outcome, Err(refusal) if refusal.reason == Reason::SubjectNotKept);
+        if from == 0 && counts.tokens + counts.rejected == 0 && results.iter().any(is_subject_refused) {
             // Reset the files. They hold no results yet, and a rerun with `--ignore-column` has a different import ID.
             // Such a domain returns the same token for a card that is sent again.
             out.set_len(0).and_then(|()| rejects.set_len(0))?;
-            return Err(domain::keeps_no_subject(&survey.reading).into());
+            return Err(domain::subjects_unsupported_error(&survey.parser).into());
         }
-        let (good, bad) = to_output_and_rejects(message, answered, tally);
+        let (good, bad) = to_output_and_rejects(message, results, counts);
         rejects.write_all(bad.as_bytes()).and_then(|()| out.write_all(good.as_bytes()))?;
     }
-    if whole && lines.digest() != survey.digest {
+    if read_to_end && lines.digest() != survey.digest {
         anyhow::bail!("the file changed while it was read; import it again with new --out and --rejects files");
     }
     Ok(())
 }
 
 /// Formats the part of a rejects entry that follows the line number.
-fn refused(reason: Reason, why: &str) -> String {
-    format!("{},{}", reason.as_str(), quoted(why))
+fn reject_entry(reason: Reason, why: &str) -> String {
+    format!("{},{}", reason.as_str(), csv_cell(why))
 }
 
 /// Splits a message's results into the text for the output file and for the rejects file.
-fn to_output_and_rejects(message: Message, answered: Vec<Row<GivenToken>>, tally: &mut Tally) -> (String, String) {
+fn to_output_and_rejects(message: PendingMessage, results: Vec<Row<GivenToken>>, counts: &mut Counts) -> (String, String) {
     let mut good = String::new();
     let mut bad: Vec<(u64, String)> =
-        message.bad.into_iter().map(|(line, why)| (line, refused(why.reason(), &why.to_string()))).collect();
-    for (line, row) in message.sent.into_iter().zip(answered) {
+        message.bad.into_iter().map(|(line, why)| (line, reject_entry(why.reason(), &why.to_string()))).collect();
+    for (line, row) in message.sent_lines.into_iter().zip(results) {
         match row.outcome {
             Ok((token, created)) => {
-                tally.tokens += 1;
-                tally.created += u64::from(created);
+                counts.tokens += 1;
+                counts.created += u64::from(created);
                 good.push_str(&format!("{line},{token}\n"));
             }
-            Err(no) => bad.push((line, refused(no.reason, &no.detail))),
+            Err(refusal) => bad.push((line, reject_entry(refusal.reason, &refusal.detail))),
         }
     }
-    tally.rejected += bad.len() as u64;
+    counts.rejected += bad.len() as u64;
     bad.sort();
     (good, bad.into_iter().map(|(line, why)| format!("{line},{why}\n")).collect())
 }
 
 /// Derives the import ID from the domain, the file's digest and the column options.
-fn import_id(domain: &KeyName, source: &tally_domain::Digest, said: &ColumnOptions) -> anyhow::Result<RequestId> {
+fn import_id(domain: &KeyName, source: &tally_domain::Digest, options: &ColumnOptions) -> anyhow::Result<RequestId> {
     let mut hash = tally_domain::digest::TaggedHash::new("tally/v1/token-import")
         .field(domain.as_str().as_bytes())
         .field(&source.0);
-    for (of, name) in said.all() {
+    for (of, name) in options.all() {
         hash = hash.field(of.as_bytes()).field(name.as_bytes());
     }
     hash.finish().0.get(..16).and_then(RequestId::from_slice).context("cannot derive the import ID")

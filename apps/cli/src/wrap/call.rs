@@ -2,11 +2,11 @@
 
 use super::{show, text};
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Out, Shown, Usage};
+use crate::intents::IntentStore;
+use crate::output::{Printer, CommandOutput, UsageError};
 use anyhow::Context as _;
 use std::path::{Path, PathBuf};
-use tally_client::{Client, Order, Plain};
+use tally_client::{Client, RequestParams, BoundPlaintext};
 use tally_domain::{EncryptionContext, KekNumber, KeyName, RequestId, SecretBytes};
 
 /// What all four have.
@@ -30,8 +30,8 @@ struct Common {
 }
 
 impl Common {
-    fn context(&self) -> Result<EncryptionContext, Usage> {
-        EncryptionContext::from_pairs(self.context.iter().cloned()).map_err(|e| Usage(e.to_string()))
+    fn context(&self) -> Result<EncryptionContext, UsageError> {
+        EncryptionContext::from_pairs(self.context.iter().cloned()).map_err(|e| UsageError(e.to_string()))
     }
 }
 
@@ -103,34 +103,34 @@ pub struct Rewrap {
 
 impl Generate {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept, printed: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore, printer: Printer) -> anyhow::Result<CommandOutput> {
         let Self { common, bytes, out, plaintext_out } = self;
         if let Some(path) = &plaintext_out {
-            text::check_place(path, printed)?;
+            text::check_plaintext_path(path, printer)?;
             if text::is_stdout(path) && out.as_deref().is_none_or(text::is_stdout) {
-                return Err(Usage("with the key on standard output, the wrapped key needs --out FILE".into()).into());
+                return Err(UsageError("with the key on standard output, the wrapped key needs --out FILE".into()).into());
             }
         }
         text::check_new(out.as_deref())?;
         if out.is_some() && out == plaintext_out {
-            return Err(Usage("the key and the wrapped key must be written to different files".into()).into());
+            return Err(UsageError("the key and the wrapped key must be written to different files".into()).into());
         }
-        let shown = plaintext_out.is_some();
-        let order = Order::generate_data_key(common.name.clone(), common.context()?, bytes, shown).note(&common.note);
-        let asked = kept.seal(client, order, common.request_id)?;
-        let key = kept.settle(&asked, client.generate_data_key(&asked.intent).await)?;
+        let with_plaintext = plaintext_out.is_some();
+        let params = RequestParams::generate_data_key(common.name.clone(), common.context()?, bytes, with_plaintext).note(&common.note);
+        let prepared = store.prepare(client, params, common.request_id)?;
+        let key = store.finish(&prepared, client.generate_data_key(&prepared.intent).await)?;
         // Write the wrapped key first, because the plaintext key is useless without it.
-        written(out.as_deref(), &key.wrapped.blob)?;
+        write_if_file(out.as_deref(), &key.wrapped.blob)?;
         if let Some(path) = &plaintext_out {
             text::write_plaintext(path, key.plaintext.as_ref().context("the node did not return the data key")?)?;
         }
-        Ok(show::sealed(&common.name, &asked.intent, &key.wrapped, out.as_deref(), plaintext_out.as_deref()))
+        Ok(show::wrap_result(&common.name, &prepared.intent, &key.wrapped, out.as_deref(), plaintext_out.as_deref()))
     }
 }
 
 impl Seal {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Self { common, input, out } = self;
         text::check_new(out.as_deref())?;
         let plaintext: SecretBytes = text::plaintext(&input)?;
@@ -138,44 +138,44 @@ impl Seal {
             Some(id) => id,
             None => client.draw_request_id()?,
         };
-        let plain = Plain::new(client.profile(), id, plaintext)?;
-        let order = Order::wrap(common.name.clone(), common.context()?, &plain).note(&common.note).request_id(id);
-        let asked = kept.seal(client, order, common.request_id)?;
-        let wrapped = kept.settle(&asked, client.wrap(&asked.intent, &plain).await)?;
-        written(out.as_deref(), &wrapped.blob)?;
-        Ok(show::sealed(&common.name, &asked.intent, &wrapped, out.as_deref(), None))
+        let plain = BoundPlaintext::new(client.profile(), id, plaintext)?;
+        let params = RequestParams::wrap(common.name.clone(), common.context()?, &plain).note(&common.note).request_id(id);
+        let prepared = store.prepare(client, params, common.request_id)?;
+        let wrapped = store.finish(&prepared, client.wrap(&prepared.intent, &plain).await)?;
+        write_if_file(out.as_deref(), &wrapped.blob)?;
+        Ok(show::wrap_result(&common.name, &prepared.intent, &wrapped, out.as_deref(), None))
     }
 }
 
 impl Unwrap {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept, printed: Out) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore, printer: Printer) -> anyhow::Result<CommandOutput> {
         let Self { common, input, plaintext_out } = self;
-        text::check_place(&plaintext_out, printed)?;
+        text::check_plaintext_path(&plaintext_out, printer)?;
         let blob = text::blob(&input)?;
-        let order = Order::unwrap(common.name.clone(), common.context()?, &blob).note(&common.note);
-        let asked = kept.seal(client, order, common.request_id)?;
-        let opened = kept.settle(&asked, client.unwrap(&asked.intent, &blob).await)?;
-        text::write_plaintext(&plaintext_out, &opened.plaintext)?;
-        Ok(show::opened(&common.name, &asked.intent, &opened, &plaintext_out))
+        let params = RequestParams::unwrap(common.name.clone(), common.context()?, &blob).note(&common.note);
+        let prepared = store.prepare(client, params, common.request_id)?;
+        let unwrapped = store.finish(&prepared, client.unwrap(&prepared.intent, &blob).await)?;
+        text::write_plaintext(&plaintext_out, &unwrapped.plaintext)?;
+        Ok(show::unwrap_result(&common.name, &prepared.intent, &unwrapped, &plaintext_out))
     }
 }
 
 impl Rewrap {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let Self { common, input, out, version } = self;
         text::check_new(out.as_deref())?;
         let blob = text::blob(&input)?;
-        let order = Order::rewrap(common.name.clone(), common.context()?, &blob, version).note(&common.note);
-        let asked = kept.seal(client, order, common.request_id)?;
-        let wrapped = kept.settle(&asked, client.rewrap(&asked.intent, &blob).await)?;
-        written(out.as_deref(), &wrapped.blob)?;
-        Ok(show::sealed(&common.name, &asked.intent, &wrapped, out.as_deref(), None))
+        let params = RequestParams::rewrap(common.name.clone(), common.context()?, &blob, version).note(&common.note);
+        let prepared = store.prepare(client, params, common.request_id)?;
+        let wrapped = store.finish(&prepared, client.rewrap(&prepared.intent, &blob).await)?;
+        write_if_file(out.as_deref(), &wrapped.blob)?;
+        Ok(show::wrap_result(&common.name, &prepared.intent, &wrapped, out.as_deref(), None))
     }
 }
 
-fn written(out: Option<&Path>, blob: &[u8]) -> anyhow::Result<()> {
+fn write_if_file(out: Option<&Path>, blob: &[u8]) -> anyhow::Result<()> {
     out.filter(|path| !text::is_stdout(path)).map_or(Ok(()), |path| text::write_blob(path, blob))
 }
 

@@ -2,12 +2,12 @@
 
 use super::show;
 use crate::input;
-use crate::intents::Kept;
-use crate::output::{Progress, Shown, Usage};
+use crate::intents::IntentStore;
+use crate::output::{Progress, CommandOutput, UsageError};
 use crate::words::utc;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tally_client::{Client, KekVersionInfo, Order};
-use tally_domain::time::parse_span;
+use tally_client::{Client, KekVersionInfo, RequestParams};
+use tally_domain::time::parse_duration;
 use tally_domain::{KekChange, KekNumber, KeyName, NodeName, RequestId, UnixMillis};
 
 /// `tally wrap create`
@@ -37,7 +37,7 @@ struct Request {
 
 /// A change of a KEK as a whole.
 #[derive(Debug, clap::Args)]
-pub struct OfKek {
+pub struct KekArgs {
     /// The name of the key-encryption key (KEK).
     name: KeyName,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub struct OfKek {
 
 /// A change of one version.
 #[derive(Debug, clap::Args)]
-pub struct OfVersion {
+pub struct VersionArgs {
     /// The name of the key-encryption key (KEK).
     name: KeyName,
     /// The number of the KEK version.
@@ -60,7 +60,7 @@ pub struct OfVersion {
 #[derive(Debug, clap::Args)]
 pub struct Destroy {
     #[command(flatten)]
-    of: OfVersion,
+    of: VersionArgs,
     /// The delay before the destruction, such as 90s, 15m, 24h or 7d.
     ///
     /// The nodes accept 24h to 30d unless they are configured otherwise. During the delay, `tally wrap cancel` stops
@@ -77,75 +77,75 @@ pub struct Destroy {
 
 impl Create {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
         let home = match self.home {
             Some(home) => home,
             None => client.node().await?.node,
         };
-        let order = Order::create_kek(self.name.clone(), home).note(&self.request.note);
-        let asked = kept.seal(client, order, self.request.request_id)?;
+        let params = RequestParams::create_kek(self.name.clone(), home).note(&self.request.note);
+        let prepared = store.prepare(client, params, self.request.request_id)?;
         let progress = Progress::start(&format!("creating {}", self.name), None);
-        let created = client.create_kek(&asked.intent).await;
+        let created = client.create_kek(&prepared.intent).await;
         drop(progress);
-        Ok(show::created(&asked.intent, &kept.settle(&asked, created)?))
+        Ok(show::created(&prepared.intent, &store.finish(&prepared, created)?))
     }
 }
 
-impl OfKek {
+impl KekArgs {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept, change: KekChange) -> anyhow::Result<Shown> {
-        changed(client, kept, self.name, self.request, change).await
+    pub async fn run(self, client: &Client, store: &IntentStore, change: KekChange) -> anyhow::Result<CommandOutput> {
+        apply_change(client, store, self.name, self.request, change).await
     }
 }
 
-impl OfVersion {
+impl VersionArgs {
     /// Runs the command.
     pub async fn run(
         self,
         client: &Client,
-        kept: &Kept,
+        store: &IntentStore,
         change: impl FnOnce(KekNumber) -> KekChange,
-    ) -> anyhow::Result<Shown> {
-        changed(client, kept, self.name, self.request, change(self.version)).await
+    ) -> anyhow::Result<CommandOutput> {
+        apply_change(client, store, self.name, self.request, change(self.version)).await
     }
 }
 
 impl Destroy {
     /// Runs the command.
-    pub async fn run(self, client: &Client, kept: &Kept) -> anyhow::Result<Shown> {
-        let Self { of: OfVersion { name, version, request }, after, dry_run, yes } = self;
+    pub async fn run(self, client: &Client, store: &IntentStore) -> anyhow::Result<CommandOutput> {
+        let Self { of: VersionArgs { name, version, request }, after, dry_run, yes } = self;
         if dry_run {
             let versions = client.kek(&name).await?.versions;
             let found: Option<KekVersionInfo> = versions.into_iter().find(|v| v.number == version);
-            let found = found.ok_or_else(|| Usage(format!("{name} has no version {version}")))?;
+            let found = found.ok_or_else(|| UsageError(format!("{name} has no version {version}")))?;
             if !matches!(found.state.as_str(), "enabled" | "disabled") {
-                return Err(Usage(format!("version {version} of {name} is {}", found.state)).into());
+                return Err(UsageError(format!("version {version} of {name} is {}", found.state)).into());
             }
-            return Ok(show::planned(&name, &found, now().plus(u64::from(after) * 1_000)));
+            return Ok(show::destruction_plan(&name, &found, now().plus(u64::from(after) * 1_000)));
         }
         if !yes {
-            let what = format!(
+            let message = format!(
                 "data wrapped by version {version} of {name} cannot be unwrapped after {}; \
                  preview with --dry-run, or confirm with --yes",
                 utc(now().plus(u64::from(after) * 1_000))
             );
-            return Err(Usage(what).into());
+            return Err(UsageError(message).into());
         }
-        changed(client, kept, name, request, KekChange::Destroy(version, after)).await
+        apply_change(client, store, name, request, KekChange::Destroy(version, after)).await
     }
 }
 
-async fn changed(
+async fn apply_change(
     client: &Client,
-    kept: &Kept,
+    store: &IntentStore,
     name: KeyName,
     request: Request,
     change: KekChange,
-) -> anyhow::Result<Shown> {
-    let order = Order::change_kek(name.clone(), change).note(&request.note);
-    let asked = kept.seal(client, order, request.request_id)?;
-    let changed = kept.settle(&asked, client.change_kek(&asked.intent).await)?;
-    Ok(show::changed(&name, &asked.intent, &changed))
+) -> anyhow::Result<CommandOutput> {
+    let params = RequestParams::change_kek(name.clone(), change).note(&request.note);
+    let prepared = store.prepare(client, params, request.request_id)?;
+    let result = store.finish(&prepared, client.change_kek(&prepared.intent).await)?;
+    Ok(show::changed(&name, &prepared.intent, &result))
 }
 
 /// Reads a version's number.
@@ -157,7 +157,7 @@ pub fn number(text: &str) -> Result<KekNumber, String> {
 }
 
 fn span(text: &str) -> Result<u32, String> {
-    parse_span(text).ok_or_else(|| "expected a duration such as 7d".into())
+    parse_duration(text).ok_or_else(|| "expected a duration such as 7d".into())
 }
 
 fn now() -> UnixMillis {

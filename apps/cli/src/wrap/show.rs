@@ -1,22 +1,22 @@
 //! Formats KEKs and the results of their operations, as text and as JSON.
 
 use super::text;
-use crate::output::{Shown, field};
+use crate::output::{CommandOutput, field};
 use crate::words::utc;
 use serde_json::{Value, json};
 use std::path::Path;
-use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SealedIntent, Unwrapped, Wrapped, WrappedBy};
+use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SignedIntent, Unwrapped, Wrapped, WrappedBy};
 use tally_domain::{KeyName, UnixMillis};
 
 /// Reports a wrap. The wrapped data is in a file, alone on standard output, or part of the report.
-pub fn sealed(
+pub fn wrap_result(
     kek: &KeyName,
-    intent: &SealedIntent,
+    intent: &SignedIntent,
     wrapped: &Wrapped,
     out: Option<&Path>,
     plaintext: Option<&Path>,
-) -> Shown {
-    let blob = text::of_blob(&wrapped.blob);
+) -> CommandOutput {
+    let blob = text::encode_blob(&wrapped.blob);
     let mut document = by(kek, intent, &wrapped.by);
     let mut lines = permitted(kek, intent, &wrapped.by);
     match out {
@@ -35,33 +35,33 @@ pub fn sealed(
         (_, Some(path)) if text::is_stdout(path) => String::new(),
         _ => lines.join("\n"),
     };
-    Shown::done(text, document)
+    CommandOutput::success(text, document)
 }
 
 /// Reports an unwrap. The plaintext has already been written, and is not shown.
-pub fn opened(kek: &KeyName, intent: &SealedIntent, opened: &Unwrapped, out: &Path) -> Shown {
-    let mut document = by(kek, intent, &opened.by);
+pub fn unwrap_result(kek: &KeyName, intent: &SignedIntent, unwrap_result: &Unwrapped, out: &Path) -> CommandOutput {
+    let mut document = by(kek, intent, &unwrap_result.by);
     if let Value::Object(members) = &mut document {
-        members.insert("bytes".into(), opened.plaintext.len().into());
+        members.insert("bytes".into(), unwrap_result.plaintext.len().into());
         members.insert("plaintext_out".into(), json!(out));
     }
     if text::is_stdout(out) {
-        return Shown::done("", document);
+        return CommandOutput::success("", document);
     }
-    let mut lines = permitted(kek, intent, &opened.by);
-    lines.push(field("plaintext", format!("{} bytes in {}", opened.plaintext.len(), out.display())));
-    Shown::done(lines.join("\n"), document)
+    let mut lines = permitted(kek, intent, &unwrap_result.by);
+    lines.push(field("plaintext", format!("{} bytes in {}", unwrap_result.plaintext.len(), out.display())));
+    CommandOutput::success(lines.join("\n"), document)
 }
 
 /// A new KEK.
-pub fn created(intent: &SealedIntent, created: &CreatedKek) -> Shown {
+pub fn created(intent: &SignedIntent, created: &CreatedKek) -> CommandOutput {
     let text = format!("PERMITTED by rule {}\n{}", created.rule, record(&created.kek));
     let document = with_verdict(to_json(&created.kek), intent, &created.rule);
-    Shown::done(text, document)
+    CommandOutput::success(text, document)
 }
 
 /// A version that was changed or made.
-pub fn changed(kek: &KeyName, intent: &SealedIntent, changed: &ChangedKek) -> Shown {
+pub fn changed(kek: &KeyName, intent: &SignedIntent, changed: &ChangedKek) -> CommandOutput {
     let lines = [
         format!("PERMITTED by rule {}", changed.rule),
         field("request", intent.request_id()),
@@ -73,11 +73,11 @@ pub fn changed(kek: &KeyName, intent: &SealedIntent, changed: &ChangedKek) -> Sh
     if let Some(Value::Object(members)) = document.get_mut("version") {
         members.remove("wraps");
     }
-    Shown::done(lines.join("\n"), with_verdict(document, intent, &changed.rule))
+    CommandOutput::success(lines.join("\n"), with_verdict(document, intent, &changed.rule))
 }
 
 /// Reports which version would be destroyed, and when.
-pub fn planned(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Shown {
+pub fn destruction_plan(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> CommandOutput {
     let lines = [
         format!("would destroy version {} of {kek}", v.number),
         field("now", line(v)),
@@ -85,16 +85,16 @@ pub fn planned(kek: &KeyName, v: &KekVersionInfo, at: UnixMillis) -> Shown {
         field("wrapped", format!("{} items, which could not be unwrapped afterwards", v.wraps)),
     ];
     let document = json!({ "dry_run": true, "kek": kek.as_str(), "version": version(v), "destroy_at": utc(at) });
-    Shown::done(lines.join("\n"), document)
+    CommandOutput::success(lines.join("\n"), document)
 }
 
 /// Shows one KEK.
-pub fn kek(k: &KekInfo) -> Shown {
-    Shown::done(record(k), to_json(k))
+pub fn kek(k: &KekInfo) -> CommandOutput {
+    CommandOutput::success(record(k), to_json(k))
 }
 
 /// Lists KEKs, one per line.
-pub fn list(keks: &[KekInfo]) -> Shown {
+pub fn list(keks: &[KekInfo]) -> CommandOutput {
     let line = |k: &KekInfo| {
         let newest = k.versions.last().map(|v| format!("version {} {}", v.number, v.state));
         let (name, home) = (k.name.as_str(), k.home.as_str());
@@ -102,7 +102,7 @@ pub fn list(keks: &[KekInfo]) -> Shown {
     };
     let lines: Vec<_> = keks.iter().map(line).collect();
     let text = if lines.is_empty() { "no KEKs".into() } else { lines.join("\n") };
-    Shown::done(text, json!({ "keks": keks.iter().map(to_json).collect::<Vec<_>>() }))
+    CommandOutput::success(text, json!({ "keks": keks.iter().map(to_json).collect::<Vec<_>>() }))
 }
 
 fn record(k: &KekInfo) -> String {
@@ -135,7 +135,7 @@ fn version(v: &KekVersionInfo) -> Value {
     })
 }
 
-fn permitted(kek: &KeyName, intent: &SealedIntent, by: &WrappedBy) -> Vec<String> {
+fn permitted(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Vec<String> {
     vec![
         format!("PERMITTED by rule {}", by.rule),
         field("request", intent.request_id()),
@@ -143,12 +143,12 @@ fn permitted(kek: &KeyName, intent: &SealedIntent, by: &WrappedBy) -> Vec<String
     ]
 }
 
-fn by(kek: &KeyName, intent: &SealedIntent, by: &WrappedBy) -> Value {
+fn by(kek: &KeyName, intent: &SignedIntent, by: &WrappedBy) -> Value {
     let document = json!({ "kek": kek.as_str(), "version": by.version.0, "home": by.home.as_str() });
     with_verdict(document, intent, &by.rule)
 }
 
-fn with_verdict(mut document: Value, intent: &SealedIntent, rule: &str) -> Value {
+fn with_verdict(mut document: Value, intent: &SignedIntent, rule: &str) -> Value {
     if let Value::Object(members) = &mut document {
         members.insert("verdict".into(), "permitted".into());
         members.insert("rule".into(), rule.into());

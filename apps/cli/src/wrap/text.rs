@@ -2,7 +2,7 @@
 //! private file or, on request, to standard output.
 
 use crate::input;
-use crate::output::{Out, Usage};
+use crate::output::{Printer, UsageError};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -13,7 +13,7 @@ use tally_domain::SecretBytes;
 const PREFIX: &str = "tally-wrap:v1:";
 
 /// Wrapped data as text.
-pub fn of_blob(blob: &[u8]) -> String {
+pub fn encode_blob(blob: &[u8]) -> String {
     format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(blob))
 }
 
@@ -23,7 +23,7 @@ pub fn blob(path: &Path) -> anyhow::Result<Vec<u8>> {
     let text = std::str::from_utf8(&bytes).map(str::trim).unwrap_or_default();
     let blob = text.strip_prefix(PREFIX).and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
     blob.ok_or_else(|| {
-        Usage(format!("{} holds no wrapped data: expected one line that begins with `{PREFIX}`", path.display()))
+        UsageError(format!("{} holds no wrapped data: expected one line that begins with `{PREFIX}`", path.display()))
             .into()
     })
 }
@@ -36,30 +36,30 @@ pub fn plaintext(path: &Path) -> anyhow::Result<SecretBytes> {
 /// Writes wrapped data, which is not secret, to a new file. An existing file could be the only copy of another key.
 pub fn write_blob(path: &Path, blob: &[u8]) -> anyhow::Result<()> {
     let file = std::fs::OpenOptions::new().write(true).create_new(true).open(path);
-    file.and_then(|mut f| writeln!(f, "{}", of_blob(blob)))
+    file.and_then(|mut f| writeln!(f, "{}", encode_blob(blob)))
         .map_err(|e| anyhow::anyhow!("cannot write {}: {e}", path.display()))
 }
 
 /// Checks the output path for wrapped data before any request is sent. The file must be new, and its directory must
 /// exist.
-pub fn check_new(path: Option<&Path>) -> Result<(), Usage> {
+pub fn check_new(path: Option<&Path>) -> Result<(), UsageError> {
     let Some(path) = path.filter(|path| !is_stdout(path)) else { return Ok(()) };
     if path.exists() {
-        return Err(Usage(format!("{} already exists; wrapped data must be written to a new file", path.display())));
+        return Err(UsageError(format!("{} already exists; wrapped data must be written to a new file", path.display())));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if dir.is_dir() { Ok(()) } else { Err(Usage(format!("there is not a directory {}", dir.display()))) }
+    if dir.is_dir() { Ok(()) } else { Err(UsageError(format!("there is not a directory {}", dir.display()))) }
 }
 
 /// Checks the output path for plaintext before any request is sent. Refuses an existing file, and standard output in
 /// JSON mode.
-pub fn check_place(path: &Path, printed: Out) -> Result<(), Usage> {
+pub fn check_plaintext_path(path: &Path, printer: Printer) -> Result<(), UsageError> {
     if is_stdout(path) {
-        let what = "plaintext cannot be written to standard output with --json: specify a file";
-        return if printed.is_json() { Err(Usage(what.into())) } else { Ok(()) };
+        let message = "plaintext cannot be written to standard output with --json: specify a file";
+        return if printer.is_json() { Err(UsageError(message.into())) } else { Ok(()) };
     }
     if path.exists() {
-        return Err(Usage(format!("{} already exists; plaintext must be written to a new file", path.display())));
+        return Err(UsageError(format!("{} already exists; plaintext must be written to a new file", path.display())));
     }
     check_new(Some(path))
 }
@@ -108,12 +108,12 @@ mod tests {
         use std::os::unix::fs::PermissionsExt as _;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
-        check_place(&path, Out::new(true)).unwrap();
+        check_plaintext_path(&path, Printer::new(true)).unwrap();
         write_plaintext(&path, &SecretBytes::new(vec![1, 2])).unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(check_place(&path, Out::new(false)).is_err());
+        assert!(check_plaintext_path(&path, Printer::new(false)).is_err());
         assert!(write_plaintext(&path, &SecretBytes::new(vec![3])).is_err());
         assert_eq!(std::fs::read(&path).unwrap(), [1, 2]);
-        assert!(check_place(Path::new("-"), Out::new(true)).is_err());
+        assert!(check_plaintext_path(Path::new("-"), Printer::new(true)).is_err());
     }
 }

@@ -1,4 +1,4 @@
-use crate::world::{Stub, World};
+use crate::world::{Stub, TestEnv};
 use tally_audit::merkle::Frontier;
 use tally_audit::{Checkpoint, checkpoint};
 use tally_domain::dsse::SigningKey;
@@ -6,7 +6,7 @@ use tally_domain::{ClusterId, NodeName};
 
 #[test]
 fn invalid_logs_exit_with_code_1_and_a_finding() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     std::fs::create_dir_all(world.path("logs/node-1")).unwrap();
     assert_eq!(world.tally(&["audit", "verify", "logs/node-1", "--bundle", "d/policy"]).code, 2);
     std::fs::write(world.path("logs/node-1/checkpoint.txt"), "tally/dev/node/node-1\n0\n\n").unwrap();
@@ -20,7 +20,7 @@ fn invalid_logs_exit_with_code_1_and_a_finding() {
 }
 
 /// Writes the log of a node that has never started: no entries, and a checkpoint signed by its identity key.
-fn empty_log(world: &World, i: u8) {
+fn empty_log(world: &TestEnv, i: u8) {
     let (cluster, node) = (ClusterId::parse("dev").unwrap(), NodeName::parse(&format!("node-{i}")).unwrap());
     let (key, origin) = (SigningKey::ed25519(&[i; 32]), checkpoint::origin(&cluster, &node));
     let end = Checkpoint::of(&cluster, &node, &Frontier::new());
@@ -33,7 +33,7 @@ fn empty_log(world: &World, i: u8) {
 
 #[test]
 fn a_node_without_a_log_is_named_unless_the_check_is_partial() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let verify = |more: &[&str]| {
         let args = [&["audit", "verify", "logs", "--bundle", "d/policy"], more].concat();
         world.tally(&args)

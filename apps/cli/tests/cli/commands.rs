@@ -1,4 +1,4 @@
-use crate::world::{Stub, World, ran};
+use crate::world::{Stub, TestEnv, run_result};
 
 pub const TX: &str = r#"{"chainId":1,"nonce":0,"maxPriorityFeePerGas":1,"maxFeePerGas":2,"gas":21000,
     "to":"0x70997970C51812dc3A010C7d01b50e0d17dc79C8","value":"1"}"#;
@@ -8,7 +8,7 @@ const GOOD_ID: &str = "0123456789abcdef0123456789abcdef";
 
 #[test]
 fn usage_errors_exit_with_code_2() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     std::fs::write(world.path("bad.json"), TX.replace("gas", "petrol")).unwrap();
     std::fs::write(world.path("large"), vec![b'x'; 65 * 1024]).unwrap();
@@ -85,7 +85,7 @@ fn usage_errors_exit_with_code_2() {
 #[test]
 fn nearby_profile_is_found_and_one_with_a_key_readable_by_others_is_rejected() {
     use std::os::unix::fs::PermissionsExt as _;
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let mut there = world.command(&["key", "list"]);
     assert_eq!(there.current_dir(world.path("d")).output().unwrap().status.code(), Some(5));
     std::fs::set_permissions(world.path("d/client/intent.key"), std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -96,7 +96,7 @@ fn nearby_profile_is_found_and_one_with_a_key_readable_by_others_is_rejected() {
 
 #[test]
 fn commands_that_need_a_node_exit_with_code_5_if_none_is_reachable() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     for args in [
         vec!["node", "status"],
         vec!["policy", "limits"],
@@ -119,7 +119,7 @@ fn commands_that_need_a_node_exit_with_code_5_if_none_is_reachable() {
 
 #[test]
 fn with_json_every_error_is_one_document() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     for (args, message) in [
         (vec!["--json", "nonsense"], "nonsense"),
         (vec!["sign", "hot", "--json"], "--evm-tx"),
@@ -133,8 +133,8 @@ fn with_json_every_error_is_one_document() {
         assert_eq!((ran.code, ran.stderr.as_str()), (2, ""), "{args:?}");
         let error = &ran.json()["error"];
         assert_eq!(error["kind"], "usage", "{args:?}");
-        let told = error["message"].as_str().unwrap();
-        assert!(told.contains(message) && !told.contains("Usage:") && !told.starts_with("error"), "{args:?}: {told}");
+        let text = error["message"].as_str().unwrap();
+        assert!(text.contains(message) && !text.contains("Usage:") && !text.starts_with("error"), "{args:?}: {text}");
     }
     let help = world.tally(&["--json", "--help"]);
     assert!(help.code == 0 && help.stdout.contains("Usage: tally"));
@@ -142,20 +142,20 @@ fn with_json_every_error_is_one_document() {
 
 #[test]
 fn error_messages_do_not_repeat_themselves() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     std::fs::write(world.path("tx.json"), TX).unwrap();
     let no_profile = world.tally(&["key", "list", "--profile", "nowhere", "--json"]).json();
     let message = no_profile["error"]["message"].as_str().unwrap();
     assert_eq!(message.matches("No such file").count(), 1, "{message}");
-    let away = world.client(&["sign", "hot", "--evm-tx", "tx.json", "--json"]).json();
-    let message = away["error"]["message"].as_str().unwrap();
+    let unavailable = world.client(&["sign", "hot", "--evm-tx", "tx.json", "--json"]).json();
+    let message = unavailable["error"]["message"].as_str().unwrap();
     assert_eq!(message.matches("cannot be reached").count(), 1, "{message}");
-    assert_eq!(away["error"]["kind"], "unavailable");
+    assert_eq!(unavailable["error"]["kind"], "unavailable");
 }
 
 #[test]
 fn fees_invalid_on_every_chain_are_rejected_before_signing() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     std::fs::write(world.path("tx.json"), TX.replace("Gas\":1,", "Gas\":3,")).unwrap();
     let ran = world.client(&["sign", "hot", "--evm-tx", "tx.json"]);
     assert_eq!(ran.code, 2);
@@ -165,7 +165,7 @@ fn fees_invalid_on_every_chain_are_rejected_before_signing() {
 
 #[test]
 fn the_tour_fails_when_a_step_fails() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     let demo = world.tally(&["demo", "--keep", "tour", "--tallyd", "tallyd", "--json"]);
     assert_eq!(demo.code, 1);
     let demo = demo.json();
@@ -177,23 +177,23 @@ fn the_tour_fails_when_a_step_fails() {
 
 #[test]
 fn a_tour_that_ends_before_any_node_ran_leaves_nothing_behind() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     std::fs::create_dir(world.path("tmp")).unwrap();
     let demo = world.command(&["demo", "--tallyd", "/bin/true", "--json"]).env("TMPDIR", world.path("tmp")).output();
-    let demo = ran(demo.unwrap());
+    let demo = run_result(demo.unwrap());
     assert_eq!((demo.code, &demo.json()["dir"]), (1, &serde_json::Value::Null));
     assert_eq!(std::fs::read_dir(world.path("tmp")).unwrap().count(), 0);
     // With a node that ran there is a log to read.
     let demo = world.command(&["demo", "--tallyd", "tallyd", "--json"]).env("TMPDIR", world.path("tmp")).output();
-    let kept = ran(demo.unwrap()).json()["dir"].as_str().unwrap().to_owned();
-    assert!(std::path::Path::new(&kept).join("node-1/tallyd.log").exists());
+    let dir = run_result(demo.unwrap()).json()["dir"].as_str().unwrap().to_owned();
+    assert!(std::path::Path::new(&dir).join("node-1/tallyd.log").exists());
 }
 
 #[test]
 fn command_fails_if_stdout_cannot_be_written() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let output = world.command(&["policy", "check", "d/policy"]).stdout(full).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.code() == Some(1) && said.contains("cannot write to standard output"), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && stderr.contains("cannot write to standard output"), "{stderr}");
 }

@@ -1,4 +1,4 @@
-use crate::world::{Stub, World, ran};
+use crate::world::{Stub, TestEnv, run_result};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -7,7 +7,7 @@ use x509_parser::prelude::{FromDer as _, GeneralName, Pem, X509Certificate};
 
 #[test]
 fn init_creates_secrets_accessible_only_to_their_owner() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     for secret in [
         "ca.key",
         "client/admins/alice.key",
@@ -28,9 +28,9 @@ fn init_creates_secrets_accessible_only_to_their_owner() {
     assert_eq!(checked.code, 0, "{}", checked.stderr);
     assert_eq!(checked.json()["nodes"], 5);
     // Every node pins the bundle that two of the three admins have signed.
-    let shown = world.tally(&["policy", "show", "d/policy.bundle", "--json"]).json();
-    assert_eq!(shown["signatures"]["admins"].as_array().unwrap().len(), 2);
-    let pinned = format!("pinned = \"sha256:{}\"", shown["bundle"]["digest"].as_str().unwrap());
+    let output = world.tally(&["policy", "show", "d/policy.bundle", "--json"]).json();
+    assert_eq!(output["signatures"]["admins"].as_array().unwrap().len(), 2);
+    let pinned = format!("pinned = \"sha256:{}\"", output["bundle"]["digest"].as_str().unwrap());
     for node in ["node-1", "node-5"] {
         let config = std::fs::read_to_string(world.path("d").join(node).join("node.toml")).unwrap();
         assert!(config.contains(&pinned) && !config.contains("bundle_dir"), "{config}");
@@ -53,7 +53,7 @@ fn certificate(path: &Path) -> (Vec<String>, bool, bool, String) {
 
 #[test]
 fn certificates_name_their_subject_and_the_roster_pins_their_keys() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let roster = std::fs::read_to_string(world.path("d/policy/roster.toml")).unwrap();
     for name in ["node-1", "node-2", "node-3"] {
         let (uris, server, client, spki) = certificate(&world.path("d").join(name).join("node.pem"));
@@ -72,7 +72,7 @@ fn certificates_name_their_subject_and_the_roster_pins_their_keys() {
 
 #[test]
 fn init_leaves_a_non_empty_directory_untouched() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let again = world.tally(&["dev", "init", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(again.code, 2);
     assert!(again.stderr.contains("not empty"));
@@ -80,15 +80,15 @@ fn init_leaves_a_non_empty_directory_untouched() {
 
 #[test]
 fn init_keeps_keys_out_of_repositories_and_quotes_suggested_commands() {
-    let world = World::new(Stub::Ends);
-    let made = world.tally(&["dev", "init", "--dir", "my cluster", "--base-port", "0", "--tallyd", "tallyd"]);
-    assert!(made.stdout.contains("tally dev up --dir 'my cluster'"), "{}{}", made.stdout, made.stderr);
+    let world = TestEnv::new(Stub::Exits);
+    let created = world.tally(&["dev", "init", "--dir", "my cluster", "--base-port", "0", "--tallyd", "tallyd"]);
+    assert!(created.stdout.contains("tally dev up --dir 'my cluster'"), "{}{}", created.stdout, created.stderr);
     assert_eq!(std::fs::read_to_string(world.path("my cluster/.gitignore")).unwrap(), "*\n");
 }
 
 #[test]
 fn up_reports_who_uses_the_port_and_how_to_choose_other_ports() {
-    let world = World::with_cluster(Stub::Runs);
+    let world = TestEnv::with_cluster(Stub::Runs);
     let profile = std::fs::read_to_string(world.path("d/client/profile.toml")).unwrap();
     let address = profile.split("https://").nth(2).unwrap().split('"').next().unwrap();
     let taken = std::net::TcpListener::bind(address).unwrap();
@@ -101,12 +101,12 @@ fn up_reports_who_uses_the_port_and_how_to_choose_other_ports() {
 
 #[test]
 fn init_says_what_is_missing() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     let no_tallyd = world.tally(&["dev", "init", "--dir", "d", "--tallyd", "nowhere"]);
     assert_eq!((no_tallyd.code, no_tallyd.stderr.as_str()), (2, "error: nowhere is not a file\n"));
     let no_softhsm =
         world.command(&["dev", "init", "--dir", "e", "--tallyd", "tallyd"]).env("PATH", "/nowhere").output();
-    let no_softhsm = ran(no_softhsm.unwrap());
+    let no_softhsm = run_result(no_softhsm.unwrap());
     assert_eq!(no_softhsm.code, 2);
     assert!(no_softhsm.stderr.contains("apt-get install softhsm2"), "{}", no_softhsm.stderr);
     std::fs::write(world.path("tallyd"), "#!/bin/sh\necho no token >&2; exit 1\n").unwrap();
@@ -117,20 +117,20 @@ fn init_says_what_is_missing() {
 
 #[test]
 fn nodes_that_exit_immediately_are_reported_with_their_log() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let up = world.tally(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(up.code, 1);
     assert!(up.stderr.contains("node-1 exited unexpectedly") && up.stderr.contains("this is no node"), "{}", up.stderr);
 }
 
 /// Starts `dev up`, waits until all its nodes run, and returns their process ids.
-fn up(world: &World) -> (Child, Vec<String>) {
+fn up(world: &TestEnv) -> (Child, Vec<String>) {
     let mut command = world.command(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     let mut child = command.stderr(Stdio::null()).spawn().unwrap();
-    let began = Instant::now();
+    let start_time = Instant::now();
     let listed = || std::fs::read_to_string(world.path("d/pids")).unwrap_or_default();
     while listed().lines().count() < 5 {
-        if began.elapsed() > Duration::from_secs(20) {
+        if start_time.elapsed() > Duration::from_secs(20) {
             child.kill().unwrap();
             child.wait().unwrap();
             panic!("the nodes do not start");
@@ -140,36 +140,36 @@ fn up(world: &World) -> (Child, Vec<String>) {
     (child, listed().lines().map(|l| l.split_once(' ').unwrap().1.to_owned()).collect())
 }
 
-fn runs(pid: &String) -> bool {
+fn is_running(pid: &String) -> bool {
     std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
 }
 
 #[test]
 fn nodes_stop_when_up_exits() {
-    let world = World::with_cluster(Stub::Runs);
+    let world = TestEnv::with_cluster(Stub::Runs);
     let (mut child, pids) = up(&world);
-    assert!(pids.iter().all(runs));
+    assert!(pids.iter().all(is_running));
     let again = world.tally(&["dev", "up", "--dir", "d", "--tallyd", "tallyd"]);
     assert_eq!(again.code, 2);
     assert!(again.stderr.contains("is already running"), "{}", again.stderr);
     rustix::process::kill_process(rustix::process::Pid::from_child(&child), rustix::process::Signal::TERM).unwrap();
     assert!(child.wait().unwrap().success());
-    assert!(!pids.iter().any(runs));
+    assert!(!pids.iter().any(is_running));
     assert!(!world.path("d/pids").exists());
 }
 
 #[test]
 fn down_stops_only_the_nodes_of_its_directory() {
-    let world = World::with_cluster(Stub::Runs);
+    let world = TestEnv::with_cluster(Stub::Runs);
     assert_eq!(world.tally(&["dev", "down", "--dir", "d"]).stdout, "no nodes are running\n");
     let nowhere = world.tally(&["dev", "down", "--dir", "e"]);
     assert_eq!((nowhere.code, nowhere.stderr.as_str()), (2, "error: e is not a directory\n"));
     let (mut child, pids) = up(&world);
     let me = std::process::id();
-    let noted = std::fs::read_to_string(world.path("d/pids")).unwrap();
-    std::fs::write(world.path("d/pids"), format!("node-1 {me}\n{noted}")).unwrap();
+    let recorded = std::fs::read_to_string(world.path("d/pids")).unwrap();
+    std::fs::write(world.path("d/pids"), format!("node-1 {me}\n{recorded}")).unwrap();
     let down = world.tally(&["dev", "down", "--dir", "d", "--json"]);
     assert_eq!(down.json()["stopped"], serde_json::json!(["node-1", "node-2", "node-3", "node-4", "node-5"]));
-    assert!(!pids.iter().any(runs));
+    assert!(!pids.iter().any(is_running));
     child.wait().unwrap();
 }

@@ -1,4 +1,4 @@
-use crate::world::{Ran, Stub, World};
+use crate::world::{RunResult, Stub, TestEnv};
 use std::os::unix::fs::PermissionsExt as _;
 
 const REPORT: &str = r#"{
@@ -12,42 +12,42 @@ const REPORT: &str = r#"{
 }"#;
 
 /// A stub `hsmd` that records its request parameters and returns a report.
-fn world(usable: &str) -> World {
-    let world = World::new(Stub::Ends);
+fn world(usable: &str) -> TestEnv {
+    let world = TestEnv::new(Stub::Exits);
     std::fs::write(world.path("report"), REPORT.replace("USABLE", usable)).unwrap();
     std::fs::write(world.path("hsmd"), "#!/bin/sh\n[ \"$1\" = doctor ] || exit 9\ncat > order\ncat report\n").unwrap();
     std::fs::set_permissions(world.path("hsmd"), std::fs::Permissions::from_mode(0o755)).unwrap();
     world
 }
 
-fn doctor(world: &World, more: &[&str]) -> Ran {
+fn doctor(world: &TestEnv, more: &[&str]) -> RunResult {
     let usual = ["hsm", "doctor", "--hsmd", "hsmd", "--module", "m.so", "--token", "vault", "--pin-file", "pin"];
     world.tally(&[&usual, more].concat())
 }
 
 #[test]
 fn the_doctor_says_what_a_node_needs_and_writes_the_capability_file_once() {
-    let well = world("true");
-    let ran = doctor(&well, &["--out", "vault.toml"]);
-    assert_eq!(ran.code, 0, "{}", ran.stderr);
-    for words in
+    let usable = world("true");
+    let result = doctor(&usable, &["--out", "vault.toml"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    for phrase in
         ["ok: ACME vault", "NEEDED, crashed: C_Encrypt", "-> tell ACME", "not offered: none", "can use this HSM"]
     {
-        assert!(ran.stdout.contains(words), "{words}: {}", ran.stdout);
+        assert!(result.stdout.contains(phrase), "{phrase}: {}", result.stdout);
     }
-    assert!(ran.stdout.starts_with("a node can use this HSM, without: "), "{}", ran.stdout);
-    assert!(!ran.stdout.contains("NEEDED, not offered"));
-    assert_eq!(std::fs::read_to_string(well.path("vault.toml")).unwrap(), "name = \"ACME vault\"\n");
-    let again = doctor(&well, &["--out", "vault.toml"]);
+    assert!(result.stdout.starts_with("a node can use this HSM, without: "), "{}", result.stdout);
+    assert!(!result.stdout.contains("NEEDED, not offered"));
+    assert_eq!(std::fs::read_to_string(usable.path("vault.toml")).unwrap(), "name = \"ACME vault\"\n");
+    let again = doctor(&usable, &["--out", "vault.toml"]);
     assert!(again.code == 1 && again.stderr.contains("vault.toml"), "a file that is there is kept: {}", again.stderr);
 
-    let ill = world("false");
-    let ran = doctor(&ill, &[]);
+    let unusable = world("false");
+    let result = doctor(&unusable, &[]);
     assert!(
-        ran.code == 1 && ran.stdout.contains("cannot use this HSM") && ran.stdout.contains("name = \"ACME vault\"")
+        result.code == 1 && result.stdout.contains("cannot use this HSM") && result.stdout.contains("name = \"ACME vault\"")
     );
-    let ran = doctor(&ill, &["--json"]);
-    assert_eq!((ran.code, &ran.json()["findings"][1]["verdict"]), (1, &"crashed".into()));
+    let result = doctor(&unusable, &["--json"]);
+    assert_eq!((result.code, &result.json()["findings"][1]["verdict"]), (1, &"crashed".into()));
 }
 
 #[test]
@@ -55,15 +55,15 @@ fn doctor_forwards_its_options_but_no_secret() {
     let world = world("true");
     std::fs::write(world.path("pin"), "1234\n").unwrap();
     assert_eq!(doctor(&world, &["--serial", "7", "--write-token-objects", "--dry-run", "--patience", "9"]).code, 0);
-    let order = std::fs::read_to_string(world.path("order")).unwrap();
-    let said: serde_json::Value = serde_json::from_str(&order).unwrap();
+    let params = std::fs::read_to_string(world.path("order")).unwrap();
+    let sent: serde_json::Value = serde_json::from_str(&params).unwrap();
     let module = world.path("m.so");
     let expected = serde_json::json!({
         "module": module, "label": "vault", "serial": "7", "pin_file": "pin", "write_token_objects": true,
         "dry_run": true, "patience_s": 9,
     });
-    assert_eq!(said, expected);
-    assert!(!order.contains("1234"));
+    assert_eq!(sent, expected);
+    assert!(!params.contains("1234"));
 }
 
 #[test]
@@ -80,9 +80,9 @@ fn doctor_process_that_fails_to_start_or_prints_nothing_is_an_error() {
 
 #[test]
 fn hsm_status_exits_with_code_5_if_hsms_cannot_be_queried() {
-    let world = World::with_cluster(Stub::Ends);
-    let ran = world.client(&["hsm", "status"]);
-    assert!(ran.code == 5 && ran.stdout.matches(" down").count() == 5, "{}", ran.stdout);
+    let world = TestEnv::with_cluster(Stub::Exits);
+    let result = world.client(&["hsm", "status"]);
+    assert!(result.code == 5 && result.stdout.matches(" down").count() == 5, "{}", result.stdout);
     let json = world.client(&["hsm", "status", "--json"]).json();
     assert_eq!((&json["well"], json["tokens"].as_array().unwrap().len()), (&false.into(), 5));
 }

@@ -1,23 +1,23 @@
 //! Shell completions and man pages match the program's commands and options.
 
-use crate::world::{Stub, World};
+use crate::world::{Stub, TestEnv};
 use std::process::Command;
 
 #[test]
 fn shells_complete_every_command() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     for shell in ["bash", "zsh", "fish"] {
-        let done = world.tally(&["completion", shell]);
-        assert_eq!(done.code, 0, "{}", done.stderr);
+        let result = world.tally(&["completion", shell]);
+        assert_eq!(result.code, 0, "{}", result.stderr);
         for word in ["sign", "policy", "request-id", "completion"] {
-            assert!(done.stdout.contains(word), "{shell} does not complete {word}");
+            assert!(result.stdout.contains(word), "{shell} does not complete {word}");
         }
         if shell == "bash" {
             let script = world.path("tally.bash");
-            std::fs::write(&script, &done.stdout).unwrap();
-            let asked =
+            std::fs::write(&script, &result.stdout).unwrap();
+            let probe =
                 "source \"$1\"; COMP_WORDS=(tally key cr); COMP_CWORD=2; _tally tally cr key; echo \"${COMPREPLY[@]}\"";
-            let output = Command::new("bash").args(["-c", asked, "bash"]).arg(&script).output().unwrap();
+            let output = Command::new("bash").args(["-c", probe, "bash"]).arg(&script).output().unwrap();
             assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), "create", "{output:?}");
         }
     }
@@ -26,17 +26,17 @@ fn shells_complete_every_command() {
 
 #[test]
 fn each_command_has_a_man_page() {
-    let world = World::new(Stub::Ends);
-    let done = world.tally(&["--json", "man", "pages"]);
-    assert_eq!(done.code, 0, "{}", done.stderr);
-    let pages = done.json()["pages"].as_array().unwrap().clone();
+    let world = TestEnv::new(Stub::Exits);
+    let result = world.tally(&["--json", "man", "pages"]);
+    assert_eq!(result.code, 0, "{}", result.stderr);
+    let pages = result.json()["pages"].as_array().unwrap().clone();
     assert!(pages.len() > 40, "{pages:?}");
     let page = |name: &str| std::fs::read_to_string(world.path(&format!("pages/{name}"))).unwrap();
     assert!(page("tally.1").contains(".TH tally 1"));
     let create = page("tally-key-create.1");
     assert!(create.contains("\\-\\-threshold") && create.contains("\\-\\-json"), "{create}");
     let mut found = Vec::new();
-    described(&world, &mut Vec::new(), &mut found);
+    check_man_pages(&world, &mut Vec::new(), &mut found);
     found.sort();
     let mut named: Vec<_> = pages.iter().map(|page| page.as_str().unwrap().to_owned()).collect();
     named.sort();
@@ -47,7 +47,7 @@ fn each_command_has_a_man_page() {
 }
 
 /// Each command that `--help` names has a page, which has each option that `--help` has.
-fn described(world: &World, path: &mut Vec<String>, found: &mut Vec<String>) {
+fn check_man_pages(world: &TestEnv, path: &mut Vec<String>, found: &mut Vec<String>) {
     let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
     args.push("--help");
     let help = world.tally(&args).stdout;
@@ -65,7 +65,7 @@ fn described(world: &World, path: &mut Vec<String>, found: &mut Vec<String>) {
     let commands = commands.filter(|line| !line.starts_with(' ')).filter_map(|line| line.split_whitespace().next());
     for command in commands.filter(|command| *command != "help") {
         path.push(command.to_owned());
-        described(world, path, found);
+        check_man_pages(world, path, found);
         path.pop();
     }
 }

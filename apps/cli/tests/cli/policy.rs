@@ -1,9 +1,9 @@
-use crate::world::{Stub, World, ran};
+use crate::world::{Stub, TestEnv, run_result};
 use std::os::unix::fs::PermissionsExt as _;
 
 #[test]
 fn invalid_bundle_is_rejected_with_the_error_location() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let policy = world.path("d/policy/policy.cedar");
     let text = std::fs::read_to_string(&policy).unwrap();
     std::fs::write(&policy, text.replace("List::\"vendors\"", "List::\"friends\"")).unwrap();
@@ -13,7 +13,7 @@ fn invalid_bundle_is_rejected_with_the_error_location() {
     assert!(checked.stderr.contains("friends"), "{}", checked.stderr);
 }
 
-fn warnings(world: &World, dir: &str) -> Vec<String> {
+fn warnings(world: &TestEnv, dir: &str) -> Vec<String> {
     let checked = world.tally(&["policy", "check", dir, "--json"]);
     assert_eq!(checked.code, 0, "{}", checked.stdout);
     let warnings = checked.json()["warnings"].clone();
@@ -22,7 +22,7 @@ fn warnings(world: &World, dir: &str) -> Vec<String> {
 
 #[test]
 fn shipped_policies_bound_fees_and_unbounded_fees_cause_a_warning() {
-    let world = World::with_cluster(Stub::Ends);
+    let world = TestEnv::with_cluster(Stub::Exits);
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policy/examples/payouts");
     for shipped in ["d/policy", example] {
         assert_eq!(warnings(&world, shipped), [""; 0]);
@@ -33,8 +33,8 @@ fn shipped_policies_bound_fees_and_unbounded_fees_cause_a_warning() {
     std::fs::write(&policy, text.replacen(bound, "", 1)).unwrap();
     let [unbounded] = warnings(&world, "d/policy").try_into().unwrap();
     assert!(unbounded.contains("`payouts-small`") && unbounded.contains("context.tx.fee"), "{unbounded}");
-    let shown = world.tally(&["policy", "check", "d/policy"]);
-    assert!(shown.code == 0 && shown.stdout.contains("warning") && shown.stdout.contains("payouts-small"));
+    let output = world.tally(&["policy", "check", "d/policy"]);
+    assert!(output.code == 0 && output.stdout.contains("warning") && output.stdout.contains("payouts-small"));
 
     std::fs::write(&policy, "// nothing\n").unwrap();
     std::fs::write(world.path("d/policy/lists/friends.txt"), "# nobody\n").unwrap();
@@ -42,19 +42,19 @@ fn shipped_policies_bound_fees_and_unbounded_fees_cause_a_warning() {
     assert!(nothing.contains("every request will be denied") && empty.contains("`friends` is empty"));
 }
 
-fn example(world: &World) {
-    let made = world.tally(&["policy", "init", "p"]);
-    assert_eq!(made.code, 0, "{}", made.stderr);
+fn example(world: &TestEnv) {
+    let created = world.tally(&["policy", "init", "p"]);
+    assert_eq!(created.code, 0, "{}", created.stderr);
 }
 
-fn replace(world: &World, file: &str, from: &str, to: &str) {
+fn replace(world: &TestEnv, file: &str, from: &str, to: &str) {
     let text = std::fs::read_to_string(world.path(file)).unwrap();
     assert!(text.contains(from), "{file} has no {from}");
     std::fs::write(world.path(file), text.replacen(from, to, 1)).unwrap();
 }
 
 /// The key of an admin of the example, whose seeds everyone knows.
-fn key_file(world: &World, name: &str, seed: u8) {
+fn key_file(world: &TestEnv, name: &str, seed: u8) {
     let path = world.path(name);
     std::fs::write(&path, format!("ed25519:{}\n", format!("{seed:02x}").repeat(32))).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o400)).unwrap();
@@ -62,7 +62,7 @@ fn key_file(world: &World, name: &str, seed: u8) {
 
 #[test]
 fn the_example_is_checked_and_its_cases_pass() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     let checked = world.tally(&["policy", "check", "p", "--json"]).json();
     assert_eq!((checked["limits"][0].as_str(), checked["groups"]["risk"].as_u64()), (Some("hot-usdc-day"), Some(2)));
@@ -97,23 +97,23 @@ fn the_example_is_checked_and_its_cases_pass() {
 
 #[test]
 fn bundle_without_test_cases_does_not_pass_and_output_shows_how_to_write_one() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     std::fs::remove_dir_all(world.path("p/tests")).unwrap();
     let untried = world.tally(&["policy", "test", "p"]);
     assert_eq!(untried.code, 1, "{}", untried.stdout);
     assert!(untried.stdout.starts_with("there are no test cases"), "{}", untried.stdout);
     // The suggested test case passes against the example policy.
-    let (_, shown) = untried.stdout.split_once("such as\n").unwrap();
+    let (_, output) = untried.stdout.split_once("such as\n").unwrap();
     std::fs::create_dir(world.path("p/tests")).unwrap();
-    std::fs::write(world.path("p/tests/shown.case.toml"), shown).unwrap();
+    std::fs::write(world.path("p/tests/shown.case.toml"), output).unwrap();
     let tried = world.tally(&["policy", "test", "p", "--json"]);
     assert_eq!((tried.code, tried.json()["cases"].as_array().map(Vec::len)), (0, Some(1)), "{}", tried.stdout);
 }
 
 #[test]
 fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     for (name, seed) in [("erin", 16), ("frank", 17), ("stranger", 40)] {
         key_file(&world, name, seed);
@@ -152,11 +152,11 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     let back = world.tally(&["policy", "diff", "2.bundle", "1.bundle", "--json"]).json();
     assert_eq!((back["at_once"].as_bool(), back["changes"][0]["direction"].as_str()), (Some(true), Some("tighter")));
 
-    let shown = world.tally(&["policy", "show", "2.bundle", "--previous", "1.bundle"]);
+    let output = world.tally(&["policy", "show", "2.bundle", "--previous", "1.bundle"]);
     assert!(
-        shown.stdout.contains("erin, frank; 2 of 2 needed") && shown.stdout.contains("@id(\"payouts-small\")"),
+        output.stdout.contains("erin, frank; 2 of 2 needed") && output.stdout.contains("@id(\"payouts-small\")"),
         "{}",
-        shown.stdout
+        output.stdout
     );
     assert!(world.tally(&["policy", "show", "2.bundle"]).stdout.contains("not checked"));
     replace(&world, "p/bundle.toml", "version = 2", "version = 40");
@@ -170,13 +170,13 @@ fn admins_sign_one_after_the_other_and_the_next_bundle_follows() {
     );
     let torn = std::fs::read(world.path("2.bundle")).unwrap();
     std::fs::write(world.path("torn.bundle"), &torn[..torn.len() - 1]).unwrap();
-    let shown = world.tally(&["policy", "show", "torn.bundle"]);
-    assert!(shown.code == 1 && shown.stderr.contains("torn.bundle: this is not a signed bundle"), "{}", shown.stderr);
+    let output = world.tally(&["policy", "show", "torn.bundle"]);
+    assert!(output.code == 1 && output.stderr.contains("torn.bundle: this is not a signed bundle"), "{}", output.stderr);
 }
 
 #[test]
 fn next_signer_is_shown_who_gains_and_loses_which_rights() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     assert_eq!(world.tally(&["policy", "init", "q"]).code, 0);
     replace(&world, "q/limits.toml", "count = 20", "count = 30");
@@ -221,26 +221,26 @@ fn next_signer_is_shown_who_gains_and_loses_which_rights() {
 
 #[test]
 fn cross_tenant_permit_causes_a_warning_unless_declared() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
-    let sweeping = |world: &World| warnings(world, "p").into_iter().filter(|w| w.contains("several tenants")).count();
+    let cross_tenant_warnings = |world: &TestEnv| warnings(world, "p").into_iter().filter(|w| w.contains("several tenants")).count();
     replace(&world, "p/policy.cedar", "when { context.freeze.scope == \"key\" };", ";");
-    assert_eq!(sweeping(&world), 0, "all clients are of one tenant");
+    assert_eq!(cross_tenant_warnings(&world), 0, "all clients are of one tenant");
     replace(&world, "p/roster.toml", "id = \"operator\"\ntenant = \"acme\"", "id = \"operator\"\ntenant = \"other\"");
-    assert_eq!(sweeping(&world), 2, "to freeze, and to unfreeze");
+    assert_eq!(cross_tenant_warnings(&world), 2, "to freeze, and to unfreeze");
     replace(&world, "p/policy.cedar", "resource == Key::\"*\"", "resource");
-    assert_eq!(sweeping(&world), 3);
+    assert_eq!(cross_tenant_warnings(&world), 3);
 }
 
 /// Appends a rule to the example's.
-fn add_rule(world: &World, rule: &str) {
+fn add_rule(world: &TestEnv, rule: &str) {
     let path = world.path("p/policy.cedar");
     let policy = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, format!("{policy}\n{rule}\n")).unwrap();
 }
 
 /// Lines of a proof, without their indentation.
-fn proof(world: &World, args: &[&str], code: i32) -> Vec<String> {
+fn proof(world: &TestEnv, args: &[&str], code: i32) -> Vec<String> {
     let proven = world.tally(&[&["policy", "check", "p", "--prove"], args].concat());
     assert_eq!(proven.code, code, "{}\n{}", proven.stdout, proven.stderr);
     proven.stdout.lines().map(|line| line.trim().to_owned()).collect()
@@ -248,7 +248,7 @@ fn proof(world: &World, args: &[&str], code: i32) -> Vec<String> {
 
 #[test]
 fn rules_that_fail_or_never_decide_are_found_by_proof() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     let proven = proof(&world, &[], 0);
     assert_eq!(proven, ["proven: none of the 14 rules can fail", "proven: every rule decides some request"]);
@@ -269,7 +269,7 @@ fn rules_that_fail_or_never_decide_are_found_by_proof() {
 
 #[test]
 fn permissions_added_by_a_draft_are_shown_with_an_example() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     let copied = std::process::Command::new("cp").args(["-r", "p", "old"]).current_dir(world.dir.path()).status();
     assert!(copied.unwrap().success());
@@ -295,11 +295,11 @@ fn permissions_added_by_a_draft_are_shown_with_an_example() {
 
 #[test]
 fn missing_solver_is_reported_with_install_instructions() {
-    let world = World::new(Stub::Ends);
+    let world = TestEnv::new(Stub::Exits);
     example(&world);
     let args = ["policy", "check", "p", "--prove"];
-    let missing = ran(world.command(&args).env("CVC5", "/nowhere/cvc5").output().unwrap());
+    let missing = run_result(world.command(&args).env("CVC5", "/nowhere/cvc5").output().unwrap());
     assert!(missing.code == 2 && missing.stderr.contains("apt-get install cvc5"), "{}", missing.stderr);
-    let silent = ran(world.command(&args).env("CVC5", "/bin/true").output().unwrap());
+    let silent = run_result(world.command(&args).env("CVC5", "/bin/true").output().unwrap());
     assert!(silent.code == 1 && silent.stderr.contains("cvc5 returned no result"), "{}", silent.stderr);
 }

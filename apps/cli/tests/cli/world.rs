@@ -9,34 +9,34 @@ use tally_domain::dsse::SigningKey;
 /// The stub's behaviour when it is started as a node.
 pub enum Stub {
     /// Exits immediately.
-    Ends,
+    Exits,
     /// Runs until it is told to stop, and serves nothing.
     Runs,
 }
 
-pub struct World {
+pub struct TestEnv {
     pub dir: tempfile::TempDir,
 }
 
-pub struct Ran {
+pub struct RunResult {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Ran {
+impl RunResult {
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}: {}\n{}", self.stdout, self.stderr))
     }
 }
 
-impl World {
+impl TestEnv {
     pub fn new(stub: Stub) -> Self {
         let world = Self { dir: tempfile::tempdir().unwrap() };
         let identity = |i: u8| format!("{{\"identity\":\"{}\"}}", SigningKey::ed25519(&[i; 32]).verifying_key());
         let cases: String = (1..=5).map(|i| format!("  *node-{i}/*) echo '{}';;\n", identity(i))).collect();
         let run = match stub {
-            Stub::Ends => "echo 'this is no node' >&2; exit 7",
+            Stub::Exits => "echo 'this is no node' >&2; exit 7",
             Stub::Runs => "trap 'exit 0' TERM; while :; do sleep 0.05; done",
         };
         let script =
@@ -50,8 +50,8 @@ impl World {
     /// A world with a cluster in `d`, on free ports.
     pub fn with_cluster(stub: Stub) -> Self {
         let world = Self::new(stub);
-        let made = world.tally(&["dev", "init", "--dir", "d", "--base-port", "0", "--tallyd", "tallyd"]);
-        assert_eq!(made.code, 0, "{}", made.stderr);
+        let created = world.tally(&["dev", "init", "--dir", "d", "--base-port", "0", "--tallyd", "tallyd"]);
+        assert_eq!(created.code, 0, "{}", created.stderr);
         world
     }
 
@@ -65,18 +65,18 @@ impl World {
         command
     }
 
-    pub fn tally(&self, args: &[&str]) -> Ran {
-        ran(self.command(args).output().unwrap())
+    pub fn tally(&self, args: &[&str]) -> RunResult {
+        run_result(self.command(args).output().unwrap())
     }
 
     /// With the client's profile.
-    pub fn client(&self, args: &[&str]) -> Ran {
-        ran(self.command(args).env("TALLY_PROFILE", "d/client/profile.toml").output().unwrap())
+    pub fn client(&self, args: &[&str]) -> RunResult {
+        run_result(self.command(args).env("TALLY_PROFILE", "d/client/profile.toml").output().unwrap())
     }
 }
 
-pub fn ran(output: Output) -> Ran {
-    Ran {
+pub fn run_result(output: Output) -> RunResult {
+    RunResult {
         code: output.status.code().expect("ended by a signal"),
         stdout: String::from_utf8(output.stdout).unwrap(),
         stderr: String::from_utf8(output.stderr).unwrap(),

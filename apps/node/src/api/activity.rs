@@ -1,8 +1,8 @@
 //! Client RPCs for search, export, reports, and reporting the outcome of a signature.
 
-use super::serve::{Effort, serve, span};
+use super::serve::{RunMode, serve, span};
 use super::service::service;
-use super::{client, refused, requests, same_tenant};
+use super::{client, refused, requests, check_same_tenant};
 use crate::activity::{self, Indexed};
 use crate::node::{Node, now};
 use crate::request::auditors::is_auditor;
@@ -19,31 +19,31 @@ use tonic::{Request, Response, Status};
 const PAYMENTS_LISTED: u32 = 10;
 
 /// One node's service.
-pub struct Activities(Arc<Node>);
+pub struct ActivityApi(Arc<Node>);
 
 /// `ActivityService`.
-pub fn service(node: Arc<Node>, limit: usize) -> ActivityServiceServer<Activities> {
-    ActivityServiceServer::new(Activities(node)).max_decoding_message_size(limit)
+pub fn service(node: Arc<Node>, limit: usize) -> ActivityServiceServer<ActivityApi> {
+    ActivityServiceServer::new(ActivityApi(node)).max_decoding_message_size(limit)
 }
 
-service!(ActivityService for Activities {
+service!(ActivityService for ActivityApi {
     search_requests(v1::SearchRequestsRequest) -> v1::SearchRequestsResponse;
     export_requests(v1::ExportRequestsRequest) -> v1::ExportRequestsResponse;
     get_report(v1::GetReportRequest) -> v1::GetReportResponse;
     report_outcome(v1::ReportOutcomeRequest) -> v1::ReportOutcomeResponse;
 });
 
-impl Activities {
+impl ActivityApi {
     async fn search_requests(
         &self,
         request: Request<v1::SearchRequestsRequest>,
     ) -> Result<Response<v1::SearchRequestsResponse>, Status> {
-        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
-        same_tenant(&client, &tenant(&wanted.tenant)?)?;
-        let v1::SearchRequestsRequest { tenant, filter, page_size, page_token } = wanted;
+        let (client, params) = (client(&self.0, &request)?, request.into_inner());
+        check_same_tenant(&client, &tenant(&params.tenant)?)?;
+        let v1::SearchRequestsRequest { tenant, filter, page_size, page_token } = params;
         let page = v1::ListRequestsRequest { tenant, page_size, page_token };
         let found = match filter_in(filter) {
-            none if none == Filter::default() => listed(&self.0, &client, &page).await,
+            none if none == Filter::default() => list_page(&self.0, &client, &page).await,
             filter => found(&self.0, &client, filter, page).await,
         };
         found.map(Response::new).map_err(|r| status(&r))
@@ -53,11 +53,11 @@ impl Activities {
         &self,
         request: Request<v1::ExportRequestsRequest>,
     ) -> Result<Response<v1::ExportRequestsResponse>, Status> {
-        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
+        let (client, params) = (client(&self.0, &request)?, request.into_inner());
         let (scope, filter, language) =
-            (scope(&client, &wanted.tenant)?, filter_in(wanted.filter), language(&wanted.language)?);
-        let part = activity::ask(&self.0, move |index, behind| {
-            (behind == 0).then(|| index.csv(&scope, &filter, &wanted.page_token, language)).transpose()
+            (scope(&client, &params.tenant)?, filter_in(params.filter), language(&params.language)?);
+        let part = activity::query(&self.0, move |index, behind| {
+            (behind == 0).then(|| index.csv(&scope, &filter, &params.page_token, language)).transpose()
         });
         let Indexed { found, behind } = part.await.map_err(|r| status(&r))?;
         let (csv, next_page_token) = found.unwrap_or_default();
@@ -68,10 +68,10 @@ impl Activities {
         &self,
         request: Request<v1::GetReportRequest>,
     ) -> Result<Response<v1::GetReportResponse>, Status> {
-        let (client, wanted) = (client(&self.0, &request)?, request.into_inner());
-        let until = Some(UnixMillis(wanted.until_ms)).filter(|until| until.0 > 0).unwrap_or_else(now);
-        let period = Period { since: UnixMillis(wanted.since_ms), until };
-        let report = activity::report(&self.0, scope(&client, &wanted.tenant)?, period, language(&wanted.language)?);
+        let (client, params) = (client(&self.0, &request)?, request.into_inner());
+        let until = Some(UnixMillis(params.until_ms)).filter(|until| until.0 > 0).unwrap_or_else(now);
+        let period = Period { since: UnixMillis(params.since_ms), until };
+        let report = activity::report(&self.0, scope(&client, &params.tenant)?, period, language(&params.language)?);
         let Indexed { found, behind } = report.await.map_err(|r| status(&r))?;
         let table = |table: tally_activity::Table| v1::ReportTable {
             id: table.id.into(),
@@ -90,13 +90,13 @@ impl Activities {
         &self,
         request: Request<v1::ReportOutcomeRequest>,
     ) -> Result<Response<v1::ReportOutcomeResponse>, Status> {
-        let work = |call, _| async { activity::note_outcome(call).await.map(|()| v1::ReportOutcomeResponse {}) };
-        serve(&self.0, request, span!("outcome"), Effort::ToTheEnd, work).await
+        let work = |call, _| async { activity::record_outcome(call).await.map(|()| v1::ReportOutcomeResponse {}) };
+        serve(&self.0, request, span!("outcome"), RunMode::ToCompletion, work).await
     }
 }
 
 /// Returns a page of stored requests. Details are omitted if the index fails, because listing must work on a full disk.
-async fn listed(
+async fn list_page(
     node: &Arc<Node>,
     client: &RosterClient,
     page: &v1::ListRequestsRequest,
@@ -105,7 +105,7 @@ async fn listed(
         requests::page(node, &client.id, &client.tenant, page)?;
     let (ids, tenant): (Vec<_>, _) =
         (requests.iter().map(|one| RequestId::from_slice(&one.request_id)).collect(), client.tenant.clone());
-    let entries = activity::ask(node, move |index, _| {
+    let entries = activity::query(node, move |index, _| {
         let find = |id: Option<_>| id.map_or(Ok(None), |id| index.find(&Scope::All, &tenant, id, PAYMENTS_LISTED));
         ids.into_iter().map(find).collect::<Result<Vec<_>, _>>()
     });
@@ -126,15 +126,15 @@ async fn found(
 ) -> Result<v1::SearchRequestsResponse, Refusal> {
     let (scope, size) = (Scope::Tenant(client.tenant.clone()), requests::page_size(&page));
     let search =
-        activity::ask(node, move |index, _| index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED));
+        activity::query(node, move |index, _| index.search(&scope, &filter, &page.page_token, size, PAYMENTS_LISTED));
     let Indexed { found, behind } = search.await?;
     let mut answer = v1::SearchRequestsResponse { behind_leaves: behind, ..Default::default() };
     let (mut bytes, is_full) = (0, u32::try_from(found.len()) == Ok(size));
     for entry in found {
         let row =
             RequestId::from_hex(&entry.id).map(|id| node.store.request(&client.tenant, &id)).transpose()?.flatten();
-        answer.next_page_token = entry.token();
-        if let Some(request) = row.map(|row| requests::listed(node, &client.id, row)).transpose()?.flatten() {
+        answer.next_page_token = entry.page_token();
+        if let Some(request) = row.map(|row| requests::list_item(node, &client.id, row)).transpose()?.flatten() {
             bytes += prost::Message::encoded_len(&request);
             answer.requests.push(v1::FoundRequest { request: Some(request), details: Some(details(entry)) });
         }
@@ -170,10 +170,10 @@ fn scope(client: &RosterClient, name: &str) -> Result<Scope, Status> {
     match name {
         "*" if is_auditor(client) => Ok(Scope::All),
         "*" => Err(refused(Reason::Acl)),
-        name => same_tenant(client, &tenant(name)?).map(|()| Scope::Tenant(client.tenant.clone())),
+        name => check_same_tenant(client, &tenant(name)?).map(|()| Scope::Tenant(client.tenant.clone())),
     }
 }
 
-fn language(word: &str) -> Result<Language, Status> {
-    Language::parse(word).ok_or_else(|| status(&Refusal::malformed("language")))
+fn language(code: &str) -> Result<Language, Status> {
+    Language::parse(code).ok_or_else(|| status(&Refusal::malformed("language")))
 }

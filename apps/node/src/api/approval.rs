@@ -1,9 +1,9 @@
 //! RPCs for requests that are pending approval. Any client of the tenant may call them, also on behalf of an approver.
 //! Authority comes from the approver's signature, not from the client that submits it.
 
-use super::serve::{Effort, serve, span};
+use super::serve::{RunMode, serve, span};
 use super::service::service;
-use super::{client, same_tenant};
+use super::{client, check_same_tenant};
 use crate::approval;
 use crate::life::Call;
 use crate::node::Node;
@@ -17,20 +17,20 @@ use tally_proto::v1::approval_service_server::{ApprovalService, ApprovalServiceS
 use tonic::{Request, Response, Status};
 
 /// One node's service for approvals.
-pub struct Approving(Arc<Node>);
+pub struct ApprovalApi(Arc<Node>);
 
 /// `ApprovalService`.
-pub fn service(node: Arc<Node>, limit: usize) -> ApprovalServiceServer<Approving> {
-    ApprovalServiceServer::new(Approving(node)).max_decoding_message_size(limit)
+pub fn service(node: Arc<Node>, limit: usize) -> ApprovalServiceServer<ApprovalApi> {
+    ApprovalServiceServer::new(ApprovalApi(node)).max_decoding_message_size(limit)
 }
 
-service!(ApprovalService for Approving {
+service!(ApprovalService for ApprovalApi {
     list_pending(v1::ListPendingRequest) -> v1::ListPendingResponse;
     get_summary(v1::GetSummaryRequest) -> v1::GetSummaryResponse;
     submit_approval(v1::SubmitApprovalRequest) -> v1::SubmitApprovalResponse;
 });
 
-impl Approving {
+impl ApprovalApi {
     async fn list_pending(
         &self,
         request: Request<v1::ListPendingRequest>,
@@ -38,8 +38,8 @@ impl Approving {
         let client = client(&self.0, &request)?;
         let field = |_| status(&Refusal::new(Reason::Malformed).with("field", "tenant"));
         let tenant = Tenant::parse(&request.get_ref().tenant).map_err(field)?;
-        same_tenant(&client, &tenant)?;
-        let mut requests = approval::list_waiting(&self.0, &tenant).await.map_err(|r| status(&r))?;
+        check_same_tenant(&client, &tenant)?;
+        let mut requests = approval::list_pending(&self.0, &tenant).await.map_err(|r| status(&r))?;
         if request.get_ref().ended {
             requests.extend(approval::list_ended(&self.0, &tenant).map_err(|r| status(&r))?);
         }
@@ -51,10 +51,10 @@ impl Approving {
         request: Request<v1::GetSummaryRequest>,
     ) -> Result<Response<v1::GetSummaryResponse>, Status> {
         let client = client(&self.0, &request)?;
-        let wanted = request.get_ref();
-        let (tenant, id) = wire::request_name(&wanted.tenant, &wanted.request_id).map_err(|r| status(&r))?;
-        same_tenant(&client, &tenant)?;
-        let row = approval::find_waiting(&self.0, &tenant, id).map_err(|r| status(&r))?;
+        let params = request.get_ref();
+        let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
+        check_same_tenant(&client, &tenant)?;
+        let row = approval::find_pending(&self.0, &tenant, id).map_err(|r| status(&r))?;
         let request = approval::view(&self.0, &row).await.map_err(|r| status(&r))?;
         Ok(Response::new(v1::GetSummaryResponse { request: Some(request) }))
     }
@@ -69,6 +69,6 @@ impl Approving {
             approved::lead_if_approved(&node, &row).await;
             Ok(v1::SubmitApprovalResponse { request: Some(approval::view(&node, &row).await?) })
         };
-        serve(&self.0, request, span!("approval"), Effort::ToTheEnd, work).await
+        serve(&self.0, request, span!("approval"), RunMode::ToCompletion, work).await
     }
 }

@@ -5,7 +5,7 @@ use super::{client, events, refused};
 use crate::log::checkpoint;
 use crate::net::caller::Caller;
 use crate::node::Node;
-use crate::request::auditors::{is_auditor, still_auditor};
+use crate::request::auditors::{is_auditor, check_still_auditor};
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::Reason;
@@ -23,19 +23,19 @@ const MESSAGE_MAX_BYTES: usize = 1024 * 1024;
 const READ_AHEAD: usize = 2;
 
 /// The log of one node.
-pub struct Audit(Arc<Node>);
+pub struct AuditApi(Arc<Node>);
 
 /// `AuditService`.
-pub fn service(node: Arc<Node>, limit: usize) -> AuditServiceServer<Audit> {
-    AuditServiceServer::new(Audit(node)).max_decoding_message_size(limit)
+pub fn service(node: Arc<Node>, limit: usize) -> AuditServiceServer<AuditApi> {
+    AuditServiceServer::new(AuditApi(node)).max_decoding_message_size(limit)
 }
 
-fn auditor<T>(node: &Node, request: &Request<T>) -> Result<(), Status> {
+fn check_auditor<T>(node: &Node, request: &Request<T>) -> Result<(), Status> {
     let client = client(node, request)?;
     if is_auditor(&client) { Ok(()) } else { Err(refused(Reason::Acl)) }
 }
 
-service!(AuditService for Audit {
+service!(AuditService for AuditApi {
     read_entries(v1::ReadEntriesRequest) -> ReceiverStream<Result<v1::ReadEntriesResponse, Status>>;
     read_events(v1::ReadEventsRequest) -> events::EventStream;
     get_checkpoint(v1::GetCheckpointRequest) -> v1::GetCheckpointResponse;
@@ -44,27 +44,27 @@ service!(AuditService for Audit {
     type ReadEventsStream = events::EventStream;
 });
 
-impl Audit {
+impl AuditApi {
     async fn read_entries(
         &self,
         request: Request<v1::ReadEntriesRequest>,
     ) -> Result<Response<ReceiverStream<Result<v1::ReadEntriesResponse, Status>>>, Status> {
-        auditor(&self.0, &request)?;
+        check_auditor(&self.0, &request)?;
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-        let wanted = *request.get_ref();
+        let params = *request.get_ref();
         let size = self.0.store.log_size().map_err(|e| status(&e.into()))?;
-        let end = match wanted.limit {
+        let end = match params.limit {
             0 => size,
-            n => size.min(wanted.from.saturating_add(n)),
+            n => size.min(params.from.saturating_add(n)),
         };
         let (out, stream) = mpsc::channel(READ_AHEAD);
         let node = self.0.clone();
         tokio::spawn(async move {
-            let (mut next, mut at_once) = (wanted.from, u64::from(READ_BATCH));
+            let (mut next, mut batch_size) = (params.from, u64::from(READ_BATCH));
             while next < end {
-                let batch = still_auditor(&node, &caller)
+                let batch = check_still_auditor(&node, &caller)
                     .map_err(|r| status(&r))
-                    .and_then(|()| read(&node, next, end.min(next + at_once)));
+                    .and_then(|()| read(&node, next, end.min(next + batch_size)));
                 let count = batch.as_ref().map(|b| b.leaves.len() as u64).unwrap_or_default();
                 // The reader has gone, or the batch was empty or an error.
                 if out.send(batch).await.is_err() || count == 0 {
@@ -73,7 +73,7 @@ impl Audit {
                 next += count;
                 // Adapt the batch size. Only a few large entries fit into a message, and the rest of a batch must be
                 // read again.
-                at_once = 2 * count;
+                batch_size = 2 * count;
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -83,7 +83,7 @@ impl Audit {
         &self,
         request: Request<v1::ReadEventsRequest>,
     ) -> Result<Response<events::EventStream>, Status> {
-        auditor(&self.0, &request)?;
+        check_auditor(&self.0, &request)?;
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
         events::read(self.0.clone(), caller, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
@@ -92,7 +92,7 @@ impl Audit {
         &self,
         request: Request<v1::GetCheckpointRequest>,
     ) -> Result<Response<v1::GetCheckpointResponse>, Status> {
-        auditor(&self.0, &request)?;
+        check_auditor(&self.0, &request)?;
         let (size, note) = checkpoint::note(&self.0).await.map_err(|r| status(&r))?;
         Ok(Response::new(v1::GetCheckpointResponse { note, size }))
     }
@@ -101,12 +101,12 @@ impl Audit {
 /// Reads as many audit log entries of `first..end` as fit into one message.
 fn read(node: &Node, first: u64, end: u64) -> Result<v1::ReadEntriesResponse, Status> {
     let limit = u32::try_from(end - first).unwrap_or(READ_BATCH).min(READ_BATCH);
-    let leaves = node.store.leaves(first, limit).map_err(|e| status(&e.into()))?;
-    let mut room = MESSAGE_MAX_BYTES;
-    let fitting = leaves.into_iter().enumerate().take_while(|(i, leaf)| {
-        let fits = leaf.len() <= room || *i == 0;
-        room = room.saturating_sub(leaf.len());
+    let entries = node.store.log_entries(first, limit).map_err(|e| status(&e.into()))?;
+    let mut bytes_left = MESSAGE_MAX_BYTES;
+    let fitting = entries.into_iter().enumerate().take_while(|(i, entry)| {
+        let fits = entry.len() <= bytes_left || *i == 0;
+        bytes_left = bytes_left.saturating_sub(entry.len());
         fits
     });
-    Ok(v1::ReadEntriesResponse { first, leaves: fitting.map(|(_, leaf)| leaf).collect() })
+    Ok(v1::ReadEntriesResponse { first, leaves: fitting.map(|(_, entry)| entry).collect() })
 }

@@ -7,38 +7,38 @@ use tally_domain::roster::RosterClient;
 use tally_proto::v1;
 
 /// How long before expiry a client certificate is reported. This leaves time for manual renewal.
-const NEAR_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+const EXPIRY_WARNING_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
 /// The certificate expiry times visible to a caller: those of all nodes, and upcoming ones of its own tenant's clients.
-pub fn ends(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd> {
-    let end = |whose: &str, name: String, at: UnixMillis| v1::CertificateEnd {
-        whose: whose.into(),
+pub fn expiries(node: &Node, visibility: &Visibility) -> Vec<v1::CertificateEnd> {
+    let expiry = |holder: &str, name: String, at: UnixMillis| v1::CertificateEnd {
+        whose: holder.into(),
         name,
         not_after_ms: at.0,
     };
-    let (own, near) = (node.tls.ends(), now().plus(NEAR_MS));
-    let shown =
+    let (own, near) = (node.tls.expiry(), now().plus(EXPIRY_WARNING_MS));
+    let visible =
         clients(node).into_iter().filter(|(client, at)| *at <= near && visibility.owned_by(Some(&client.tenant)));
-    let mut all = vec![end("node", String::new(), own.own), end("authority", String::new(), own.authority)];
-    all.extend(peers(node).into_iter().map(|(name, at)| end("peer", name, at)));
-    all.extend(shown.map(|(client, at)| end("client", client.id.to_string(), at)));
+    let mut all = vec![expiry("node", String::new(), own.own), expiry("authority", String::new(), own.authority)];
+    all.extend(peers(node).into_iter().map(|(name, at)| expiry("peer", name, at)));
+    all.extend(visible.map(|(client, at)| expiry("client", client.id.to_string(), at)));
     all.sort_by(|a, b| (a.not_after_ms, &a.name).cmp(&(b.not_after_ms, &b.name)));
     all
 }
 
 fn peers(node: &Node) -> Vec<(String, UnixMillis)> {
     let bundle = node.bundle();
-    node.connections.certificates.first_ends(|caller| Some(caller.node_then(bundle.roster())?.name.to_string()))
+    node.connections.certificates.earliest_expiries(|caller| Some(caller.node_ignoring_expiry(bundle.roster())?.name.to_string()))
 }
 
 fn clients(node: &Node) -> Vec<(RosterClient, UnixMillis)> {
     let bundle = node.bundle();
-    node.connections.certificates.first_ends(|caller| caller.client_then(bundle.roster()).cloned())
+    node.connections.certificates.earliest_expiries(|caller| caller.client_ignoring_expiry(bundle.roster()).cloned())
 }
 
 /// The earliest expiry of each kind of certificate, for metrics. `None` if no connection has presented one.
-pub fn first_ends(node: &Node) -> [(&'static str, Option<UnixMillis>); 4] {
-    let own = node.tls.ends();
+pub fn earliest_expiries(node: &Node) -> [(&'static str, Option<UnixMillis>); 4] {
+    let own = node.tls.expiry();
     [
         ("node", Some(own.own)),
         ("authority", Some(own.authority)),

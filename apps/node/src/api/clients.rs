@@ -1,10 +1,10 @@
 //! Client RPCs for signing, keys and node status.
 
-use super::serve::{Effort, retrying, serve, span};
+use super::serve::{RunMode, retrying, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{
-    FROZEN, certificates, client, is_stopped, load, refused, requests, same_tenant, signatures, suspicion, watch,
+    FROZEN, certificates, client, is_frozen, load, refused, requests, check_same_tenant, signatures, suspicion, watch,
 };
 use crate::approval;
 use crate::approval::cancel;
@@ -12,7 +12,7 @@ use crate::backup;
 use crate::key;
 use crate::life::Call;
 use crate::net::caller::Caller;
-use crate::node::hsm_keys::HsmHeld;
+use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
 use crate::peers::shares::key_signers;
 use crate::wire;
@@ -21,7 +21,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use tally_chains::Wallet;
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEnd;
+use tally_domain::key::end::KeyRetirement;
 use tally_domain::{DerivationPath, KeyName, NodeName, Quorum, Reason, Refusal, Tenant};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::{KeyService, KeyServiceServer};
@@ -30,36 +30,36 @@ use tally_proto::v1::signing_service_server::{SigningService, SigningServiceServ
 use tonic::{Request, Response, Status};
 
 /// One node's services for clients.
-pub struct Clients(Arc<Node>);
+pub struct ClientApi(Arc<Node>);
 
 /// `SigningService`.
-pub fn signing(node: Arc<Node>, limit: usize) -> SigningServiceServer<Clients> {
-    SigningServiceServer::new(Clients(node)).max_decoding_message_size(limit)
+pub fn signing(node: Arc<Node>, limit: usize) -> SigningServiceServer<ClientApi> {
+    SigningServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }
 
 /// `KeyService`.
-pub fn key(node: Arc<Node>, limit: usize) -> KeyServiceServer<Clients> {
-    KeyServiceServer::new(Clients(node)).max_decoding_message_size(limit)
+pub fn key(node: Arc<Node>, limit: usize) -> KeyServiceServer<ClientApi> {
+    KeyServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }
 
 /// `NodeService`.
-pub fn node(node: Arc<Node>, limit: usize) -> NodeServiceServer<Clients> {
-    NodeServiceServer::new(Clients(node)).max_decoding_message_size(limit)
+pub fn node(node: Arc<Node>, limit: usize) -> NodeServiceServer<ClientApi> {
+    NodeServiceServer::new(ClientApi(node)).max_decoding_message_size(limit)
 }
 
-service!(SigningService for Clients {
+service!(SigningService for ClientApi {
     sign(v1::SignRequest) -> v1::SignResponse;
-    batch_sign(tonic::Streaming<v1::BatchSignRequest>) -> signatures::Answers;
+    batch_sign(tonic::Streaming<v1::BatchSignRequest>) -> signatures::ResponseStream;
     watch_requests(v1::WatchRequestsRequest) -> watch::RequestStream;
     get_request(v1::GetRequestRequest) -> v1::GetRequestResponse;
     cancel_request(v1::CancelRequestRequest) -> v1::CancelRequestResponse;
     list_requests(v1::ListRequestsRequest) -> v1::ListRequestsResponse;
 } with {
-    type BatchSignStream = signatures::Answers;
+    type BatchSignStream = signatures::ResponseStream;
     type WatchRequestsStream = watch::RequestStream;
 });
 
-impl Clients {
+impl ClientApi {
     async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
         let caller = client(&self.0, &request)?.id;
         signatures::sign_one(&self.0, caller, request.into_inner().intent).await.map(Response::new)
@@ -68,7 +68,7 @@ impl Clients {
     async fn batch_sign(
         &self,
         request: Request<tonic::Streaming<v1::BatchSignRequest>>,
-    ) -> Result<Response<signatures::Answers>, Status> {
+    ) -> Result<Response<signatures::ResponseStream>, Status> {
         let caller = caller_of(&self.0, &request)?;
         Ok(Response::new(signatures::sign_stream(self.0.clone(), caller, request.into_inner())))
     }
@@ -78,12 +78,12 @@ impl Clients {
         request: Request<v1::WatchRequestsRequest>,
     ) -> Result<Response<watch::RequestStream>, Status> {
         let caller = caller_of(&self.0, &request)?;
-        let wanted = request.get_ref();
-        let tenant = Tenant::parse(&wanted.tenant);
+        let params = request.get_ref();
+        let tenant = Tenant::parse(&params.tenant);
         let tenant = tenant.map_err(|_| status(&Refusal::new(Reason::Malformed).with("field", "tenant")))?;
-        same_tenant(&client(&self.0, &request)?, &tenant)?;
-        let told = watch::watch(self.0.clone(), caller, tenant, &wanted.cursor).map_err(|r| status(&r))?;
-        Ok(Response::new(told))
+        check_same_tenant(&client(&self.0, &request)?, &tenant)?;
+        let stream = watch::watch(self.0.clone(), caller, tenant, &params.cursor).map_err(|r| status(&r))?;
+        Ok(Response::new(stream))
     }
 
     async fn get_request(
@@ -91,10 +91,10 @@ impl Clients {
         request: Request<v1::GetRequestRequest>,
     ) -> Result<Response<v1::GetRequestResponse>, Status> {
         let client = client(&self.0, &request)?;
-        let wanted = request.get_ref();
-        let (tenant, id) = wire::request_name(&wanted.tenant, &wanted.request_id).map_err(|r| status(&r))?;
-        same_tenant(&client, &tenant)?;
-        let request = requests::one(&self.0, &client.id, &tenant, id).await.map_err(|r| status(&r))?;
+        let params = request.get_ref();
+        let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
+        check_same_tenant(&client, &tenant)?;
+        let request = requests::get(&self.0, &client.id, &tenant, id).await.map_err(|r| status(&r))?;
         let request = request.ok_or_else(|| refused(Reason::RequestNotFound))?;
         Ok(Response::new(v1::GetRequestResponse { request: Some(request) }))
     }
@@ -109,7 +109,7 @@ impl Clients {
             let request = approval::with_approvals(&node, wire::request_out(row), &tenant).await?;
             Ok(v1::CancelRequestResponse { request: Some(request) })
         };
-        serve(&self.0, request, span!("cancel"), Effort::ToTheEnd, work).await
+        serve(&self.0, request, span!("cancel"), RunMode::ToCompletion, work).await
     }
 
     async fn list_requests(
@@ -117,15 +117,15 @@ impl Clients {
         request: Request<v1::ListRequestsRequest>,
     ) -> Result<Response<v1::ListRequestsResponse>, Status> {
         let client = client(&self.0, &request)?;
-        let wanted = request.get_ref();
+        let params = request.get_ref();
         let field = |f| status(&Refusal::new(Reason::Malformed).with("field", f));
-        let tenant = Tenant::parse(&wanted.tenant).map_err(|_| field("tenant"))?;
-        same_tenant(&client, &tenant)?;
-        requests::page(&self.0, &client.id, &tenant, wanted).map(Response::new).map_err(|r| status(&r))
+        let tenant = Tenant::parse(&params.tenant).map_err(|_| field("tenant"))?;
+        check_same_tenant(&client, &tenant)?;
+        requests::page(&self.0, &client.id, &tenant, params).map(Response::new).map_err(|r| status(&r))
     }
 }
 
-service!(KeyService for Clients {
+service!(KeyService for ClientApi {
     create_key(v1::CreateKeyRequest) -> v1::CreateKeyResponse;
     change_shares(v1::ChangeSharesRequest) -> v1::ChangeSharesResponse;
     retire_key(v1::RetireKeyRequest) -> v1::RetireKeyResponse;
@@ -135,13 +135,13 @@ service!(KeyService for Clients {
     derive_key(v1::DeriveKeyRequest) -> v1::DeriveKeyResponse;
 });
 
-impl Clients {
+impl ClientApi {
     async fn create_key(
         &self,
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
         let work = |call, _| retrying(call, key::create);
-        let mut created = serve(&self.0, request, span!("create_key"), Effort::WhileAwaited, work).await?;
+        let mut created = serve(&self.0, request, span!("create_key"), RunMode::UntilDeadline, work).await?;
         created.get_mut().key.iter_mut().for_each(|key| add_network(&self.0, key));
         Ok(created)
     }
@@ -153,35 +153,35 @@ impl Clients {
         let work = |call, rest: v1::ChangeSharesRequest| {
             retrying(call, move |call| key::shares::change(call, rest.prepare_only))
         };
-        serve(&self.0, request, span!("change_shares"), Effort::ToTheEnd, work).await
+        serve(&self.0, request, span!("change_shares"), RunMode::ToCompletion, work).await
     }
 
     async fn retire_key(
         &self,
         request: Request<v1::RetireKeyRequest>,
     ) -> Result<Response<v1::RetireKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::end::end(call, KeyEnd::Retire));
-        let answer = serve(&self.0, request, span!("retire_key"), Effort::ToTheEnd, work).await?;
-        Ok(answer.map(|end| v1::RetireKeyResponse { end: Some(end) }))
+        let work = |call, _| retrying(call, |call| key::end::retire_or_destroy(call, KeyRetirement::Retire));
+        let response = serve(&self.0, request, span!("retire_key"), RunMode::ToCompletion, work).await?;
+        Ok(response.map(|retirement| v1::RetireKeyResponse { end: Some(retirement) }))
     }
 
     async fn destroy_key(
         &self,
         request: Request<v1::DestroyKeyRequest>,
     ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::end::end(call, KeyEnd::Destroy));
-        let answer = serve(&self.0, request, span!("destroy_key"), Effort::ToTheEnd, work).await?;
-        Ok(answer.map(|end| v1::DestroyKeyResponse { end: Some(end) }))
+        let work = |call, _| retrying(call, |call| key::end::retire_or_destroy(call, KeyRetirement::Destroy));
+        let response = serve(&self.0, request, span!("destroy_key"), RunMode::ToCompletion, work).await?;
+        Ok(response.map(|retirement| v1::DestroyKeyResponse { end: Some(retirement) }))
     }
 
     async fn get_key(&self, request: Request<v1::GetKeyRequest>) -> Result<Response<v1::GetKeyResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        if let Some(held) = hsm_held(&self.0, &visibility, &request.get_ref().name) {
+        if let Some(held) = find_hsm_key(&self.0, &visibility, &request.get_ref().name) {
             if held.is_domain() {
                 return Err(refused(Reason::KeyPurpose));
             }
             return Ok(Response::new(v1::GetKeyResponse {
-                key: Some(as_it_is(&self.0, key::shown::hsm_key_out(&held))),
+                key: Some(with_current_state(&self.0, key::shown::hsm_key_out(&held))),
             }));
         }
         let held = held(&self.0, &visibility, &request.get_ref().name)?;
@@ -192,20 +192,20 @@ impl Clients {
             .transpose()
             .map_err(|_| refused(Reason::Tampered))?;
         Ok(Response::new(v1::GetKeyResponse {
-            key: Some(as_it_is(&self.0, key::shown::key_out(&held, certificate.as_ref()))),
+            key: Some(with_current_state(&self.0, key::shown::key_out(&held, certificate.as_ref()))),
         }))
     }
 
     async fn list_keys(&self, request: Request<v1::ListKeysRequest>) -> Result<Response<v1::ListKeysResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        self.0.learning.check_over().map_err(|r| status(&r))?;
-        let (threshold, mut resident) = (self.0.keys.all(), self.0.hsm_keys.all());
-        resident.retain(|held| !held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
+        self.0.state_sync.check_finished().map_err(|r| status(&r))?;
+        let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
+        hsm_keys.retain(|held| !held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
         let threshold = threshold.iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
         let threshold = threshold.map(|held| key::shown::key_out(held, None));
         let mut keys: Vec<v1::Key> = threshold
-            .chain(resident.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::shown::hsm_key_out(held) }))
-            .map(|key| as_it_is(&self.0, key))
+            .chain(hsm_keys.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::shown::hsm_key_out(held) }))
+            .map(|key| with_current_state(&self.0, key))
             .collect();
         keys.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListKeysResponse { keys }))
@@ -216,23 +216,23 @@ impl Clients {
         request: Request<v1::DeriveKeyRequest>,
     ) -> Result<Response<v1::DeriveKeyResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let wanted = request.into_inner();
-        if let Some(HsmHeld { record, .. }) = hsm_held(&self.0, &visibility, &wanted.name) {
+        let params = request.into_inner();
+        if let Some(HsmKeyEntry { record, .. }) = find_hsm_key(&self.0, &visibility, &params.name) {
             let public_key = record.public_key().ok_or_else(|| refused(Reason::KeyNotExportable))?;
-            if !wanted.path.is_empty() {
+            if !params.path.is_empty() {
                 let detail = "a key in an HSM has no children; use path m";
                 return Err(status(&Refusal::new(Reason::ParameterRange).with("detail", detail)));
             }
-            let wallet = Wallet::of_hsm(public_key);
+            let wallet = Wallet::from_hsm_key(public_key);
             return Ok(Response::new(v1::DeriveKeyResponse {
                 public_key: public_key.to_spki(),
                 addresses: key::shown::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
                 evm_address: key::shown::evm_address(&record),
             }));
         }
-        let record = held(&self.0, &visibility, &wanted.name)?.record;
+        let record = held(&self.0, &visibility, &params.name)?.record;
         let range = |detail: String| status(&Refusal::new(Reason::ParameterRange).with("detail", detail));
-        let path = DerivationPath::new(wanted.path).map_err(|e| range(e.to_string()))?;
+        let path = DerivationPath::new(params.path).map_err(|e| range(e.to_string()))?;
         let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &path)
             .map_err(|e| range(format!("the {} key has no child at {path}: {e}", record.scheme)))?;
         let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
@@ -243,13 +243,13 @@ impl Clients {
     }
 }
 
-service!(NodeService for Clients {
+service!(NodeService for ClientApi {
     get_status(v1::GetStatusRequest) -> v1::GetStatusResponse;
     get_backups(v1::GetBackupsRequest) -> v1::GetBackupsResponse;
     list_peers(v1::ListPeersRequest) -> v1::ListPeersResponse;
 });
 
-impl Clients {
+impl ClientApi {
     async fn get_status(
         &self,
         request: Request<v1::GetStatusRequest>,
@@ -263,10 +263,10 @@ impl Clients {
         request: Request<v1::GetBackupsRequest>,
     ) -> Result<Response<v1::GetBackupsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let sees = |name: &str| KeyName::parse(name).map_or(visibility.all(), |key| visibility.key(&self.0, &key));
-        let mut backups = backup::status::of(&self.0, sees);
+        let is_visible = |name: &str| KeyName::parse(name).map_or(visibility.sees_all(), |key| visibility.sees_key(&self.0, &key));
+        let mut backups = backup::status::report(&self.0, is_visible);
         // Fault messages contain file names, which would reveal other tenants' key names.
-        if !visibility.all() && !backups.faults.is_empty() {
+        if !visibility.sees_all() && !backups.faults.is_empty() {
             backups.faults = vec!["the backup directory has a fault; only auditors can see the details".into()];
         }
         Ok(Response::new(backups))
@@ -285,12 +285,12 @@ impl Clients {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn whole_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refusal> {
-    node_status(node, &Visibility::WHOLE).await
+pub async fn full_status(node: &Arc<Node>) -> Result<v1::GetStatusResponse, Refusal> {
+    node_status(node, &Visibility::UNRESTRICTED).await
 }
 
 async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::GetStatusResponse, Refusal> {
-    let hsm = load::token(wire::hsm_out(node.hsm.status().await), visibility);
+    let hsm = load::hsm_status(wire::hsm_out(node.hsm.status().await), visibility);
     Ok(v1::GetStatusResponse {
         cluster: node.boot.cluster.to_string(),
         node: node.name().to_string(),
@@ -315,13 +315,13 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         load: Some(load::load(node)),
         reload: node.reload.get().map(|last| load::reload(last, visibility)),
         stages: load::stages(node),
-        heard_bans: suspicion::heard_bans(node, visibility),
+        heard_bans: suspicion::peer_bans(node, visibility),
         interrupted_checks: suspicion::interrupted_checks(node, visibility),
         bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
         key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
-        certificates: certificates::ends(node, visibility),
-        sinks: if visibility.all() { super::events::sinks(node) } else { Vec::new() },
-        replicas: super::replica::replicas(node).filter(|_| visibility.all()),
+        certificates: certificates::expiries(node, visibility),
+        sinks: if visibility.sees_all() { super::events::sinks(node) } else { Vec::new() },
+        replicas: super::replica::replicas(node).filter(|_| visibility.sees_all()),
     })
 }
 
@@ -342,13 +342,13 @@ fn quorum(node: &Node) -> v1::Quorum {
     }
 }
 
-fn as_it_is(node: &Node, mut key: v1::Key) -> v1::Key {
-    backup::status::mark(node, &mut key);
+fn with_current_state(node: &Node, mut key: v1::Key) -> v1::Key {
+    backup::status::set_backup_status(node, &mut key);
     let Ok(name) = KeyName::parse(&key.name) else { return key };
     add_network(node, &mut key);
-    if let Some(end) = node.key_ends.state(&name) {
-        key.state = end.as_str().into();
-    } else if is_stopped(node, &name, &key.state) {
+    if let Some(retirement) = node.retirements.state(&name) {
+        key.state = retirement.as_str().into();
+    } else if is_frozen(node, &name, &key.state) {
         key.state = FROZEN.into();
     }
     key
@@ -360,10 +360,10 @@ fn add_network(node: &Node, key: &mut v1::Key) {
 }
 
 /// Finds a key for a caller; another tenant's key counts as unknown.
-fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::node::keys::Held, Status> {
+fn held(node: &Node, visibility: &Visibility, name: &str) -> Result<crate::node::keys::KeyEntry, Status> {
     let name = KeyName::parse(name).map_err(|_| refused(Reason::KeyNotFound))?;
     let unknown = || {
-        status(&node.learning.check_over().and(node.check_signer()).err().unwrap_or_else(|| Reason::KeyNotFound.into()))
+        status(&node.state_sync.check_finished().and(node.check_signer()).err().unwrap_or_else(|| Reason::KeyNotFound.into()))
     };
     node.keys.get(&name).filter(|held| visibility.owned_by(Some(&held.record.tenant))).ok_or_else(unknown)
 }
@@ -375,7 +375,7 @@ fn caller_of<T>(node: &Node, request: &Request<T>) -> Result<Caller, Status> {
     request.extensions().get::<Caller>().cloned().ok_or_else(|| refused(Reason::UnknownClient))
 }
 
-fn hsm_held(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmHeld> {
+fn find_hsm_key(node: &Node, visibility: &Visibility, name: &str) -> Option<HsmKeyEntry> {
     let held = node.hsm_keys.get(&KeyName::parse(name).ok()?)?;
     visibility.owned_by(Some(&held.record.tenant)).then_some(held)
 }
@@ -385,20 +385,20 @@ fn peers(node: &Node) -> Vec<v1::Peer> {
     let others = bundle.roster().nodes.iter().filter(|n| n.name != *node.name());
     others
         .map(|n| {
-            let seen = node.peers.status(&n.name);
+            let peer_status = node.peers.status(&n.name);
             v1::Peer {
                 node: n.name.to_string(),
                 address: n.address.clone(),
-                reachable: seen.reachable,
-                incarnation: seen.incarnation.map(|i| i.0).unwrap_or_default(),
-                bundle_digest: seen.bundle_digest,
-                clock_offset_ms: seen.clock_offset_ms,
-                fenced: seen.fenced,
-                learning: seen.learning,
-                edition: seen.edition.unwrap_or_default(),
+                reachable: peer_status.reachable,
+                incarnation: peer_status.incarnation.map(|i| i.0).unwrap_or_default(),
+                bundle_digest: peer_status.bundle_digest,
+                clock_offset_ms: peer_status.clock_offset_ms,
+                fenced: peer_status.fenced,
+                learning: peer_status.syncing,
+                edition: peer_status.edition.unwrap_or_default(),
                 role: n.role.as_str().into(),
-                clock_known: seen.incarnation.is_some(),
-                last_heard_ms: seen.heard.map_or(0, |at| at.0),
+                clock_known: peer_status.incarnation.is_some(),
+                last_heard_ms: peer_status.last_seen.map_or(0, |at| at.0),
             }
         })
         .collect()

@@ -3,12 +3,12 @@
 use super::client;
 use super::service::service;
 use crate::node::Node;
-use crate::node::contents::Piece;
+use crate::node::contents::UploadChunk;
 use crate::request::content::check_edition;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use std::time::Instant;
-use tally_domain::detached::{CONTENT_MAX_BYTES, ContentRef, UPLOAD_PIECE_BYTES};
+use tally_domain::detached::{CONTENT_MAX_BYTES, ContentRef, UPLOAD_CHUNK_BYTES};
 use tally_domain::roster::RosterClient;
 use tally_domain::{Digest, Reason, Refusal};
 use tally_proto::v1;
@@ -16,21 +16,21 @@ use tally_proto::v1::content_service_server::{ContentService, ContentServiceServ
 use tonic::{Request, Response, Status};
 
 /// The size of one chunk, plus the three small fields sent with it.
-const MESSAGE_MAX_BYTES: usize = UPLOAD_PIECE_BYTES + 128;
+const MESSAGE_MAX_BYTES: usize = UPLOAD_CHUNK_BYTES + 128;
 
 /// The service's state.
-pub struct Uploading(Arc<Node>);
+pub struct ContentApi(Arc<Node>);
 
 /// The service.
-pub fn service(node: Arc<Node>) -> ContentServiceServer<Uploading> {
-    ContentServiceServer::new(Uploading(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
+pub fn service(node: Arc<Node>) -> ContentServiceServer<ContentApi> {
+    ContentServiceServer::new(ContentApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-service!(ContentService for Uploading {
+service!(ContentService for ContentApi {
     put_content(v1::PutContentRequest) -> v1::PutContentResponse;
 });
 
-impl Uploading {
+impl ContentApi {
     async fn put_content(
         &self,
         request: Request<v1::PutContentRequest>,
@@ -43,14 +43,14 @@ impl Uploading {
 
 fn put(node: &Node, client: &RosterClient, request: &v1::PutContentRequest) -> Result<usize, Refusal> {
     let sha256 = Digest::from_slice(&request.sha256).ok_or_else(|| Refusal::malformed("sha256"))?;
-    let of = ContentRef::new(sha256, request.size).ok_or_else(|| {
+    let content_ref = ContentRef::new(sha256, request.size).ok_or_else(|| {
         let detail = format!("the content has {} bytes, but must have 1 to {CONTENT_MAX_BYTES}", request.size);
         Refusal::new(Reason::Oversized).with("field", "size").with("detail", detail)
     })?;
-    let id = of.id(&client.tenant, &client.id);
-    if node.store.content_leaf(&id)?.is_some() {
-        return Ok(of.size());
+    let id = content_ref.id(&client.tenant, &client.id);
+    if node.store.content_entry(&id)?.is_some() {
+        return Ok(content_ref.size());
     }
     check_edition(node.bundle().edition())?;
-    node.contents.put(id, &client.id, &Piece { of, offset: request.offset, bytes: &request.piece }, Instant::now())
+    node.contents.put(id, &client.id, &UploadChunk { content: content_ref, offset: request.offset, bytes: &request.piece }, Instant::now())
 }

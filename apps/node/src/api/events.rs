@@ -4,8 +4,8 @@ use crate::events::{check_tenants, position, reader};
 use crate::net::caller::Caller;
 use crate::net::stop_signal;
 use crate::node::Node;
-use crate::node::sinks::Progress;
-use crate::request::auditors::still_auditor;
+use crate::node::sinks::SinkProgress;
+use crate::request::auditors::check_still_auditor;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,30 +31,30 @@ const READ_AHEAD: usize = 8;
 /// The stream that a reader gets.
 pub type EventStream = ReceiverStream<Result<v1::ReadEventsResponse, Status>>;
 
-type Out = mpsc::Sender<Result<v1::ReadEventsResponse, Status>>;
+type EventSender = mpsc::Sender<Result<v1::ReadEventsResponse, Status>>;
 
 /// Starts a stream.
 ///
 /// # Errors
 /// `PARAMETER_RANGE`, `OVERLOADED`.
-pub fn read(node: Arc<Node>, caller: Caller, asked: &v1::ReadEventsRequest) -> Result<EventStream, Refusal> {
-    let wrong = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
-    let filter = Filter::new(&asked.types, &asked.tenants).map_err(wrong)?;
+pub fn read(node: Arc<Node>, caller: Caller, params: &v1::ReadEventsRequest) -> Result<EventStream, Refusal> {
+    let invalid = |error: EventsError| Refusal::new(Reason::ParameterRange).with("detail", error.to_string());
+    let filter = Filter::new(&params.types, &params.tenants).map_err(invalid)?;
     check_tenants(&node, &filter)?;
     let size = node.sinks.outbox.log_end()?;
-    let from = match asked.since.as_str() {
+    let from = match params.since.as_str() {
         "" => Position::at(size),
-        since => position(&node, &since.parse().map_err(wrong)?)?,
+        since => position(&node, &since.parse().map_err(invalid)?)?,
     };
     let slot = READERS.try_acquire().map_err(|_| Reason::Overloaded)?;
-    let end = if asked.follow { u64::MAX } else { size };
+    let end = if params.follow { u64::MAX } else { size };
     let (out, stream) = mpsc::channel(READ_AHEAD);
     tokio::spawn(async move {
         let outcome = tokio::select! {
             // End with an error. A clean end would imply that the log has no more events.
             () = stop_signal() => Err(Status::unavailable("the node is shutting down")),
             () = out.closed() => Ok(()),
-            outcome = tell(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
+            outcome = stream_events(&node, &caller, filter, from, end, &out) => outcome.map_err(|refusal| status(&refusal)),
         };
         if let Err(status) = outcome {
             drop(out.try_send(Err(status)));
@@ -64,25 +64,25 @@ pub fn read(node: Arc<Node>, caller: Caller, asked: &v1::ReadEventsRequest) -> R
     Ok(ReceiverStream::new(stream))
 }
 
-async fn tell(
+async fn stream_events(
     node: &Arc<Node>,
     caller: &Caller,
     filter: Filter,
     mut from: Position,
     end: u64,
-    out: &Out,
+    out: &EventSender,
 ) -> Result<(), Refusal> {
     let send = async |events: &[CloudEvent], next: Position| {
         let events = events.iter().map(|event| event.body.clone()).collect();
         // Keep one slot free for an error. `read` detects a disconnected reader.
-        if let Some(room) = out.reserve_many(2).await.ok().and_then(|mut room| room.next()) {
-            room.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
+        if let Some(permit) = out.reserve_many(2).await.ok().and_then(|mut permit| permit.next()) {
+            permit.send(Ok(v1::ReadEventsResponse { events, cursor: next.cursor(node.name()) }));
         }
     };
     send(&[], from).await;
     let mut log = reader(node, filter);
-    while from.leaf < end {
-        still_auditor(node, caller)?;
+    while from.entry < end {
+        check_still_auditor(node, caller)?;
         let read = tokio::task::spawn_blocking(move || (log.page(from, end), log)).await.map_err(|_| Reason::Bug)?;
         let page;
         (page, log) = (read.0?, read.1);
@@ -100,11 +100,11 @@ async fn tell(
 /// The status of the node's event sinks.
 pub fn sinks(node: &Node) -> Vec<v1::SinkStatus> {
     let size = node.store.log_size().unwrap_or_default();
-    let one = |Progress { name, kind, next, oldest, trouble }| v1::SinkStatus {
+    let one = |SinkProgress { name, kind, next, oldest, failure: trouble }| v1::SinkStatus {
         name: name.to_string(),
         kind: kind.as_str().into(),
         cursor: next.cursor(node.name()),
-        behind_leaves: size.saturating_sub(next.leaf),
+        behind_leaves: size.saturating_sub(next.entry),
         oldest_ms: oldest.map_or(0, |at| at.0),
         failing_since_ms: trouble.as_ref().map_or(0, |trouble| trouble.since.0),
         next_try_ms: trouble.as_ref().and_then(|trouble| trouble.next_try).map_or(0, |at| at.0),

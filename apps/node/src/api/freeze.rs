@@ -1,6 +1,6 @@
 //! Client RPCs to freeze, unfreeze and list active freezes.
 
-use super::serve::{Effort, retrying, serve, span};
+use super::serve::{RunMode, retrying, serve, span};
 use super::service::service;
 use super::visibility::visibility;
 use crate::freeze;
@@ -11,28 +11,28 @@ use tally_proto::v1::freeze_service_server::{FreezeService, FreezeServiceServer}
 use tonic::{Request, Response, Status};
 
 /// One node's service for freezes.
-pub struct Freezing(Arc<Node>);
+pub struct FreezeApi(Arc<Node>);
 
 /// `FreezeService`.
-pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<Freezing> {
-    FreezeServiceServer::new(Freezing(node)).max_decoding_message_size(limit)
+pub fn service(node: Arc<Node>, limit: usize) -> FreezeServiceServer<FreezeApi> {
+    FreezeServiceServer::new(FreezeApi(node)).max_decoding_message_size(limit)
 }
 
-service!(FreezeService for Freezing {
+service!(FreezeService for FreezeApi {
     freeze(v1::FreezeRequest) -> v1::FreezeResponse;
     unfreeze(v1::UnfreezeRequest) -> v1::UnfreezeResponse;
     list_freezes(v1::ListFreezesRequest) -> v1::ListFreezesResponse;
 });
 
-impl Freezing {
+impl FreezeApi {
     async fn freeze(&self, request: Request<v1::FreezeRequest>) -> Result<Response<v1::FreezeResponse>, Status> {
         let work = |call, _| retrying(call, freeze::freeze);
-        serve(&self.0, request, span!("freeze"), Effort::EvenIfFenced, work).await
+        serve(&self.0, request, span!("freeze"), RunMode::EvenIfFenced, work).await
     }
 
     async fn unfreeze(&self, request: Request<v1::UnfreezeRequest>) -> Result<Response<v1::UnfreezeResponse>, Status> {
         let work = |call, _| retrying(call, freeze::unfreeze);
-        serve(&self.0, request, span!("unfreeze"), Effort::ToTheEnd, work).await
+        serve(&self.0, request, span!("unfreeze"), RunMode::ToCompletion, work).await
     }
 
     async fn list_freezes(

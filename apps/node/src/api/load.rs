@@ -2,12 +2,12 @@
 
 use super::visibility::Visibility;
 use crate::node::Node;
-use crate::node::reload::Reloaded;
+use crate::node::reload::ReloadOutcome;
 use crate::watch::metrics::StageTotal;
 use tally_domain::key::KeyState;
 use tally_domain::{KeyName, UnixMillis};
 use tally_proto::v1;
-use tally_signer::presign::Stock;
+use tally_signer::presign::PoolLevel;
 
 /// Maximum number of keys reported. Operators look at the first ones, and the message size is limited.
 const KEYS_MAX: usize = 256;
@@ -16,20 +16,20 @@ const KEYS_MAX: usize = 256;
 pub fn key_uses(node: &Node, visibility: &Visibility) -> Vec<v1::KeyUse> {
     let threshold = node.keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
     let threshold = threshold.map(|held| (held.record.name.clone(), held.state));
-    let resident = node.hsm_keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-    let resident = resident.map(|held| (held.record.name.clone(), held.state()));
-    let stocks = node.pool.stocks();
-    let of = |(name, state)| key_use(node, &name, state, stocks.get(&name).copied().unwrap_or_default());
-    let mut uses: Vec<_> = threshold.chain(resident).map(of).collect();
+    let hsm_keys = node.hsm_keys.all().into_iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
+    let hsm_keys = hsm_keys.map(|held| (held.record.name.clone(), held.state()));
+    let stocks = node.presignatures.levels();
+    let to_key_use = |(name, state)| key_use(node, &name, state, stocks.get(&name).copied().unwrap_or_default());
+    let mut uses: Vec<_> = threshold.chain(hsm_keys).map(to_key_use).collect();
     uses.sort_by(|a, b| b.last_signature_ms.cmp(&a.last_signature_ms).then_with(|| a.name.cmp(&b.name)));
     uses.truncate(KEYS_MAX);
     uses
 }
 
-fn key_use(node: &Node, name: &KeyName, state: KeyState, stock: Stock) -> v1::KeyUse {
+fn key_use(node: &Node, name: &KeyName, state: KeyState, stock: PoolLevel) -> v1::KeyUse {
     let last_signature_ms = node.last_signed.last(name).map(|UnixMillis(ms)| ms);
-    let state = node.key_ends.state(name).map_or(state.as_str(), |end| end.as_str()).into();
-    let (presignatures, presignatures_wanted) = (count(stock.ready), count(stock.wanted));
+    let state = node.retirements.state(name).map_or(state.as_str(), |end| end.as_str()).into();
+    let (presignatures, presignatures_wanted) = (count(stock.ready), count(stock.target));
     v1::KeyUse { name: name.to_string(), state, last_signature_ms, presignatures, presignatures_wanted }
 }
 
@@ -55,18 +55,18 @@ pub fn stages(node: &Node) -> Vec<v1::StageTime> {
 
 /// The result of the last reload. A failure reason names files on the node's machine, so it is hidden from some
 /// callers.
-pub fn reload(last: Reloaded, visibility: &Visibility) -> v1::Reload {
-    let fault = if visibility.all() { last.fault } else { last.fault.map(|_| FOR_ITS_OPERATOR.into()) };
+pub fn reload(last: ReloadOutcome, visibility: &Visibility) -> v1::Reload {
+    let fault = if visibility.sees_all() { last.fault } else { last.fault.map(|_| REDACTED_FAULT.into()) };
     v1::Reload { at_ms: last.at.0, fault: fault.unwrap_or_default() }
 }
 
 /// Replaces a text about the node's machine for clients that must not see it.
-const FOR_ITS_OPERATOR: &str = "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
+const REDACTED_FAULT: &str = "refused; the reason is in the node's log, and is visible to clients in the group `auditors`";
 
 /// The status of the node's HSM. Every client may see its health and latency. Only auditors and a sole tenant see its
 /// identity, its location on the machine and its PIN state.
-pub fn token(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
-    if visibility.all() {
+pub fn hsm_status(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
+    if visibility.sees_all() {
         return status;
     }
     v1::HsmStatus {
@@ -80,7 +80,7 @@ pub fn token(status: v1::HsmStatus, visibility: &Visibility) -> v1::HsmStatus {
         proven_ms_ago: status.proven_ms_ago,
         latencies: status.latencies,
         isolation: status.isolation,
-        standby: status.standby.map(|other| Box::new(token(*other, visibility))),
+        standby: status.standby.map(|other| Box::new(hsm_status(*other, visibility))),
         ..v1::HsmStatus::default()
     }
 }

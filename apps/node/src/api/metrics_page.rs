@@ -2,7 +2,7 @@
 
 mod host;
 
-use crate::api::first_ends;
+use crate::api::earliest_expiries;
 use crate::backup;
 use crate::node::Node;
 use crate::peers::shares::{KeyHealth, count_by_health};
@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::ports::hsm::HsmStatus;
-use tally_signer::presign::Stock;
+use tally_signer::presign::PoolLevel;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -27,41 +27,41 @@ const CONNECTIONS_MAX: usize = 8;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The HSM's state is read at most this often, however often collectors ask.
-const TOKEN_AGE_MAX: Duration = Duration::from_secs(5);
+const HSM_STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 
-const TEXT: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-struct Page {
+struct MetricsPage {
     /// The sinks that have series.
     sinks: std::sync::Mutex<std::collections::BTreeSet<String>>,
     node: Arc<Node>,
     /// The host names that requests may use.
     hosts: Vec<String>,
-    token: Mutex<Option<(Instant, HsmStatus)>>,
+    hsm_status: Mutex<Option<(Instant, HsmStatus)>>,
 }
 
 /// Answers collectors until the runtime ends.
 pub async fn serve(node: Arc<Node>, listener: TcpListener) {
-    let hosts = host::of(&node);
-    let page = Arc::new(Page { sinks: Default::default(), node, hosts, token: Mutex::default() });
-    page.once();
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let hosts = host::allowed_names(&node);
+    let page = Arc::new(MetricsPage { sinks: Default::default(), node, hosts, hsm_status: Mutex::default() });
+    page.init();
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok((tcp, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
         // Close the connection if the limit is reached.
-        let Ok(place) = room.clone().try_acquire_owned() else { continue };
+        let Ok(permit) = slots.clone().try_acquire_owned() else { continue };
         let page = page.clone();
         tokio::spawn(async move {
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, answer(page, tcp)).await;
-            drop(place);
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(page, tcp)).await;
+            drop(permit);
         });
     }
 }
 
-async fn answer(page: Arc<Page>, tcp: TcpStream) {
+async fn serve_connection(page: Arc<MetricsPage>, tcp: TcpStream) {
     let service = hyper::service::service_fn(move |request: Request<Incoming>| {
         let page = page.clone();
         async move { Ok::<_, Infallible>(page.respond(&request).await) }
@@ -72,26 +72,26 @@ async fn answer(page: Arc<Page>, tcp: TcpStream) {
     let _ = http.serve_connection(TokioIo::new(tcp), service).await;
 }
 
-impl Page {
+impl MetricsPage {
     async fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::default());
         if request.method() != Method::GET || request.uri().path() != "/metrics" {
             *response.status_mut() = StatusCode::NOT_FOUND;
             return response;
         }
-        if !host::is_ours(request, &self.hosts) {
+        if !host::is_allowed(request, &self.hosts) {
             *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
-            *response.body_mut() = Full::from(host::NOT_OURS);
+            *response.body_mut() = Full::from(host::UNKNOWN_HOST);
             return response;
         }
-        self.read().await;
+        self.update().await;
         *response.body_mut() = Full::from(self.node.metrics.render());
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(TEXT));
+        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(OPENMETRICS_TYPE));
         response
     }
 
     /// Sets the constant metrics, and creates series before their first event.
-    fn once(&self) {
+    fn init(&self) {
         let metrics = &self.node.metrics;
         metrics.set(&names::BUILD, &[env!("CARGO_PKG_VERSION")], 1.0);
         metrics.set(&names::RELOAD_FAILED, &[], 0.0);
@@ -110,137 +110,137 @@ impl Page {
         for caller in ["client", "peer"] {
             metrics.add(&names::SHED, &[caller], 0);
         }
-        for why in crate::net::connections::WHY {
-            metrics.add(&names::CONNECTIONS_SHED, &[why], 0);
+        for reason in crate::net::connections::SHED_REASONS {
+            metrics.add(&names::CONNECTIONS_SHED, &[reason], 0);
         }
     }
 
     /// Updates the sink gauges. A sink removed by a reload stays at 0, so that its alerts stop firing.
-    fn read_sinks(&self) {
+    fn update_sinks(&self) {
         let (sinks, metrics) = (super::events::sinks(&self.node), &self.node.metrics);
-        let mut shown = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        shown.extend(sinks.iter().map(|sink| sink.name.clone()));
-        for name in shown.iter() {
+        let mut exported = self.sinks.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        exported.extend(sinks.iter().map(|sink| sink.name.clone()));
+        for name in exported.iter() {
             let sink = sinks.iter().find(|sink| sink.name == *name).cloned().unwrap_or_default();
             let age_ms = if sink.oldest_ms == 0 { 0 } else { crate::node::now().0.saturating_sub(sink.oldest_ms) };
-            metrics.set(&names::SINK_BEHIND, &[name], whole(sink.behind_leaves));
+            metrics.set(&names::SINK_BEHIND, &[name], u64_value(sink.behind_leaves));
             metrics.set(&names::SINK_LAG, &[name], seconds(age_ms));
             metrics.set(&names::SINK_PAUSED, &[name], flag(sink.paused));
         }
     }
 
     /// Sets the gauges to their present values.
-    async fn read(&self) {
+    async fn update(&self) {
         let node = &self.node;
         let set = |metric, value: f64| node.metrics.set(metric, &[], value);
         let (calls, queued) = node.load.counts();
-        set(&names::CALLS_PENDING, number(calls));
-        set(&names::CALLS_QUEUED, number(queued));
-        set(&names::CALLS_LIMIT, number(node.load.room()));
-        set(&names::SESSIONS, number(node.sessions.count()));
-        set(&names::REQUESTS, number(node.inflight.count()));
+        set(&names::CALLS_PENDING, usize_value(calls));
+        set(&names::CALLS_QUEUED, usize_value(queued));
+        set(&names::CALLS_LIMIT, usize_value(node.load.concurrency_limit()));
+        set(&names::SESSIONS, usize_value(node.sessions.count()));
+        set(&names::REQUESTS, usize_value(node.inflight.count()));
         set(&names::LAST_SIGNATURE, node.last_signed.latest().map_or(0.0, |at| seconds(at.0)));
-        set(&names::KEYS, number(node.keys.all().len() + node.hsm_keys.all().len()));
-        set(&names::BANS, number(node.bans.all().len()));
-        set(&names::FREEZES, number(node.freezes.known().in_force().count()));
-        set(&names::LEARNING, flag(node.learning.goes_on()));
+        set(&names::KEYS, usize_value(node.keys.all().len() + node.hsm_keys.all().len()));
+        set(&names::BANS, usize_value(node.bans.all().len()));
+        set(&names::FREEZES, usize_value(node.freezes.ledger().in_force().count()));
+        set(&names::SYNCING, flag(node.state_sync.in_progress()));
         set(&names::RECOVERING, flag(node.check_not_fenced().is_err()));
-        set(&names::BUNDLE, whole(node.bundle().version()));
-        set(&names::BUNDLE_END, node.bundle().header().validity.map_or(0.0, |valid| seconds(valid.not_after.0)));
-        for (whose, end) in first_ends(node) {
-            node.metrics.set(&names::CERTIFICATE_END, &[whose], end.map_or(0.0, |end| seconds(end.0)));
+        set(&names::BUNDLE, u64_value(node.bundle().version()));
+        set(&names::BUNDLE_EXPIRY, node.bundle().header().validity.map_or(0.0, |valid| seconds(valid.not_after.0)));
+        for (holder, end) in earliest_expiries(node) {
+            node.metrics.set(&names::CERTIFICATE_EXPIRY, &[holder], end.map_or(0.0, |end| seconds(end.0)));
         }
-        self.read_pool();
-        self.read_shares();
-        self.read_backups();
-        self.read_sinks();
-        if let Ok(leaves) = node.store.log_size() {
-            set(&names::LOG_LEAVES, whole(leaves));
-            node.metrics.reach(&names::LOG_GROWTH, &[], leaves);
+        self.update_pool();
+        self.update_shares();
+        self.update_backups();
+        self.update_sinks();
+        if let Ok(log_size) = node.store.log_size() {
+            set(&names::LOG_ENTRIES, u64_value(log_size));
+            node.metrics.raise_to(&names::LOG_GROWTH, &[], log_size);
         }
-        if let Ok(waiting) = node.store.all_waiting() {
-            set(&names::WAITING, number(waiting.len()));
+        if let Ok(waiting) = node.store.pending_approvals() {
+            set(&names::PENDING_APPROVAL, usize_value(waiting.len()));
         }
         // Report the maximum over all keys, because one power cut interrupts the checks for all of them.
         let interrupted = sign::pending_checks::interrupted(node);
         for peer in node.peers.by_reachability() {
             let times = interrupted.iter().filter(|check| check.peer == peer).map(|check| check.times).max();
             node.metrics.set(&names::INTERRUPTED, &[peer.as_str()], f64::from(times.unwrap_or(0)));
-            let (seen, peer) = (node.peers.status(&peer), [peer.as_str()]);
-            node.metrics.set(&names::PEER_UP, &peer, flag(seen.reachable));
-            node.metrics.set(&names::PEER_FENCED, &peer, flag(seen.fenced));
-            let offset = Duration::from_millis(seen.clock_offset_ms.unsigned_abs()).as_secs_f64();
+            let (peer_status, peer) = (node.peers.status(&peer), [peer.as_str()]);
+            node.metrics.set(&names::PEER_UP, &peer, flag(peer_status.reachable));
+            node.metrics.set(&names::PEER_FENCED, &peer, flag(peer_status.fenced));
+            let offset = Duration::from_millis(peer_status.clock_offset_ms.unsigned_abs()).as_secs_f64();
             node.metrics.set(
                 &names::CLOCK_OFFSET,
                 &peer,
-                offset.copysign(if seen.clock_offset_ms < 0 { -1.0 } else { 1.0 }),
+                offset.copysign(if peer_status.clock_offset_ms < 0 { -1.0 } else { 1.0 }),
             );
         }
-        self.read_token().await;
+        self.update_hsm().await;
     }
 
-    fn read_pool(&self) {
-        let (metrics, stocks) = (&self.node.metrics, self.node.pool.stocks());
-        let sum = |part: fn(&Stock) -> usize| number(stocks.values().map(part).sum());
+    fn update_pool(&self) {
+        let (metrics, stocks) = (&self.node.metrics, self.node.presignatures.levels());
+        let sum = |part: fn(&PoolLevel) -> usize| usize_value(stocks.values().map(part).sum());
         metrics.set(&names::PRESIGNATURES, &["node"], sum(|stock| stock.ready));
         metrics.set(&names::PRESIGNATURES, &["peer"], sum(|stock| stock.for_peers));
-        metrics.set(&names::PRESIGNATURES_WANTED, &[], sum(|stock| stock.wanted));
+        metrics.set(&names::PRESIGNATURES_WANTED, &[], sum(|stock| stock.target));
     }
 
-    fn read_shares(&self) {
+    fn update_shares(&self) {
         let (keys, lost) = count_by_health(&self.node);
         for health in KeyHealth::ALL {
             let count = keys.get(&health).copied().unwrap_or_default();
-            self.node.metrics.set(&names::KEYS_BY_SIGNERS, &[health.as_str()], number(count));
+            self.node.metrics.set(&names::KEYS_BY_SIGNERS, &[health.as_str()], usize_value(count));
         }
         for signer in self.node.bundle().roster().signers() {
             let count = lost.get(signer.name.as_str()).copied().unwrap_or_default();
-            self.node.metrics.set(&names::SHARES_LOST, &[signer.name.as_str()], number(count));
+            self.node.metrics.set(&names::SHARES_LOST, &[signer.name.as_str()], usize_value(count));
         }
     }
 
-    fn read_backups(&self) {
-        let backups = backup::status::of(&self.node, |_| true);
+    fn update_backups(&self) {
+        let backups = backup::status::report(&self.node, |_| true);
         let set = |metric, value: f64| self.node.metrics.set(metric, &[], value);
-        set(&names::BACKUPS_NEEDED, whole(backups.item_count));
-        set(&names::BACKUPS_MISSING, whole(backups.missing_count));
-        let lag = self.node.backups.target().map(|_| self.node.home_backups.lag_ms(self.node.started_at));
-        set(&names::HOME_BACKUP_LAG, seconds(lag.unwrap_or(0)));
-        set(&names::BACKUPS_OLD, whole(backups.old_count));
-        set(&names::BACKUP_FAULTS, number(backups.faults.len()));
-        set(&names::RECOVERY_KEY_SHARED, number(backups.same_key_peers.len()));
+        set(&names::BACKUPS_NEEDED, u64_value(backups.item_count));
+        set(&names::BACKUPS_MISSING, u64_value(backups.missing_count));
+        let lag = self.node.backups.target().map(|_| self.node.hsm_backups.lag_ms(self.node.started_at));
+        set(&names::HSM_BACKUP_LAG, seconds(lag.unwrap_or(0)));
+        set(&names::BACKUPS_OLD, u64_value(backups.old_count));
+        set(&names::BACKUP_FAULTS, usize_value(backups.faults.len()));
+        set(&names::RECOVERY_KEY_SHARED, usize_value(backups.same_key_peers.len()));
         set(&names::DRILL_PASSED, seconds(backups.drill_passed_ms));
         set(&names::DRILL_FAILED, flag(matches!(backups.drill.as_str(), "failed" | "unfinished")));
     }
 
-    async fn read_token(&self) {
-        let mut known = self.token.lock().await;
-        if known.as_ref().is_none_or(|(at, _)| at.elapsed() > TOKEN_AGE_MAX) {
-            *known = Some((Instant::now(), self.node.hsm.status().await));
+    async fn update_hsm(&self) {
+        let mut cached = self.hsm_status.lock().await;
+        if cached.as_ref().is_none_or(|(at, _)| at.elapsed() > HSM_STATUS_AGE_MAX) {
+            *cached = Some((Instant::now(), self.node.hsm.status().await));
         }
-        let Some((_, status)) = &*known else { return };
+        let Some((_, status)) = &*cached else { return };
         let standby = status.standby.as_deref().map(|s| ("standby", s));
-        for (token, status) in std::iter::once(("primary", status)).chain(standby) {
-            let set = |metric, value: f64| self.node.metrics.set(metric, &[token], value);
+        for (hsm, status) in std::iter::once(("primary", status)).chain(standby) {
+            let set = |metric, value: f64| self.node.metrics.set(metric, &[hsm], value);
             set(&names::HSM_UP, flag(status.fault.is_none()));
             set(&names::HSM_QUEUED, f64::from(status.queued));
             set(&names::HSM_HUNG, f64::from(status.hung));
             set(&names::HSM_RESTARTS, f64::from(status.restarts));
-            self.node.metrics.reach(&names::HSM_REPLACED, &[token], u64::from(status.restarts));
+            self.node.metrics.raise_to(&names::HSM_REPLACED, &[hsm], u64::from(status.restarts));
         }
     }
 }
 
-fn flag(is: bool) -> f64 {
-    f64::from(u8::from(is))
+fn flag(value: bool) -> f64 {
+    f64::from(u8::from(value))
 }
 
-fn number(n: usize) -> f64 {
+fn usize_value(n: usize) -> f64 {
     f64::from(u32::try_from(n).unwrap_or(u32::MAX))
 }
 
 /// Exact for counts up to 2^53.
-fn whole(n: u64) -> f64 {
+fn u64_value(n: u64) -> f64 {
     Duration::from_secs(n).as_secs_f64()
 }
 

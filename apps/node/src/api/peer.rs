@@ -1,6 +1,6 @@
 //! Peer RPCs. The sender is identified by its TLS certificate.
 
-use super::serve::answer;
+use super::serve::await_response;
 use super::service::service;
 use crate::approval;
 use crate::bundle;
@@ -25,11 +25,11 @@ use tonic::{Request, Response, Status};
 use tracing::{Instrument as _, field};
 
 /// One node's service for its peers.
-pub struct Peer(Arc<Node>);
+pub struct PeerApi(Arc<Node>);
 
 /// `PeerService`.
-pub fn service(node: Arc<Node>, limit: usize) -> PeerServiceServer<Peer> {
-    PeerServiceServer::new(Peer(node)).max_decoding_message_size(limit).max_encoding_message_size(limit)
+pub fn service(node: Arc<Node>, limit: usize) -> PeerServiceServer<PeerApi> {
+    PeerServiceServer::new(PeerApi(node)).max_decoding_message_size(limit).max_encoding_message_size(limit)
 }
 
 fn peer<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
@@ -37,35 +37,35 @@ fn peer<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
 }
 
 /// The peer that calls, if neither it nor this node is fenced.
-fn partner<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
+fn unfenced_peer<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
     let from = peer(node, request)?;
-    let standing = node.check_not_fenced().and_then(|()| node.peers.check_fence(&from));
-    standing.map(|()| from).map_err(|r| status(&r))
+    let fence_check = node.check_not_fenced().and_then(|()| node.peers.check_fence(&from));
+    fence_check.map(|()| from).map_err(|r| status(&r))
 }
 
-/// As [`partner`], for a call about a request. Also fails while this node is in state sync.
+/// As [`unfenced_peer`], for a call about a request. Also fails while this node is in state sync.
 fn leader<T>(node: &Node, request: &Request<T>) -> Result<NodeName, Status> {
-    let from = partner(node, request)?;
-    node.learning.check_over().map(|()| from).map_err(|r| status(&r))
+    let from = unfenced_peer(node, request)?;
+    node.state_sync.check_finished().map(|()| from).map_err(|r| status(&r))
 }
 
 /// Records the peer's log position that accompanies a result, and starts verifying and storing the result.
-fn keep_result(
+fn spawn_store_result(
     node: &Arc<Node>,
     request: Request<v1::CompleteRequest>,
 ) -> Result<JoinHandle<Result<v1::CompleteResponse, Refusal>>, Status> {
     let from = leader(node, &request)?;
     let (node, mut request) = (node.clone(), request.into_inner());
-    node.fences.keep_leaf(&from, request.leaf.take().map(wire::statement_in));
+    node.fences.record_last_entry(&from, request.leaf.take().map(wire::signed_message_in));
     let work = async move {
         // Let the response to `HandResult` go out first, because the leader's client is waiting for it.
         tokio::task::yield_now().await;
         request::store_result(&node, from, request).await.map(|()| v1::CompleteResponse {})
     };
-    Ok(tokio::spawn(deadline::keep_slot(work)))
+    Ok(tokio::spawn(deadline::hold_slot(work)))
 }
 
-service!(PeerService for Peer {
+service!(PeerService for PeerApi {
     greet(v1::GreetRequest) -> v1::GreetResponse;
     propose_sign(v1::ProposeSignRequest) -> v1::ProposeSignResponse;
     presign(v1::PresignRequest) -> v1::PresignResponse;
@@ -97,10 +97,10 @@ service!(PeerService for Peer {
     fetch_key(v1::FetchKeyRequest) -> v1::FetchKeyResponse;
 });
 
-impl Peer {
+impl PeerApi {
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let from = peer(&self.0, &request)?;
-        peers::answer(&self.0, &from, request.into_inner()).await.map(Response::new).map_err(|r| status(&r))
+        peers::handle_heartbeat(&self.0, &from, request.into_inner()).await.map(Response::new).map_err(|r| status(&r))
     }
 
     async fn propose_sign(
@@ -112,12 +112,12 @@ impl Peer {
         let node = self.0.clone();
         // Run in a separate task, so that work already persisted is completed even if the leader disconnects.
         let work = async move { sign::join::propose_sign(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
+        await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn presign(&self, request: Request<v1::PresignRequest>) -> Result<Response<v1::PresignResponse>, Status> {
         let from = leader(&self.0, &request)?;
-        answer(tokio::spawn(sign::presign::on_order(self.0.clone(), from, request.into_inner()))).await
+        await_response(tokio::spawn(sign::presign::on_request(self.0.clone(), from, request.into_inner()))).await
     }
 
     async fn propose_key(
@@ -128,7 +128,7 @@ impl Peer {
         let span = tracing::info_span!("join_key", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::join::propose_key(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
+        await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
@@ -136,13 +136,13 @@ impl Peer {
         let span = tracing::info_span!("vote", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { sign::join::vote(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(deadline::propagate(work.instrument(span)))).await
+        await_response(tokio::spawn(deadline::propagate(work.instrument(span)))).await
     }
 
     async fn deliver(&self, request: Request<v1::DeliverRequest>) -> Result<Response<v1::DeliverResponse>, Status> {
-        let from = partner(&self.0, &request)?;
+        let from = unfenced_peer(&self.0, &request)?;
         let frame = request.into_inner();
-        self.0.fences.keep_leaf(&from, frame.leaf.map(wire::statement_in));
+        self.0.fences.record_last_entry(&from, frame.leaf.map(wire::signed_message_in));
         let session = wire::session(&frame.session).map_err(|r| status(&r))?;
         let delivered = self.0.sessions.deliver(session, from, frame.from, frame.message);
         delivered.map(|()| Response::new(v1::DeliverResponse {})).map_err(|r| status(&r))
@@ -152,18 +152,18 @@ impl Peer {
         let from = leader(&self.0, &request)?;
         let node = self.0.clone();
         let work = async move { sign::join::recover(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work)).await
+        await_response(tokio::spawn(work)).await
     }
 
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Result<Response<v1::CompleteResponse>, Status> {
-        answer(keep_result(&self.0, request)?).await
+        await_response(spawn_store_result(&self.0, request)?).await
     }
 
     async fn hand_result(
         &self,
         request: Request<v1::CompleteRequest>,
     ) -> Result<Response<v1::CompleteResponse>, Status> {
-        keep_result(&self.0, request).map(|_| Response::new(v1::CompleteResponse {}))
+        spawn_store_result(&self.0, request).map(|_| Response::new(v1::CompleteResponse {}))
     }
 
     async fn announce_key(
@@ -174,7 +174,7 @@ impl Peer {
         let span = tracing::info_span!("announced", home = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::names::on_announcement(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn announce_freeze(
@@ -189,7 +189,7 @@ impl Peer {
                 .await
                 .map(|()| v1::AnnounceFreezeResponse {})
         };
-        answer(tokio::spawn(work)).await
+        await_response(tokio::spawn(work)).await
     }
 
     async fn fetch_freezes(
@@ -203,8 +203,8 @@ impl Peer {
     // Serves a page of state sync. It is not named `Fetch...`, because those calls are served before a starting node
     // knows whether it was restored.
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
-        let (from, node) = (partner(&self.0, &request)?, self.0.clone());
-        answer(tokio::task::spawn_blocking(move || peers::hand_over::page(&node, &from, request.get_ref()))).await
+        let (from, node) = (unfenced_peer(&self.0, &request)?, self.0.clone());
+        await_response(tokio::task::spawn_blocking(move || peers::hand_over::serve_page(&node, &from, request.get_ref()))).await
     }
 
     async fn propose_unfreeze(
@@ -215,14 +215,14 @@ impl Peer {
         let span = tracing::info_span!("join_unfreeze", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { freeze::propose_unfreeze(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn fetch_epoch(
         &self,
         request: Request<v1::FetchEpochRequest>,
     ) -> Result<Response<v1::FetchEpochResponse>, Status> {
-        partner(&self.0, &request)?;
+        unfenced_peer(&self.0, &request)?;
         peers::epochs::report(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
@@ -230,10 +230,10 @@ impl Peer {
         &self,
         request: Request<v1::ProposeSharesRequest>,
     ) -> Result<Response<v1::ProposeSharesResponse>, Status> {
-        let from = partner(&self.0, &request)?;
+        let from = unfenced_peer(&self.0, &request)?;
         let span = tracing::info_span!("new_shares", leader = %from, request = tracing::field::Empty);
         let work = key::shares::member::on_proposal(self.0.clone(), from, request.into_inner());
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn propose_epoch(
@@ -243,16 +243,16 @@ impl Peer {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("epoch_vote", leader = %from, request = tracing::field::Empty);
         let work = key::shares::member::on_record(self.0.clone(), from, request.into_inner());
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn announce_epoch(
         &self,
         request: Request<v1::AnnounceEpochRequest>,
     ) -> Result<Response<v1::AnnounceEpochResponse>, Status> {
-        partner(&self.0, &request)?;
+        unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        answer(tokio::spawn(async move { key::shares::member::on_certificate(&node, request.into_inner()).await }))
+        await_response(tokio::spawn(async move { key::shares::member::on_certificate(&node, request.into_inner()).await }))
             .await
     }
 
@@ -260,9 +260,9 @@ impl Peer {
         &self,
         request: Request<v1::FetchKeyIdsRequest>,
     ) -> Result<Response<v1::FetchKeyIdsResponse>, Status> {
-        partner(&self.0, &request)?;
+        unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        answer(tokio::task::spawn_blocking(move || key::shares::ids::page(&node, request.get_ref()))).await
+        await_response(tokio::task::spawn_blocking(move || key::shares::ids::page(&node, request.get_ref()))).await
     }
 
     async fn propose_key_end(
@@ -273,25 +273,25 @@ impl Peer {
         let span = tracing::info_span!("join_key_end", leader = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move { key::end::on_proposal(&node, from, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn announce_key_end(
         &self,
         request: Request<v1::AnnounceKeyEndRequest>,
     ) -> Result<Response<v1::AnnounceKeyEndResponse>, Status> {
-        let from = partner(&self.0, &request)?;
+        let from = unfenced_peer(&self.0, &request)?;
         let span = tracing::info_span!("announced_key_end", %from);
         let node = self.0.clone();
         let work = async move { key::end::on_announcement(&node, request.into_inner()).await };
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn fetch_key_ends(
         &self,
         request: Request<v1::FetchKeyEndsRequest>,
     ) -> Result<Response<v1::FetchKeyEndsResponse>, Status> {
-        partner(&self.0, &request)?;
+        unfenced_peer(&self.0, &request)?;
         Ok(Response::new(peers::key_ends::page(&self.0, &request.get_ref().after)))
     }
 
@@ -303,22 +303,22 @@ impl Peer {
         let span = tracing::info_span!("told_approval", from = %from, request = field::Empty);
         let node = self.0.clone();
         let work = async move {
-            let (answer, news) = approval::on_announcement(&node, from, request.into_inner()).await?;
-            if let Some(row) = &news {
+            let (response, updated) = approval::on_announcement(&node, from, request.into_inner()).await?;
+            if let Some(row) = &updated {
                 approved::lead_if_approved(&node, row).await;
             }
-            Ok(answer)
+            Ok(response)
         };
-        answer(tokio::spawn(work.instrument(span))).await
+        await_response(tokio::spawn(work.instrument(span))).await
     }
 
     async fn tell_bundle(
         &self,
         request: Request<v1::TellBundleRequest>,
     ) -> Result<Response<v1::TellBundleResponse>, Status> {
-        let from = partner(&self.0, &request)?;
+        let from = unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        answer(tokio::spawn(async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await }))
+        await_response(tokio::spawn(async move { bundle::gossip::on_announcement(&node, from, request.into_inner()).await }))
             .await
     }
 
@@ -327,7 +327,7 @@ impl Peer {
         request: Request<v1::FetchBundleRequest>,
     ) -> Result<Response<v1::FetchBundleResponse>, Status> {
         peer(&self.0, &request)?;
-        bundle::gossip::piece(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
+        bundle::gossip::chunk(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 
     async fn fetch_content(
@@ -355,7 +355,7 @@ impl Peer {
     }
 
     async fn fetch_key(&self, request: Request<v1::FetchKeyRequest>) -> Result<Response<v1::FetchKeyResponse>, Status> {
-        partner(&self.0, &request)?;
+        unfenced_peer(&self.0, &request)?;
         key::join::fetch_key(&self.0, request.get_ref()).map(Response::new).map_err(|r| status(&r))
     }
 }

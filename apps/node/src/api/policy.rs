@@ -1,27 +1,27 @@
 //! Client RPCs for the policy bundle.
 
 use super::requests::is_reported_here;
-use super::serve::{Effort, answer, retrying, serve, span};
+use super::serve::{RunMode, await_response, retrying, serve, span};
 use super::service::service;
 use super::visibility::Visibility;
-use super::{client, refused, same_tenant};
+use super::{client, refused, check_same_tenant};
 use crate::approval;
 use crate::bundle;
 use crate::bundle::BUNDLE_MAX_BYTES;
-use crate::bundle::judge::Sight;
+use crate::bundle::judge::DetailLevel;
 use crate::log::explain;
-use crate::log::explain::{asked_about, explained};
+use crate::log::explain::{find_request, explain};
 use crate::log::replay::replay;
 use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::node::Node;
 use crate::request::auditors::is_auditor;
-use crate::request::{aside_if, content};
+use crate::request::{offload_if, content};
 use crate::wire;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::NamedLine;
+use tally_domain::ports::store::NamedBucket;
 use tally_domain::roster::RosterClient;
 use tally_domain::{Intent, Reason, UnixMillis};
 use tally_policy::Effect;
@@ -44,7 +44,7 @@ const STREAMED_AHEAD: usize = 16;
 const EXPLANATIONS_MAX: usize = 4;
 
 /// One node's service for its policy.
-pub struct Policies {
+pub struct PolicyApi {
     node: Arc<Node>,
     /// One replay at a time, because each reads the whole log.
     replays: Arc<Semaphore>,
@@ -52,12 +52,12 @@ pub struct Policies {
 }
 
 /// `PolicyService`.
-pub fn service(node: Arc<Node>) -> PolicyServiceServer<Policies> {
-    let [replays, explanations] = [1, EXPLANATIONS_MAX].map(|places| Arc::new(Semaphore::new(places)));
-    PolicyServiceServer::new(Policies { node, replays, explanations }).max_decoding_message_size(MESSAGE_MAX_BYTES)
+pub fn service(node: Arc<Node>) -> PolicyServiceServer<PolicyApi> {
+    let [replays, explanations] = [1, EXPLANATIONS_MAX].map(|permits| Arc::new(Semaphore::new(permits)));
+    PolicyServiceServer::new(PolicyApi { node, replays, explanations }).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-service!(PolicyService for Policies {
+service!(PolicyService for PolicyApi {
     get_active(v1::GetActiveRequest) -> v1::GetActiveResponse;
     propose(v1::ProposeRequest) -> v1::ProposeResponse;
     activate(v1::ActivateRequest) -> v1::ActivateResponse;
@@ -70,21 +70,21 @@ service!(PolicyService for Policies {
     type ReplayStream = ReceiverStream<Result<v1::ReplayResponse, Status>>;
 });
 
-impl Policies {
+impl PolicyApi {
     async fn get_active(
         &self,
         request: Request<v1::GetActiveRequest>,
     ) -> Result<Response<v1::GetActiveResponse>, Status> {
         client(&self.node, &request)?;
         let bundle = self.node.bundle();
-        let rules = bundle.rules().map(|(id, effect)| v1::Rule { id: id.into(), effect: effect_word(effect).into() });
+        let rules = bundle.rules().map(|(id, effect)| v1::Rule { id: id.into(), effect: effect_name(effect).into() });
         let validity = bundle.header().validity;
-        let whole = request.get_ref().whole && validity.is_some();
+        let include_bundle = request.get_ref().whole && validity.is_some();
         let response = v1::GetActiveResponse {
             digest: bundle.digest().0.to_vec(),
             version: bundle.version(),
             rules: rules.collect(),
-            bundle: match whole {
+            bundle: match include_bundle {
                 true => bundle::bytes(&self.node, &bundle.digest()).map_err(|r| status(&r))?,
                 false => Vec::new(),
             },
@@ -99,7 +99,7 @@ impl Policies {
         let span = tracing::info_span!("propose_policy", client = %caller);
         let (node, bytes) = (self.node.clone(), request.into_inner().bundle);
         let work = async move { bundle::propose::propose(&node, &bytes).await };
-        answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
+        await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
 
     async fn activate(&self, request: Request<v1::ActivateRequest>) -> Result<Response<v1::ActivateResponse>, Status> {
@@ -108,12 +108,12 @@ impl Policies {
         let span = tracing::info_span!("activate_policy", client = %caller);
         let (node, version) = (self.node.clone(), request.get_ref().version);
         let work = async move { bundle::propose::activate(&node, version).await };
-        answer(tokio::spawn(deadline::keep_slot(work.instrument(span)))).await
+        await_response(tokio::spawn(deadline::hold_slot(work.instrument(span)))).await
     }
 
     async fn veto(&self, request: Request<v1::VetoRequest>) -> Result<Response<v1::VetoResponse>, Status> {
         let work = |call, _| retrying(call, bundle::veto::veto);
-        serve(&self.node, request, span!("veto_policy"), Effort::EvenIfFenced, work).await
+        serve(&self.node, request, span!("veto_policy"), RunMode::EvenIfFenced, work).await
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
@@ -125,8 +125,8 @@ impl Policies {
 
     async fn simulate(&self, request: Request<v1::SimulateRequest>) -> Result<Response<v1::SimulateResponse>, Status> {
         let client = client(&self.node, &request)?;
-        let (node, asked) = (self.node.clone(), request.into_inner());
-        let envelope = Envelope { payload: asked.intent, ..Envelope::default() };
+        let (node, params) = (self.node.clone(), request.into_inner());
+        let envelope = Envelope { payload: params.intent, ..Envelope::default() };
         let intent = Intent::read_unverified(&envelope).map_err(|bad| status(&bad.into()))?;
         let is_large = intent.detached.is_some();
         let work = move || {
@@ -135,42 +135,42 @@ impl Policies {
                 return Err(Reason::Acl.into());
             }
             let intent = content::attached(&node, &intent, &client.id)?.unwrap_or(intent);
-            let bundle = match asked.draft.as_slice() {
+            let bundle = match params.draft.as_slice() {
                 [] => node.bundle(),
-                draft => bundle::judge::draft(&node, draft)?,
+                draft => bundle::judge::load_draft(&node, draft)?,
             };
             let visibility = Visibility::of(&client, node.bundle().roster());
-            let is_shown = |line: &NamedLine| visibility.charged(&node, line);
-            let judgement = bundle::judge::simulated(&node, &intent, &bundle, sight(&client), is_shown)?;
-            Ok(v1::SimulateResponse { judgement: Some(judgement) })
+            let is_visible = |bucket: &NamedBucket| visibility.sees_usage(&node, bucket);
+            let evaluation = bundle::judge::simulate(&node, &intent, &bundle, detail_level(&client), is_visible)?;
+            Ok(v1::SimulateResponse { judgement: Some(evaluation) })
         };
         if is_large {
-            return aside_if(&self.node, true, async { work() }).await.map(Response::new).map_err(|r| status(&r));
+            return offload_if(&self.node, true, async { work() }).await.map(Response::new).map_err(|r| status(&r));
         }
         // Loading a draft is expensive, so it runs on a blocking thread.
-        answer(tokio::task::spawn_blocking(work)).await
+        await_response(tokio::task::spawn_blocking(work)).await
     }
 
     async fn explain(&self, request: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainResponse>, Status> {
         let client = client(&self.node, &request)?;
-        let asked = request.into_inner();
-        let (tenant, id) = wire::request_name(&asked.tenant, &asked.request_id).map_err(|r| status(&r))?;
-        same_tenant(&client, &tenant)?;
-        let row = asked_about(&self.node, &tenant, id).map_err(|r| status(&r))?;
+        let params = request.into_inner();
+        let (tenant, id) = wire::request_name(&params.tenant, &params.request_id).map_err(|r| status(&r))?;
+        check_same_tenant(&client, &tenant)?;
+        let row = find_request(&self.node, &tenant, id).map_err(|r| status(&r))?;
         let outcome = match is_reported_here(&self.node, &row) || approval::is_known(&self.node, &row) {
             true => Some(approval::with_approvals(&self.node, wire::request_out(row.clone()), &tenant).await),
             false => None,
         };
         let outcome = outcome.transpose().map_err(|r| status(&r))?.map(|request| explain::outcome(&request));
-        let waits = outcome.as_ref().is_some_and(|o| matches!(o.state.as_str(), "awaiting-approval" | "approved"));
+        let is_pending = outcome.as_ref().is_some_and(|o| matches!(o.state.as_str(), "awaiting-approval" | "approved"));
         let node = self.node.clone();
-        let place = self.explanations.clone().acquire_owned().await;
+        let permit = self.explanations.clone().acquire_owned().await;
         let work = tokio::task::spawn_blocking(move || {
-            let _place = place;
-            let explained = explained(&node, &row, waits, sight(&client))?;
+            let _place = permit;
+            let explained = explain(&node, &row, is_pending, detail_level(&client))?;
             Ok(v1::ExplainResponse { outcome, ..explained })
         });
-        answer(work).await
+        await_response(work).await
     }
 
     async fn replay(
@@ -180,15 +180,15 @@ impl Policies {
         if !is_auditor(&client(&self.node, &request)?) {
             return Err(refused(Reason::Acl));
         }
-        let Ok(only) = self.replays.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
+        let Ok(permit) = self.replays.clone().try_acquire_owned() else { return Err(refused(Reason::Overloaded)) };
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-        let (node, asked) = (self.node.clone(), request.into_inner());
+        let (node, params) = (self.node.clone(), request.into_inner());
         let (out, stream) = mpsc::channel(STREAMED_AHEAD);
         tokio::task::spawn_blocking(move || {
-            let replayed = bundle::judge::draft(&node, &asked.draft)
-                .and_then(|draft| replay(&node, &draft, UnixMillis(asked.since_ms), &caller, &out));
+            let replayed = bundle::judge::load_draft(&node, &params.draft)
+                .and_then(|draft| replay(&node, &draft, UnixMillis(params.since_ms), &caller, &out));
             // Release the permit before sending the final message, because the reader may then start another replay.
-            drop(only);
+            drop(permit);
             let last = match replayed {
                 Ok(counts) => Ok(v1::ReplayResponse { part: Some(Part::Counts(counts)) }),
                 Err(refusal) => Err(status(&refusal)),
@@ -200,11 +200,11 @@ impl Policies {
     }
 }
 
-fn sight(client: &RosterClient) -> Sight {
-    if is_auditor(client) { Sight::Rules } else { Sight::Codes }
+fn detail_level(client: &RosterClient) -> DetailLevel {
+    if is_auditor(client) { DetailLevel::Rules } else { DetailLevel::Codes }
 }
 
-fn effect_word(effect: Effect) -> &'static str {
+fn effect_name(effect: Effect) -> &'static str {
     match effect {
         Effect::Permit => "permit",
         Effect::Forbid => "forbid",

@@ -5,12 +5,12 @@ use super::service::service;
 use crate::approval::cancel;
 use crate::disk::write;
 use crate::net::caller;
-use crate::net::owner::{BATCH_STEPS_MAX, STEP_BYTES_MAX, STEPS, answer_context};
-use crate::node::last_signed::Part;
+use crate::net::owner::{BATCHES_PER_CALL_MAX, BATCH_BYTES_MAX, BATCHES_CONTEXT, response_context};
+use crate::node::last_signed::SigningRole;
 use crate::node::replicas::Replication;
 use crate::node::{Node, now};
 use crate::wire::reply::status;
-use crate::wire::step::{Batch, PreparedStep};
+use crate::wire::step::{BatchGroup, PreparedBatch};
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;
@@ -23,21 +23,21 @@ use tally_store::replica::SCHEMA;
 use tonic::{Request, Response, Status};
 
 /// Maximum clock skew between a follower and the owner. A follower may misjudge an expiry by this much.
-const CLOCKS_APART_MAX_MS: u64 = 2_000;
+const CLOCK_SKEW_MAX_MS: u64 = 2_000;
 
 /// One node's service.
-pub struct Replicas(Arc<Node>);
+pub struct ReplicaApi(Arc<Node>);
 
 /// `ReplicaService`.
-pub fn service(node: Arc<Node>) -> ReplicaServiceServer<Replicas> {
-    ReplicaServiceServer::new(Replicas(node)).max_decoding_message_size((BATCH_STEPS_MAX + 1) * STEP_BYTES_MAX)
+pub fn service(node: Arc<Node>) -> ReplicaServiceServer<ReplicaApi> {
+    ReplicaServiceServer::new(ReplicaApi(node)).max_decoding_message_size((BATCHES_PER_CALL_MAX + 1) * BATCH_BYTES_MAX)
 }
 
-service!(ReplicaService for Replicas {
+service!(ReplicaService for ReplicaApi {
     commit_steps(v1::CommitStepsRequest) -> v1::CommitStepsResponse;
 });
 
-impl Replicas {
+impl ReplicaApi {
     async fn commit_steps(
         &self,
         request: Request<v1::CommitStepsRequest>,
@@ -47,56 +47,56 @@ impl Replicas {
         let key =
             self.0.replication.key().filter(|_| sender == *node.name()).ok_or_else(|| refused(Reason::UnknownNode))?;
         let sealed = request.into_inner().sealed;
-        let context = answer_context(&sealed);
-        let bytes = key.open(STEPS, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
+        let context = response_context(&sealed);
+        let bytes = key.open(BATCHES_CONTEXT, sealed).ok_or_else(|| refused(Reason::UnknownNode))?;
         // Compare lengths, because decoding silently drops unknown fields from another release.
-        let batch = Batch::decode(&bytes[..]).ok().filter(|batch| batch.encoded_len() == bytes.len());
-        let fits = |batch: &Batch| {
-            batch.version == env!("CARGO_PKG_VERSION") && batch.time_ms.abs_diff(now().0) <= CLOCKS_APART_MAX_MS
+        let batch = BatchGroup::decode(&bytes[..]).ok().filter(|batch| batch.encoded_len() == bytes.len());
+        let is_compatible = |batch: &BatchGroup| {
+            batch.version == env!("CARGO_PKG_VERSION") && batch.time_ms.abs_diff(now().0) <= CLOCK_SKEW_MAX_MS
         };
-        let batch = batch.filter(fits).ok_or_else(|| refused(Reason::Malformed))?;
+        let batch = batch.filter(is_compatible).ok_or_else(|| refused(Reason::Malformed))?;
         // Run in a separate task, so that each request stays locked until its write batch is committed, even if the
         // follower disconnects.
-        let taken =
-            tokio::spawn(async move { join_all(batch.steps.into_iter().map(|step| commit(&node, step))).await });
-        let taken = taken.await.map_err(|_| refused(Reason::Bug))?.iter().map(|taken| taken.is_some().into()).collect();
+        let committed =
+            tokio::spawn(async move { join_all(batch.batches.into_iter().map(|write_batch| commit(&node, write_batch))).await });
+        let committed = committed.await.map_err(|_| refused(Reason::Bug))?.iter().map(|committed| committed.is_some().into()).collect();
         Ok(Response::new(v1::CommitStepsResponse {
-            sealed: key.seal(&context, taken).map_err(|_| refused(Reason::Bug))?,
+            sealed: key.seal(&context, committed).map_err(|_| refused(Reason::Bug))?,
         }))
     }
 }
 
 /// Commits a follower's write batch if the owner would have made the same decision. The keys, freezes and bundle must
 /// be the same. The request must have no result and must not be in progress elsewhere.
-async fn commit(node: &Node, prepared: PreparedStep) -> Option<()> {
-    let Replication::Owner { ownership, steps_of_followers } = &node.replication else { return None };
+async fn commit(node: &Node, prepared: PreparedBatch) -> Option<()> {
+    let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
     let (tenant, request) = prepared.request()?;
     let _guard = node.inflight.try_take(&tenant, request)?;
-    node.check_takes_part().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
-    let known = node.store.request(&tenant, &request).ok()?;
-    let has_result = known.as_ref().is_some_and(|row| matches!(row.state, RequestState::Completed(_)));
+    node.check_can_participate().and_then(|()| cancel::check_not_cancelled(node, &tenant, request)).ok()?;
+    let stored = node.store.request(&tenant, &request).ok()?;
+    let has_result = stored.as_ref().is_some_and(|row| matches!(row.state, RequestState::Completed(_)));
     if has_result || ownership.replica().store.revision().ok()? != prepared.revision {
         return None;
     }
-    let step = prepared.into_step()?;
-    let completes = step.writes.iter().any(|write| matches!(write, Write::Complete { .. }));
-    write(node, step).await.ok()?;
+    let write_batch = prepared.into_batch()?;
+    let completes = write_batch.writes.iter().any(|write| matches!(write, Write::Complete { .. }));
+    write(node, write_batch).await.ok()?;
     steps_of_followers.fetch_add(1, Ordering::Relaxed);
-    if let Some(row) = known.filter(|row| completes && row.claim.action == Action::Sign) {
-        node.note_signed(&row.claim.key, Part::Led);
+    if let Some(row) = stored.filter(|row| completes && row.reserved_id.action == Action::Sign) {
+        node.record_signature(&row.reserved_id.key, SigningRole::Leader);
     }
     Some(())
 }
 
 /// The node's replicas, if it has a journal.
 pub fn replicas(node: &Node) -> Option<v1::Replicas> {
-    let Replication::Owner { ownership, steps_of_followers } = &node.replication else { return None };
+    let Replication::Owner { ownership, follower_batches: steps_of_followers } = &node.replication else { return None };
     let (status, owner) = (ownership.status(), ownership.replica().settings.address.clone());
     let followers =
         status.replicas.into_iter().filter(|replica| replica.address != owner).map(|replica| v1::Follower {
             address: replica.address,
             behind: replica.behind,
-            silent_ms: u64::try_from(replica.silent.as_millis()).unwrap_or(u64::MAX),
+            silent_ms: u64::try_from(replica.since_report.as_millis()).unwrap_or(u64::MAX),
             version: replica.version,
             too_old: replica.schema < SCHEMA.into(),
         });
@@ -109,6 +109,6 @@ pub fn replicas(node: &Node) -> Option<v1::Replicas> {
         server_version: status.server_version,
         synchronous_commit: status.synchronous_commit.into(),
         synchronous_standby_names: status.standbys,
-        refused_setting: status.weakness.map(|weakness| weakness.to_string()).unwrap_or_default(),
+        refused_setting: status.durability_risk.map(|weakness| weakness.to_string()).unwrap_or_default(),
     })
 }

@@ -2,10 +2,10 @@
 
 use crate::approval;
 use crate::node::Node;
-use crate::request::whole_result;
+use crate::request::full_result;
 use crate::wire;
 use std::sync::Arc;
-use tally_domain::key::end::KeyEnd;
+use tally_domain::key::end::KeyRetirement;
 use tally_domain::ports::store::{RequestRow, RequestState};
 use tally_domain::{ClientId, KeyName, Purpose, Reason, Refusal, RequestId, Tenant, WalletKind};
 use tally_proto::v1;
@@ -23,30 +23,30 @@ pub const PAGE_MAX_BYTES: usize = 3 * 1024 * 1024;
 pub fn is_reported_here(node: &Node, row: &RequestRow) -> bool {
     // Only the tenant's own keys count. A request for another tenant's key is rejected here, like one for an unknown
     // key.
-    let home = node.hsm_keys.of(&row.claim.tenant, &row.claim.key).map(|held| held.record.home.clone());
+    let home = node.hsm_keys.get_for_tenant(&row.reserved_id.tenant, &row.reserved_id.key).map(|held| held.record.home.clone());
     // All nodes take part in retiring or destroying a key, wherever it is stored.
-    let home = home.filter(|_| KeyEnd::of(row.claim.action).is_none());
+    let home = home.filter(|_| KeyRetirement::of(row.reserved_id.action).is_none());
     matches!(row.state, RequestState::Completed(_)) || home.is_none_or(|home| home == *node.name())
 }
 
 /// Returns a request as a client of its tenant may see it. A message signature can be a credential (a JWT, for
 /// example), so only the requesting client gets it. A signature that moves value is visible to the whole tenant,
 /// because another of its services may submit it.
-pub fn shown_to(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request {
-    let (is_own, moves_value) = (row.claim.client == *client, moves_value(node, &row.claim.key));
+pub fn view_for(client: &ClientId, node: &Node, row: RequestRow) -> v1::Request {
+    let (is_own, moves_value) = (row.reserved_id.client == *client, moves_value(node, &row.reserved_id.key));
     let mut request = wire::request_out(row);
     // A node that does not know the key can still recognise a transaction by its signed payload.
-    let is_for_all = |signed: &v1::SignResponse| match WalletKind::parse(&signed.format) {
+    let is_tenant_visible = |signed: &v1::SignResponse| match WalletKind::parse(&signed.format) {
         Some(kind) => !kind.is_message(),
         None => moves_value || !signed.signed_payload.is_empty(),
     };
-    request.result = request.result.filter(|signed| is_own || is_for_all(signed));
+    request.result = request.result.filter(|signed| is_own || is_tenant_visible(signed));
     request
 }
 
 fn moves_value(node: &Node, key: &KeyName) -> bool {
-    let resident = node.hsm_keys.get(key).map(|held| held.record.purpose);
-    let purpose = resident.or_else(|| node.keys.get(key).map(|held| held.record.purpose));
+    let hsm_purpose = node.hsm_keys.get(key).map(|held| held.record.purpose);
+    let purpose = hsm_purpose.or_else(|| node.keys.get(key).map(|held| held.record.purpose));
     matches!(purpose, Some(Purpose::Transaction | Purpose::Raw))
 }
 
@@ -54,7 +54,7 @@ fn moves_value(node: &Node, key: &KeyName) -> bool {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn one(
+pub async fn get(
     node: &Arc<Node>,
     client: &ClientId,
     tenant: &Tenant,
@@ -64,9 +64,9 @@ pub async fn one(
     let Some(row) = row.filter(|row| is_reported_here(node, row) || approval::is_known(node, row)) else {
         return Ok(None);
     };
-    let mut request = shown_to(client, node, row.clone());
+    let mut request = view_for(client, node, row.clone());
     if let (Some(signed), RequestState::Completed(stored)) = (&mut request.result, &row.state) {
-        *signed = whole_result(node, stored).await?;
+        *signed = full_result(node, stored).await?;
     }
     approval::with_approvals(node, request, tenant).await.map(Some)
 }
@@ -80,10 +80,10 @@ pub fn page(
     node: &Node,
     client: &ClientId,
     tenant: &Tenant,
-    wanted: &v1::ListRequestsRequest,
+    params: &v1::ListRequestsRequest,
 ) -> Result<v1::ListRequestsResponse, Refusal> {
-    let size = page_size(wanted);
-    let before = match wanted.page_token.as_str() {
+    let size = page_size(params);
+    let before = match params.page_token.as_str() {
         "" => None,
         token => Some(page_start(node, tenant, token)?),
     };
@@ -95,14 +95,14 @@ pub fn page(
     let fitting = totals.take_while(|total| *total <= PAGE_MAX_BYTES).count();
     let full = fitting < rows.len() || rows.len() == usize::try_from(size).unwrap_or(usize::MAX);
     rows.truncate(fitting);
-    let next_page_token = rows.last().filter(|_| full).map(|row| row.claim.request.to_string()).unwrap_or_default();
-    let requests = rows.into_iter().filter_map(|row| listed(node, client, row).transpose());
+    let next_page_token = rows.last().filter(|_| full).map(|row| row.reserved_id.request.to_string()).unwrap_or_default();
+    let requests = rows.into_iter().filter_map(|row| list_item(node, client, row).transpose());
     Ok(v1::ListRequestsResponse { requests: requests.collect::<Result<_, _>>()?, next_page_token })
 }
 
 /// How many requests a page has at most.
-pub fn page_size(wanted: &v1::ListRequestsRequest) -> u32 {
-    match wanted.page_size {
+pub fn page_size(params: &v1::ListRequestsRequest) -> u32 {
+    match params.page_size {
         0 => PAGE_DEFAULT,
         n => n.min(PAGE_MAX),
     }
@@ -112,17 +112,17 @@ pub fn page_size(wanted: &v1::ListRequestsRequest) -> u32 {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn listed(node: &Node, client: &ClientId, row: RequestRow) -> Result<Option<v1::Request>, Refusal> {
-    let tenant = row.claim.tenant.clone();
+pub fn list_item(node: &Node, client: &ClientId, row: RequestRow) -> Result<Option<v1::Request>, Refusal> {
+    let tenant = row.reserved_id.tenant.clone();
     is_reported_here(node, &row)
-        .then(|| approval::with_waiting_state(node, shown_to(client, node, row), &tenant))
+        .then(|| approval::with_pending_state(node, view_for(client, node, row), &tenant))
         .transpose()
 }
 
 fn page_start(node: &Node, tenant: &Tenant, token: &str) -> Result<u64, Refusal> {
     let last = RequestId::from_hex(token).map(|id| node.store.request(tenant, &id)).transpose();
     let last = last?.flatten();
-    last.map(|row| row.place).ok_or_else(|| {
+    last.map(|row| row.position).ok_or_else(|| {
         let detail = "the page token was not issued by this node; start again from the first page";
         Refusal::new(Reason::Malformed).with("field", "page_token").with("detail", detail)
     })

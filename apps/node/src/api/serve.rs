@@ -17,25 +17,25 @@ use tracing::{Instrument as _, Span};
 
 /// How hard a node tries to carry a call out.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Effort {
+pub enum RunMode {
     /// Starts no new work after the caller's deadline.
-    WhileAwaited,
+    UntilDeadline,
     /// Runs to completion even without the caller, because other nodes must receive the outcome.
-    ToTheEnd,
+    ToCompletion,
     /// Runs to completion, and accepts the call even on a fenced node. Its state may be stale, but stopping work does
     /// not need current state.
     EvenIfFenced,
 }
 
 /// A request that contains a signed message.
-pub trait Signed {
+pub trait SignedRequest {
     /// Removes and returns the signed message.
     fn take_envelope(&mut self) -> Option<v1::Envelope>;
 }
 
 macro_rules! signed {
     ($field:ident: $($message:ident),+) => {$(
-        impl Signed for v1::$message {
+        impl SignedRequest for v1::$message {
             fn take_envelope(&mut self) -> Option<v1::Envelope> {
                 self.$field.take()
             }
@@ -62,27 +62,27 @@ pub(super) use span;
 
 /// Identifies the caller and runs `work` in a separate task, so that a client disconnect does not interrupt it. `work`
 /// also gets the rest of the message.
-pub async fn serve<M: Signed, T: Send + 'static, W: Future<Output = Result<T, Refusal>> + Send + 'static>(
+pub async fn serve<M: SignedRequest, T: Send + 'static, W: Future<Output = Result<T, Refusal>> + Send + 'static>(
     node: &Arc<Node>,
     request: Request<M>,
     span: impl FnOnce(&ClientId) -> Span,
-    effort: Effort,
+    mode: RunMode,
     work: impl FnOnce(Call, M) -> W,
 ) -> Result<Response<T>, Status> {
     let client = client(node, &request)?.id;
     let span = span(&client);
-    if effort != Effort::EvenIfFenced {
-        node.check_takes_part().map_err(|r| status(&r))?;
+    if mode != RunMode::EvenIfFenced {
+        node.check_can_participate().map_err(|r| status(&r))?;
     }
     let mut message = request.into_inner();
     let envelope = wire::envelope_in(message.take_envelope()).map_err(|r| status(&r))?;
     // Boxed, so that the code of a task is compiled once for each type of answer.
     let work = work(Call { node: node.clone(), client, envelope }, message).instrument(span);
-    let work = match effort {
-        Effort::WhileAwaited => deadline::propagate(work).boxed(),
-        Effort::ToTheEnd | Effort::EvenIfFenced => deadline::keep_slot(work).boxed(),
+    let work = match mode {
+        RunMode::UntilDeadline => deadline::propagate(work).boxed(),
+        RunMode::ToCompletion | RunMode::EvenIfFenced => deadline::hold_slot(work).boxed(),
     };
-    answer(tokio::spawn(work)).await
+    await_response(tokio::spawn(work)).await
 }
 
 /// Runs `work`, and retries if another bundle became active meanwhile.
@@ -94,12 +94,12 @@ pub async fn retrying<T, W: Future<Output = Result<T, Refusal>>>(
 }
 
 /// Awaits a task and converts its result to a gRPC response.
-pub async fn answer<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<Response<T>, Status> {
+pub async fn await_response<T>(task: JoinHandle<Result<T, Refusal>>) -> Result<Response<T>, Status> {
     task.await.map_err(|_| refused(Reason::Bug))?.map(Response::new).map_err(|r| status(&r))
 }
 
 /// Decodes an answer that this node has encoded, now or for the store.
-pub fn decoded<T: prost::Message + Default>(bytes: &[u8]) -> Result<Response<T>, Status> {
+pub fn decode_response<T: prost::Message + Default>(bytes: &[u8]) -> Result<Response<T>, Status> {
     T::decode(bytes).map(Response::new).map_err(|_| refused(Reason::Tampered))
 }
 
@@ -108,7 +108,7 @@ pub fn with_secret<T: prost::Message + Default>(
     reply: Reply,
     field: fn(&mut T) -> &mut Vec<u8>,
 ) -> Result<Response<T>, Status> {
-    let mut answer = decoded(&reply.message)?;
-    *field(answer.get_mut()) = reply.secret.map(|secret| secret.expose().to_vec()).unwrap_or_default();
-    Ok(answer)
+    let mut response = decode_response(&reply.message)?;
+    *field(response.get_mut()) = reply.secret.map(|secret| secret.expose().to_vec()).unwrap_or_default();
+    Ok(response)
 }

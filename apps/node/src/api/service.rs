@@ -15,11 +15,11 @@ macro_rules! service {
             $(fn $method<'api, 'call>(
                 &'api self,
                 request: tonic::Request<$request>,
-            ) -> $crate::api::service::Answer<'call, $response>
+            ) -> $crate::api::service::ResponseFuture<'call, $response>
             where
                 'api: 'call,
             {
-                fn boxed(api: &$api, request: tonic::Request<$request>) -> $crate::api::service::Answer<'_, $response> {
+                fn boxed(api: &$api, request: tonic::Request<$request>) -> $crate::api::service::ResponseFuture<'_, $response> {
                     // An inherent method takes precedence over the trait's.
                     Box::pin(api.$method(request))
                 }
@@ -31,4 +31,4 @@ macro_rules! service {
 pub(super) use service;
 
 /// The future that tonic expects from a handler.
-pub(super) type Answer<'a, T> = futures_util::future::BoxFuture<'a, Result<tonic::Response<T>, tonic::Status>>;
+pub(super) type ResponseFuture<'a, T> = futures_util::future::BoxFuture<'a, Result<tonic::Response<T>, tonic::Status>>;

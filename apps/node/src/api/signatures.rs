@@ -6,7 +6,7 @@ use crate::net::caller::Caller;
 use crate::net::deadline;
 use crate::net::stop_signal;
 use crate::node::Node;
-use crate::request::whole_result;
+use crate::request::full_result;
 use crate::sign;
 use crate::wire;
 use crate::wire::reply::{retry_after_ms, status};
@@ -24,7 +24,7 @@ use tracing::{Instrument as _, field};
 
 /// Maximum concurrent intents per stream. It is a quarter of a node's sessions, so that a batch leaves capacity for
 /// other callers.
-const AT_ONCE_MAX: usize = 16;
+const CONCURRENT_MAX: usize = 16;
 
 /// Leads one signing request in a separate task, so that a client disconnect does not interrupt the session.
 pub async fn sign_one(
@@ -33,44 +33,44 @@ pub async fn sign_one(
     intent: Option<v1::Envelope>,
 ) -> Result<v1::SignResponse, Status> {
     let span = tracing::info_span!("sign", client = %caller, request = field::Empty);
-    node.check_takes_part().map_err(|r| status(&r))?;
+    node.check_can_participate().map_err(|r| status(&r))?;
     let envelope = wire::envelope_in(intent).map_err(|r| status(&r))?;
     let node = node.clone();
     let work = async move {
         let stored = retry_on_new_bundle(&node, || sign::sign(&node, caller.clone(), envelope.clone())).await?;
-        whole_result(&node, &stored).await
+        full_result(&node, &stored).await
     };
     let work = tokio::spawn(deadline::propagate(work.instrument(span)));
     work.await.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))
 }
 
 /// The answers of a stream.
-pub type Answers = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
+pub type ResponseStream = ReceiverStream<Result<v1::BatchSignResponse, Status>>;
 
 /// Signs the intents of a stream until the client ends it or the node stops. Those begun by then are answered.
-pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::BatchSignRequest>) -> Answers {
-    let (out, answers) = mpsc::channel(AT_ONCE_MAX);
+pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::BatchSignRequest>) -> ResponseStream {
+    let (out, responses) = mpsc::channel(CONCURRENT_MAX);
     tokio::spawn(async move {
         let mut stop = std::pin::pin!(stop_signal());
         let (mut work, mut next, mut reading) = (JoinSet::new(), 0_u64, true);
         loop {
             tokio::select! {
                 () = &mut stop, if reading => reading = false,
-                read = intents.message(), if reading && work.len() < AT_ONCE_MAX => match read {
+                read = intents.message(), if reading && work.len() < CONCURRENT_MAX => match read {
                     Ok(Some(request)) => {
-                        work.spawn(answer(node.clone(), caller.clone(), next, request.intent));
+                        work.spawn(sign_item(node.clone(), caller.clone(), next, request.intent));
                         next += 1;
                     }
                     Ok(None) => reading = false,
-                    Err(broken) => {
+                    Err(error) => {
                         // The message is malformed, or the client has gone.
-                        drop(out.send(Err(broken)).await);
+                        drop(out.send(Err(error)).await);
                         return;
                     }
                 },
-                Some(answer) = work.join_next(), if !work.is_empty() => {
-                    let answer = answer.map_err(|_| refused(Reason::Bug));
-                    if out.send(answer).await.is_err() {
+                Some(response) = work.join_next(), if !work.is_empty() => {
+                    let response = response.map_err(|_| refused(Reason::Bug));
+                    if out.send(response).await.is_err() {
                         return;
                     }
                 }
@@ -78,15 +78,15 @@ pub fn sign_stream(node: Arc<Node>, caller: Caller, mut intents: Streaming<v1::B
             }
         }
     });
-    ReceiverStream::new(answers)
+    ReceiverStream::new(responses)
 }
 
-async fn answer(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v1::Envelope>) -> v1::BatchSignResponse {
+async fn sign_item(node: Arc<Node>, caller: Caller, index: u64, intent: Option<v1::Envelope>) -> v1::BatchSignResponse {
     // Use the current roster, because a stream can outlive a bundle.
     let client = caller.client(node.bundle().roster()).map(|c| c.id.clone());
     let signed = match client {
         Some(client) => sign_in_slot(&node, &caller, client, intent).await,
-        None => Err(status(&caller.stranger(Reason::UnknownClient))),
+        None => Err(status(&caller.unknown_caller_error(Reason::UnknownClient))),
     };
     let outcome = match signed {
         Ok(signed) => Outcome::Signed(signed),

@@ -7,34 +7,34 @@ use tally_proto::v1;
 
 /// The peers that this node has banned.
 pub fn bans(node: &Node, visibility: &Visibility) -> Vec<v1::Ban> {
-    let bans = node.bans.all().into_iter().filter(|ban| visibility.key(node, &ban.key));
+    let bans = node.bans.all().into_iter().filter(|ban| visibility.sees_key(node, &ban.key));
     let out = bans.map(|ban| v1::Ban {
         key: ban.key.to_string(),
         epoch: ban.epoch.0,
         node: ban.peer.to_string(),
-        what: ban.what,
+        what: ban.check,
     });
     out.collect()
 }
 
 /// The bans that peers report.
-pub fn heard_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
-    let mut heard = Vec::new();
+pub fn peer_bans(node: &Node, visibility: &Visibility) -> Vec<v1::HeardBan> {
+    let mut reported = Vec::new();
     for by in node.peers.by_reachability() {
-        let bans = node.peers.status(&by).bans.into_iter().filter(|(key, _)| visibility.key(node, key));
-        heard.extend(bans.map(|(key, peer)| v1::HeardBan {
+        let bans = node.peers.status(&by).bans.into_iter().filter(|(key, _)| visibility.sees_key(node, key));
+        reported.extend(bans.map(|(key, peer)| v1::HeardBan {
             by: by.to_string(),
             key: key.to_string(),
             node: peer.to_string(),
         }));
     }
-    heard.sort_by(|a, b| (&a.by, &a.key, &a.node).cmp(&(&b.by, &b.key, &b.node)));
-    heard
+    reported.sort_by(|a, b| (&a.by, &a.key, &a.node).cmp(&(&b.by, &b.key, &b.node)));
+    reported
 }
 
 /// The checks of peers' messages that were interrupted since each key last got new shares.
 pub fn interrupted_checks(node: &Node, visibility: &Visibility) -> Vec<v1::InterruptedCheck> {
-    let checks = sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.key(node, &check.key));
+    let checks = sign::pending_checks::interrupted(node).into_iter().filter(|check| visibility.sees_key(node, &check.key));
     let out = checks.map(|check| v1::InterruptedCheck {
         key: check.key.to_string(),
         node: check.peer.to_string(),

@@ -1,19 +1,19 @@
 //! `TokenService`. A card number (PAN) is moved out of its request immediately, and put into a response as the last
 //! step.
 
-use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
+use super::serve::{RunMode, SignedRequest, decode_response, serve, span, with_secret};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
-use super::{FROZEN, client, is_stopped, refused};
+use super::{FROZEN, client, is_frozen, refused};
 use crate::key;
 use crate::life::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
-use crate::node::hsm_keys::HsmHeld;
-use crate::node::vaults::Loaded;
+use crate::node::hsm_keys::HsmKeyEntry;
+use crate::node::vaults::LoadedDomain;
 use crate::vault;
-use crate::vault::call::Beside;
-use crate::vault::stream::Batch;
+use crate::vault::call::AttachedCard;
+use crate::vault::stream::CardStream;
 use crate::vault::{domain_of, rotations};
 use crate::wire;
 use crate::wire::reply::status;
@@ -22,13 +22,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::tokens::{Rotated, RotationState};
+use tally_domain::ports::store::tokens::{RotationKind, RotationState};
 use tally_domain::token::DomainState;
 use tally_domain::{Action, KeyName, Reason};
 use tally_proto::v1;
 use tally_proto::v1::token_service_server::{TokenService, TokenServiceServer};
-use tally_signer::hsm_sign::must_be_home;
-use tally_tokenization::spec::{Keeping, Mode};
+use tally_signer::hsm_sign::check_is_home;
+use tally_tokenization::spec::{Reversibility, Mode};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -37,55 +37,55 @@ use tonic::{Request, Response, Status, Streaming};
 const MESSAGE_MAX_BYTES: usize = 2 * ENVELOPE_MAX_BYTES;
 
 /// The number of responses buffered for a client that is not reading.
-const ANSWERS_MAX: usize = 4;
+const RESPONSES_MAX: usize = 4;
 
 /// The number of messages per stream that the HSM processes while the previous one is being stored.
 const AHEAD_MAX: usize = 2;
 
 /// The state shown for a token domain with another home node. This node knows only that the domain exists.
-const AT_ITS_HOME: &str = "at its home";
+const REMOTE_DOMAIN_STATE: &str = "at its home";
 
 /// One node's service.
-pub struct Tokens(Arc<Node>);
+pub struct TokenApi(Arc<Node>);
 
 /// `TokenService`.
-pub fn service(node: Arc<Node>) -> TokenServiceServer<Tokens> {
-    TokenServiceServer::new(Tokens(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
+pub fn service(node: Arc<Node>) -> TokenServiceServer<TokenApi> {
+    TokenServiceServer::new(TokenApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-impl Tokens {
+impl TokenApi {
     /// Opens a stream of rows whose first message carries the intent. Returns the batch and the remaining stream.
     async fn open<M>(
         &self,
         request: Request<Streaming<M>>,
         action: Action,
         envelope: impl FnOnce(M) -> Option<v1::Envelope>,
-    ) -> Result<(Batch, Streaming<M>), Status> {
+    ) -> Result<(CardStream, Streaming<M>), Status> {
         let client = client(&self.0, &request)?.id;
-        self.0.check_takes_part().map_err(|r| status(&r))?;
+        self.0.check_can_participate().map_err(|r| status(&r))?;
         let mut inbound = request.into_inner();
         let first = inbound.message().await?.ok_or_else(|| refused(Reason::Malformed))?;
         let envelope = wire::envelope_in(envelope(first)).map_err(|r| status(&r))?;
         let call = Call { node: self.0.clone(), client, envelope };
-        let batch = Batch::open(call, action).await.map_err(|r| status(&r))?;
+        let batch = CardStream::open(call, action).await.map_err(|r| status(&r))?;
         Ok((batch, inbound))
     }
 
-    /// Handles a unary call. `beside` extracts the data that accompanies the intent.
-    async fn call<M: Signed>(
+    /// Handles a unary call. `attached` extracts the data that accompanies the intent.
+    async fn call<M: SignedRequest>(
         &self,
         request: Request<M>,
         action: Action,
-        beside: fn(M) -> Beside,
+        attached: fn(M) -> AttachedCard,
     ) -> Result<Reply, Status> {
-        let work = |call, message| vault::call::call(call, action, beside(message));
-        serve(&self.0, request, span!("token", action), Effort::WhileAwaited, work).await.map(Response::into_inner)
+        let work = |call, message| vault::call::call(call, action, attached(message));
+        serve(&self.0, request, span!("token", action), RunMode::UntilDeadline, work).await.map(Response::into_inner)
     }
 
     /// A token domain as clients see it. Includes its keys if this is its home node.
-    fn domain_out(&self, held: &HsmHeld) -> Result<v1::TokenDomain, Status> {
+    fn domain_out(&self, held: &HsmKeyEntry) -> Result<v1::TokenDomain, Status> {
         let node = &self.0;
         let mut out = v1::TokenDomain {
             name: held.record.name.to_string(),
@@ -95,62 +95,62 @@ impl Tokens {
         };
         if held.record.home == *node.name() {
             let domain = domain_of(&held.record).map_err(|r| status(&r))?;
-            node.vaults.forget_record(&domain);
+            node.vaults.invalidate_record(&domain);
             let loaded = node.vaults.load(&domain).map_err(|r| status(&r))?;
             fill(&mut out, &loaded);
-            let going = rotations(node, &domain).map_err(|r| status(&r))?;
-            out.rotations = going.iter().map(rotation_out).collect();
-            let doomed = node.vaults.store.doomed_keys().map_err(|e| status(&e.into()))?;
-            out.doomed_keys = u32::try_from(doomed.len()).unwrap_or(u32::MAX);
+            let in_progress = rotations(node, &domain).map_err(|r| status(&r))?;
+            out.rotations = in_progress.iter().map(rotation_out).collect();
+            let pending_destruction = node.vaults.store.keys_to_destroy().map_err(|e| status(&e.into()))?;
+            out.doomed_keys = u32::try_from(pending_destruction.len()).unwrap_or(u32::MAX);
         } else if held.state() == KeyState::Active {
-            out.state = AT_ITS_HOME.into();
+            out.state = REMOTE_DOMAIN_STATE.into();
         }
-        if is_stopped(node, &held.record.name, &out.state) {
+        if is_frozen(node, &held.record.name, &out.state) {
             out.state = FROZEN.into();
         }
         Ok(out)
     }
 
-    fn seen(&self, name: &str, visibility: &Visibility) -> Result<HsmHeld, Status> {
+    fn find_visible(&self, name: &str, visibility: &Visibility) -> Result<HsmKeyEntry, Status> {
         let held = KeyName::parse(name).ok().and_then(|name| self.0.hsm_keys.get(&name));
-        let seen = held.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
-        seen.ok_or_else(|| refused(Reason::DomainNotFound))
+        let visible = held.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
+        visible.ok_or_else(|| refused(Reason::DomainNotFound))
     }
 }
 
-fn fill(out: &mut v1::TokenDomain, loaded: &Loaded) {
+fn fill(out: &mut v1::TokenDomain, loaded: &LoadedDomain) {
     let spec = loaded.checked.spec();
-    if loaded.doing != DomainState::Active {
-        out.state = loaded.doing.as_str().into();
+    if loaded.state != DomainState::Active {
+        out.state = loaded.state.as_str().into();
     }
     out.format = spec.format.as_str().into();
     out.reuse = spec.reuse.as_str().into();
     let (mode, uses) = match spec.keeping {
-        Keeping::Reversible { mode: Mode::Strict, uses } => ("strict", uses),
-        Keeping::Reversible { mode: Mode::Hybrid, uses } => ("hybrid", uses),
-        Keeping::OneWay => ("one-way", None),
+        Reversibility::Reversible { mode: Mode::Strict, uses } => ("strict", uses),
+        Reversibility::Reversible { mode: Mode::Hybrid, uses } => ("hybrid", uses),
+        Reversibility::OneWay => ("one-way", None),
     };
     (out.mode, out.uses) = (mode.into(), uses.map_or(0, std::num::NonZeroU32::get));
     out.life_s = spec.life_s.map_or(0, std::num::NonZeroU32::get);
     out.brands = spec.brands.iter().map(|brand| brand.as_str().into()).collect();
-    let key = |key: &str, version, state: &str, made: tally_domain::UnixMillis| v1::DomainKey {
+    let key = |key: &str, version, state: &str, created_at: tally_domain::UnixMillis| v1::DomainKey {
         key: key.into(),
         version,
         state: state.into(),
         dependents: 0,
-        made_at_ms: made.0,
+        made_at_ms: created_at.0,
         sealed: 0,
     };
     let keks = loaded
         .keks
         .iter()
-        .map(|k| v1::DomainKey { dependents: k.data_keys, ..key("kek", k.number.0, k.state.as_str(), k.made_at) });
+        .map(|k| v1::DomainKey { dependents: k.data_keys, ..key("kek", k.number.0, k.state.as_str(), k.created_at) });
     let data = loaded.data_keys.iter().map(|k| v1::DomainKey {
         dependents: k.tokens,
-        sealed: k.sealed,
-        ..key("data", k.number.0, k.state.as_str(), k.made_at)
+        sealed: k.seal_count,
+        ..key("data", k.number.0, k.state.as_str(), k.created_at)
     });
-    let index = loaded.index_keys.iter().map(|k| key("index", k.number.0, k.state.as_str(), k.made_at));
+    let index = loaded.index_keys.iter().map(|k| key("index", k.number.0, k.state.as_str(), k.created_at));
     out.keys = keks.chain(data).chain(index).collect();
 }
 
@@ -160,18 +160,18 @@ fn rotation_out(row: &tally_domain::ports::store::tokens::RotationRow) -> v1::Do
         RotationState::Paused => "paused",
         RotationState::Finished => "finished",
     };
-    let key = match row.what {
-        Rotated::DataKey => "data",
-        Rotated::IndexKey => "index",
+    let key = match row.kind {
+        RotationKind::DataKey => "data",
+        RotationKind::IndexKey => "index",
     };
     v1::DomainRotation { key: key.into(), to_version: row.to, state: state.into(), done: row.done, shred: row.shred }
 }
 
-fn nothing_beside<M>(_: M) -> Beside {
-    Beside::new(Vec::new(), Vec::new(), String::new())
+fn nothing_attached<M>(_: M) -> AttachedCard {
+    AttachedCard::new(Vec::new(), Vec::new(), String::new())
 }
 
-service!(TokenService for Tokens {
+service!(TokenService for TokenApi {
     create_domain(v1::CreateDomainRequest) -> v1::CreateDomainResponse;
     change_domain(v1::ChangeDomainRequest) -> v1::ChangeDomainResponse;
     get_domain(v1::GetDomainRequest) -> v1::GetDomainResponse;
@@ -183,20 +183,20 @@ service!(TokenService for Tokens {
     suspend_token(v1::SuspendTokenRequest) -> v1::SuspendTokenResponse;
     resume_token(v1::ResumeTokenRequest) -> v1::ResumeTokenResponse;
     delete_token(v1::DeleteTokenRequest) -> v1::DeleteTokenResponse;
-    batch_tokenize(Streaming<v1::BatchTokenizeRequest>) -> Answers<v1::BatchTokenizeResponse>;
-    batch_reveal(Streaming<v1::BatchRevealRequest>) -> Answers<v1::BatchRevealResponse>;
+    batch_tokenize(Streaming<v1::BatchTokenizeRequest>) -> ResponseStream<v1::BatchTokenizeResponse>;
+    batch_reveal(Streaming<v1::BatchRevealRequest>) -> ResponseStream<v1::BatchRevealResponse>;
 } with {
-    type BatchTokenizeStream = Answers<v1::BatchTokenizeResponse>;
-    type BatchRevealStream = Answers<v1::BatchRevealResponse>;
+    type BatchTokenizeStream = ResponseStream<v1::BatchTokenizeResponse>;
+    type BatchRevealStream = ResponseStream<v1::BatchRevealResponse>;
 });
 
-impl Tokens {
+impl TokenApi {
     async fn create_domain(
         &self,
         request: Request<v1::CreateDomainRequest>,
     ) -> Result<Response<v1::CreateDomainResponse>, Status> {
-        let work = |call: Call, _| async { key::hsm::create(call.open(Action::CreateDomain).await?).await };
-        let (held, rule) = serve(&self.0, request, span!("token", Action::CreateDomain), Effort::WhileAwaited, work)
+        let work = |call: Call, _| async { key::hsm::create(call.verify(Action::CreateDomain).await?).await };
+        let (held, rule) = serve(&self.0, request, span!("token", Action::CreateDomain), RunMode::UntilDeadline, work)
             .await?
             .into_inner();
         Ok(Response::new(v1::CreateDomainResponse { domain: Some(self.domain_out(&held)?), rule }))
@@ -207,16 +207,16 @@ impl Tokens {
         request: Request<v1::ChangeDomainRequest>,
     ) -> Result<Response<v1::ChangeDomainResponse>, Status> {
         let work = |call, _| vault::domain::change(call);
-        let result = serve(&self.0, request, span!("token", Action::ChangeDomain), Effort::WhileAwaited, work).await?;
-        decoded(result.get_ref())
+        let result = serve(&self.0, request, span!("token", Action::ChangeDomain), RunMode::UntilDeadline, work).await?;
+        decode_response(result.get_ref())
     }
 
     async fn get_domain(
         &self,
         request: Request<v1::GetDomainRequest>,
     ) -> Result<Response<v1::GetDomainResponse>, Status> {
-        let held = self.seen(&request.get_ref().name, &visibility(&self.0, &request)?)?;
-        must_be_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
+        let held = self.find_visible(&request.get_ref().name, &visibility(&self.0, &request)?)?;
+        check_is_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
         Ok(Response::new(v1::GetDomainResponse { domain: Some(self.domain_out(&held)?) }))
     }
 
@@ -226,59 +226,59 @@ impl Tokens {
     ) -> Result<Response<v1::ListDomainsResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
         let all = self.0.hsm_keys.all().into_iter();
-        let seen = all.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
-        let domains = seen.map(|held| self.domain_out(&held)).collect::<Result<_, _>>()?;
+        let visible = all.filter(|held| held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
+        let domains = visible.map(|held| self.domain_out(&held)).collect::<Result<_, _>>()?;
         Ok(Response::new(v1::ListDomainsResponse { domains }))
     }
 
     async fn tokenize(&self, request: Request<v1::TokenizeRequest>) -> Result<Response<v1::TokenizeResponse>, Status> {
-        decoded(&self.call(request, Action::Tokenize, |r| Beside::new(r.salt, r.card, r.subject)).await?.message)
+        decode_response(&self.call(request, Action::Tokenize, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message)
     }
 
     async fn reveal(&self, request: Request<v1::RevealRequest>) -> Result<Response<v1::RevealResponse>, Status> {
-        with_secret(self.call(request, Action::Reveal, nothing_beside).await?, |answer| &mut answer.value)
+        with_secret(self.call(request, Action::Reveal, nothing_attached).await?, |response| &mut response.value)
     }
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
-        decoded(&self.call(request, Action::SearchToken, |r| Beside::new(r.salt, r.card, r.subject)).await?.message)
+        decode_response(&self.call(request, Action::SearchToken, |r| AttachedCard::new(r.salt, r.card, r.subject)).await?.message)
     }
 
     async fn get_token(&self, request: Request<v1::GetTokenRequest>) -> Result<Response<v1::GetTokenResponse>, Status> {
-        decoded(&self.call(request, Action::ShowToken, nothing_beside).await?.message)
+        decode_response(&self.call(request, Action::ShowToken, nothing_attached).await?.message)
     }
 
     async fn suspend_token(
         &self,
         request: Request<v1::SuspendTokenRequest>,
     ) -> Result<Response<v1::SuspendTokenResponse>, Status> {
-        decoded(&self.call(request, Action::SuspendToken, nothing_beside).await?.message)
+        decode_response(&self.call(request, Action::SuspendToken, nothing_attached).await?.message)
     }
 
     async fn resume_token(
         &self,
         request: Request<v1::ResumeTokenRequest>,
     ) -> Result<Response<v1::ResumeTokenResponse>, Status> {
-        decoded(&self.call(request, Action::ResumeToken, nothing_beside).await?.message)
+        decode_response(&self.call(request, Action::ResumeToken, nothing_attached).await?.message)
     }
 
     async fn delete_token(
         &self,
         request: Request<v1::DeleteTokenRequest>,
     ) -> Result<Response<v1::DeleteTokenResponse>, Status> {
-        decoded(&self.call(request, Action::DeleteToken, |r| Beside::new(r.salt, Vec::new(), r.subject)).await?.message)
+        decode_response(&self.call(request, Action::DeleteToken, |r| AttachedCard::new(r.salt, Vec::new(), r.subject)).await?.message)
     }
 
     async fn batch_tokenize(
         &self,
         request: Request<Streaming<v1::BatchTokenizeRequest>>,
-    ) -> Result<Response<Answers<v1::BatchTokenizeResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::BatchTokenizeResponse>>, Status> {
         let (batch, inbound) = self.open(request, Action::TokenizeMany, |first| first.intent).await?;
         let node = self.0.clone();
-        let (answers, outbound) = mpsc::channel(ANSWERS_MAX);
-        tokio::spawn(deadline::keep_slot(async move {
-            if let Err(failed) = tokenize_all(&node, batch, inbound, &answers).await {
+        let (responses, outbound) = mpsc::channel(RESPONSES_MAX);
+        tokio::spawn(deadline::hold_slot(async move {
+            if let Err(failed) = tokenize_all(&node, batch, inbound, &responses).await {
                 // A client that has hung up gets no answer.
-                drop(answers.send(Err(failed)).await);
+                drop(responses.send(Err(failed)).await);
             }
         }));
         Ok(Response::new(Box::pin(ReceiverStream::new(outbound))))
@@ -287,13 +287,13 @@ impl Tokens {
     async fn batch_reveal(
         &self,
         request: Request<Streaming<v1::BatchRevealRequest>>,
-    ) -> Result<Response<Answers<v1::BatchRevealResponse>>, Status> {
+    ) -> Result<Response<ResponseStream<v1::BatchRevealResponse>>, Status> {
         let (batch, inbound) = self.open(request, Action::RevealMany, |first| first.intent).await?;
         let node = self.0.clone();
-        let (answers, outbound) = mpsc::channel(ANSWERS_MAX);
-        tokio::spawn(deadline::keep_slot(async move {
-            if let Err(failed) = reveal_all(&node, batch, inbound, &answers).await {
-                drop(answers.send(Err(failed)).await);
+        let (responses, outbound) = mpsc::channel(RESPONSES_MAX);
+        tokio::spawn(deadline::hold_slot(async move {
+            if let Err(failed) = reveal_all(&node, batch, inbound, &responses).await {
+                drop(responses.send(Err(failed)).await);
             }
         }));
         Ok(Response::new(Box::pin(ReceiverStream::new(outbound))))
@@ -302,17 +302,17 @@ impl Tokens {
 
 async fn tokenize_all(
     node: &Arc<Node>,
-    mut batch: Batch,
+    mut batch: CardStream,
     mut inbound: Streaming<v1::BatchTokenizeRequest>,
-    answers: &mpsc::Sender<Result<v1::BatchTokenizeResponse, Status>>,
+    responses: &mpsc::Sender<Result<v1::BatchTokenizeResponse, Status>>,
 ) -> Result<(), Status> {
     let (rule, home) = (batch.rule(), node.name().to_string());
     let lines_done = batch.lines_done();
     let opened = v1::BatchTokenizeResponse { rule, home, rows: Vec::new(), lines_done };
-    let mut gone = answers.send(Ok(opened)).await.is_err();
+    let mut disconnected = responses.send(Ok(opened)).await.is_err();
     let mut ahead = futures_util::stream::FuturesOrdered::new();
     let mut ended = false;
-    while !(gone || ended && ahead.is_empty()) {
+    while !(disconnected || ended && ahead.is_empty()) {
         let prepared = tokio::select! {
             message = inbound.message(), if !ended && ahead.len() < AHEAD_MAX => {
                 match message? {
@@ -329,27 +329,27 @@ async fn tokenize_all(
         };
         let prepared = prepared.map_err(|_| refused(Reason::Bug))?.map_err(|r| status(&r))?;
         let rows = batch.store(node, prepared).await.map_err(|r| status(&r))?;
-        let answer = v1::BatchTokenizeResponse { rows, ..v1::BatchTokenizeResponse::default() };
-        gone = answers.send(Ok(answer)).await.is_err();
+        let response = v1::BatchTokenizeResponse { rows, ..v1::BatchTokenizeResponse::default() };
+        disconnected = responses.send(Ok(response)).await.is_err();
     }
     Ok(())
 }
 
 async fn reveal_all(
     node: &Arc<Node>,
-    mut batch: Batch,
+    mut batch: CardStream,
     mut inbound: Streaming<v1::BatchRevealRequest>,
-    answers: &mpsc::Sender<Result<v1::BatchRevealResponse, Status>>,
+    responses: &mpsc::Sender<Result<v1::BatchRevealResponse, Status>>,
 ) -> Result<(), Status> {
     let opened = v1::BatchRevealResponse { rule: batch.rule(), home: node.name().to_string(), rows: Vec::new() };
-    if answers.send(Ok(opened)).await.is_err() {
+    if responses.send(Ok(opened)).await.is_err() {
         return Ok(());
     }
     while let Some(message) = inbound.message().await? {
         let first = batch.count(message.tokens.len()).map_err(|r| status(&r))?;
         let rows = batch.reveal(node, first, message.tokens).await.map_err(|r| status(&r))?;
-        let answer = v1::BatchRevealResponse { rows, ..v1::BatchRevealResponse::default() };
-        if answers.send(Ok(answer)).await.is_err() {
+        let response = v1::BatchRevealResponse { rows, ..v1::BatchRevealResponse::default() };
+        if responses.send(Ok(response)).await.is_err() {
             return Ok(());
         }
     }

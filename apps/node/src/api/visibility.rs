@@ -6,15 +6,15 @@ use crate::request::auditors::is_auditor;
 use crate::request::tenants::owner;
 use crate::wire;
 use tally_domain::freeze::Scope;
-use tally_domain::ports::store::NamedLine;
+use tally_domain::ports::store::NamedBucket;
 use tally_domain::roster::{Roster, RosterClient};
 use tally_domain::{ClientId, KeyName, Tenant};
-use tally_policy::LimitShown;
+use tally_policy::LimitSummary;
 use tally_proto::v1;
 use tonic::{Request, Status};
 
 /// Fields of a limit that tie it to a tenant.
-const TIES: [&str; 3] = ["key", "domain", "client"];
+const TENANT_FIELDS: [&str; 3] = ["key", "domain", "client"];
 
 /// The read access of one caller.
 pub struct Visibility {
@@ -22,87 +22,87 @@ pub struct Visibility {
     auditor: bool,
     /// Whether all clients of the cluster belong to this tenant. If so, data without a known owner counts as this
     /// tenant's.
-    alone: bool,
+    is_sole_tenant: bool,
 }
 
 impl Visibility {
     /// Unrestricted visibility.
-    pub const WHOLE: Self = Self { tenant: None, auditor: true, alone: false };
+    pub const UNRESTRICTED: Self = Self { tenant: None, auditor: true, is_sole_tenant: false };
 
     /// The visibility of a client in the roster.
     pub fn of(client: &RosterClient, roster: &Roster) -> Self {
-        let alone = roster.clients.iter().all(|other| other.tenant == client.tenant);
-        Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), alone }
+        let is_sole_tenant = roster.clients.iter().all(|other| other.tenant == client.tenant);
+        Self { tenant: Some(client.tenant.clone()), auditor: is_auditor(client), is_sole_tenant }
     }
 
     /// Whether the caller may see what `owner` has; `None` is an owner that this node does not know.
     pub fn owned_by(&self, owner: Option<&Tenant>) -> bool {
-        self.auditor || owner.map_or(self.alone, |owner| Some(owner) == self.tenant.as_ref())
+        self.auditor || owner.map_or(self.is_sole_tenant, |owner| Some(owner) == self.tenant.as_ref())
     }
 
     /// Whether the caller may see what belongs to a key.
-    pub fn key(&self, node: &Node, key: &KeyName) -> bool {
+    pub fn sees_key(&self, node: &Node, key: &KeyName) -> bool {
         self.owned_by(owner(node, key).as_ref())
     }
 
     /// The active freezes that the caller may see: cluster-wide ones, and those of its keys.
     pub fn freezes(&self, node: &Node) -> Vec<v1::Freeze> {
-        let known = node.freezes.known();
-        let shown = known.in_force().filter(|frozen| match &frozen.freeze.scope {
+        let known = node.freezes.ledger();
+        let visible = known.in_force().filter(|frozen| match &frozen.freeze.scope {
             Scope::All => true,
-            Scope::Key(key) => self.key(node, key),
+            Scope::Key(key) => self.sees_key(node, key),
         });
-        shown.map(wire::freeze_out).collect()
+        visible.map(wire::freeze_out).collect()
     }
 
     /// Whether the caller may see a limit. A limit shared between tenants would reveal their activity to each other.
-    pub fn limit(&self, shown: &LimitShown, owner: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
-        let scope = shown.scope.iter().map(|(field, value)| (*field, value.as_str()));
-        match self.ties(scope, owner) {
+    pub fn sees_limit(&self, info: &LimitSummary, owner: impl Fn(&str, &str) -> Option<Tenant>) -> bool {
+        let scope = info.scope.iter().map(|(field, value)| (*field, value.as_str()));
+        match self.sees_owners(scope, owner) {
             Some(own) => own,
-            None => self.all() || shown.by.iter().any(|field| TIES.contains(field)),
+            None => self.sees_all() || info.by.iter().any(|field| TENANT_FIELDS.contains(field)),
         }
     }
 
     /// Whether the caller may see a given bucket of a visible limit.
-    pub fn line(
+    pub fn sees_bucket(
         &self,
-        shown: &LimitShown,
+        info: &LimitSummary,
         by: &[(String, String)],
         owner: impl Fn(&str, &str) -> Option<Tenant>,
     ) -> bool {
-        let scope = shown.scope.iter().map(|(field, value)| (*field, value.as_str()));
+        let scope = info.scope.iter().map(|(field, value)| (*field, value.as_str()));
         let by = by.iter().map(|(field, value)| (field.as_str(), value.as_str()));
-        self.ties(scope.chain(by), owner).unwrap_or_else(|| self.all())
+        self.sees_owners(scope.chain(by), owner).unwrap_or_else(|| self.sees_all())
     }
 
     /// Whether the caller may see the usage of a limit bucket charged by any bundle, including the caller's own draft.
     /// The active bundle determines the bucket's owner. If it has no such bucket, the usage belongs to an earlier,
     /// unknown owner.
-    pub fn charged(&self, node: &Node, named: &NamedLine) -> bool {
-        let of_it = |shown: &LimitShown| {
-            shown.id == named.limit && shown.by.iter().copied().eq(named.by.iter().map(|(field, _)| field.as_str()))
+    pub fn sees_usage(&self, node: &Node, named: &NamedBucket) -> bool {
+        let is_same_limit = |info: &LimitSummary| {
+            info.id == named.limit && info.by.iter().copied().eq(named.by.iter().map(|(field, _)| field.as_str()))
         };
         let owner = |field: &str, value: &str| owner_of(node, field, value);
-        match node.bundle().limits_shown().iter().find(|shown| of_it(shown)) {
-            Some(shown) => self.limit(shown, owner) && self.line(shown, &named.by, owner),
-            None => self.all(),
+        match node.bundle().limit_summaries().iter().find(|info| is_same_limit(info)) {
+            Some(info) => self.sees_limit(info, owner) && self.sees_bucket(info, &named.by, owner),
+            None => self.sees_all(),
         }
     }
 
     /// Whether the caller may see restricted data that belongs to no single tenant.
-    pub fn all(&self) -> bool {
+    pub fn sees_all(&self) -> bool {
         self.owned_by(None)
     }
 
     /// Whether the caller may see everything that the fields name; `None` if they name nothing that can have an owner.
-    fn ties<'a>(
+    fn sees_owners<'a>(
         &self,
         fields: impl Iterator<Item = (&'a str, &'a str)>,
         owner: impl Fn(&str, &str) -> Option<Tenant>,
     ) -> Option<bool> {
-        let ties = fields.filter(|(field, value)| TIES.contains(field) && !value.is_empty());
-        ties.map(|(field, value)| self.owned_by(owner(field, value).as_ref())).reduce(|a, b| a && b)
+        let tenant_fields = fields.filter(|(field, value)| TENANT_FIELDS.contains(field) && !value.is_empty());
+        tenant_fields.map(|(field, value)| self.owned_by(owner(field, value).as_ref())).reduce(|a, b| a && b)
     }
 }
 
@@ -127,12 +127,12 @@ mod tests {
     use super::*;
     use tally_domain::LimitId;
 
-    fn visibility(tenant: &str, auditor: bool, alone: bool) -> Visibility {
-        Visibility { tenant: Tenant::parse(tenant).ok(), auditor, alone }
+    fn visibility(tenant: &str, auditor: bool, is_sole_tenant: bool) -> Visibility {
+        Visibility { tenant: Tenant::parse(tenant).ok(), auditor, is_sole_tenant }
     }
 
-    fn limit(scope: &[(&'static str, &str)], by: &[&'static str]) -> LimitShown {
-        LimitShown {
+    fn limit(scope: &[(&'static str, &str)], by: &[&'static str]) -> LimitSummary {
+        LimitSummary {
             id: LimitId::parse("daily").unwrap(),
             max: 10,
             decimals: None,
@@ -168,32 +168,32 @@ mod tests {
     #[test]
     fn limit_on_a_tenants_resources_is_visible_to_that_tenant() {
         for (field, value) in [("key", "hot"), ("domain", "hot"), ("client", "payouts-1")] {
-            let shown = limit(&[(field, value)], &["to"]);
-            let line = by(&[("to", "0x42")]);
-            assert!(visibility("acme", false, false).limit(&shown, owner));
-            assert!(visibility("acme", false, false).line(&shown, &line, owner));
-            assert!(!visibility("evilco", false, false).limit(&shown, owner));
-            assert!(!visibility("evilco", false, false).line(&shown, &line, owner));
-            assert!(visibility("evilco", true, false).line(&shown, &line, owner));
+            let info = limit(&[(field, value)], &["to"]);
+            let bucket = by(&[("to", "0x42")]);
+            assert!(visibility("acme", false, false).sees_limit(&info, owner));
+            assert!(visibility("acme", false, false).sees_bucket(&info, &bucket, owner));
+            assert!(!visibility("evilco", false, false).sees_limit(&info, owner));
+            assert!(!visibility("evilco", false, false).sees_bucket(&info, &bucket, owner));
+            assert!(visibility("evilco", true, false).sees_bucket(&info, &bucket, owner));
         }
     }
 
     #[test]
     fn tenant_sees_only_its_own_buckets_of_a_per_key_limit() {
-        let shown = limit(&[("asset", "USDC")], &["key", "to"]);
+        let info = limit(&[("asset", "USDC")], &["key", "to"]);
         let (theirs, own) = (by(&[("key", "hot"), ("to", "0x42")]), by(&[("key", "cold"), ("to", "0x42")]));
-        let evil = visibility("evilco", false, false);
-        assert!(evil.limit(&shown, owner) && evil.line(&shown, &own, owner));
-        assert!(!evil.line(&shown, &theirs, owner));
-        assert!(!evil.line(&shown, &by(&[("key", ""), ("to", "0x42")]), owner));
-        assert!(!evil.line(&shown, &by(&[("key", "gone"), ("to", "0x42")]), owner));
-        assert!(!evil.line(&shown, &by(&[("key", "cold"), ("client", "payouts-1")]), owner));
+        let other_tenant = visibility("evilco", false, false);
+        assert!(other_tenant.sees_limit(&info, owner) && other_tenant.sees_bucket(&info, &own, owner));
+        assert!(!other_tenant.sees_bucket(&info, &theirs, owner));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", ""), ("to", "0x42")]), owner));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "gone"), ("to", "0x42")]), owner));
+        assert!(!other_tenant.sees_bucket(&info, &by(&[("key", "cold"), ("client", "payouts-1")]), owner));
     }
 
     #[test]
     fn shared_limit_is_visible_to_auditors_and_to_a_sole_tenant() {
-        let (shown, line) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
-        let shows = |visibility: Visibility| (visibility.limit(&shown, owner), visibility.line(&shown, &line, owner));
+        let (info, bucket) = (limit(&[("list", "vendors")], &["to"]), by(&[("to", "0x42")]));
+        let shows = |visibility: Visibility| (visibility.sees_limit(&info, owner), visibility.sees_bucket(&info, &bucket, owner));
         assert_eq!(shows(visibility("evilco", false, false)), (false, false));
         assert_eq!(shows(visibility("acme", false, false)), (false, false));
         assert_eq!(shows(visibility("acme", true, false)), (true, true));

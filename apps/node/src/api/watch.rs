@@ -50,10 +50,10 @@ impl Drop for WatcherSlot {
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The number of audit log entries per read.
-const LEAVES_MAX: u32 = 256;
+const ENTRIES_MAX: u32 = 256;
 
 /// The number of messages buffered for a slow watcher. Reading pauses when the buffer is full, which bounds memory use.
-const TOLD_AHEAD: usize = 2;
+const SEND_BUFFER: usize = 2;
 
 /// The stream that a watcher gets.
 pub type RequestStream = ReceiverStream<Result<v1::WatchRequestsResponse, Status>>;
@@ -63,14 +63,14 @@ pub type RequestStream = ReceiverStream<Result<v1::WatchRequestsResponse, Status
 /// # Errors
 /// `PARAMETER_RANGE` when the cursor is not one of this node's; `OVERLOADED`.
 pub fn watch(node: Arc<Node>, caller: Caller, tenant: Tenant, cursor: &str) -> Result<RequestStream, Refusal> {
-    let next = begin(&node, cursor)?;
-    let slot = WatcherSlot::take(&tenant, &tenants::of(node.bundle().roster())).ok_or(Reason::Overloaded)?;
-    let (out, told) = mpsc::channel(TOLD_AHEAD);
+    let next = start_index(&node, cursor)?;
+    let slot = WatcherSlot::take(&tenant, &tenants::in_roster(node.bundle().roster())).ok_or(Reason::Overloaded)?;
+    let (out, stream) = mpsc::channel(SEND_BUFFER);
     tokio::spawn(Watcher { node, caller, tenant, next, out, _slot: slot }.run());
-    Ok(ReceiverStream::new(told))
+    Ok(ReceiverStream::new(stream))
 }
 
-fn begin(node: &Node, cursor: &str) -> Result<u64, Refusal> {
+fn start_index(node: &Node, cursor: &str) -> Result<u64, Refusal> {
     let size = node.store.log_size()?;
     parse_cursor(node.name().as_str(), cursor, size).ok_or_else(|| {
         let detail = format!(
@@ -93,9 +93,9 @@ pub fn parse_cursor(node: &str, cursor: &str, size: u64) -> Option<u64> {
 
 /// Keeps only the last audit log entry of each request, in log order. A client that resumes after one of them has seen
 /// all earlier ones and receives all later ones.
-fn last_of_each(named: Vec<(u64, RequestId)>) -> Vec<(u64, RequestId)> {
-    let last: HashMap<RequestId, u64> = named.iter().map(|(at, id)| (*id, *at)).collect();
-    named.into_iter().filter(|(at, id)| last.get(id) == Some(at)).collect()
+fn last_of_each(mentions: Vec<(u64, RequestId)>) -> Vec<(u64, RequestId)> {
+    let last: HashMap<RequestId, u64> = mentions.iter().map(|(at, id)| (*id, *at)).collect();
+    mentions.into_iter().filter(|(at, id)| last.get(id) == Some(at)).collect()
 }
 
 struct Watcher {
@@ -144,29 +144,29 @@ impl Watcher {
         // Use the current roster, because a stream can outlive a bundle.
         let bundle = self.node.bundle();
         let client = self.caller.client(bundle.roster()).filter(|client| client.tenant == self.tenant);
-        let client = client.ok_or_else(|| self.caller.stranger(Reason::UnknownClient))?.id.clone();
-        let leaves = self.node.store.leaves(self.next, LEAVES_MAX)?;
-        let end = self.next.saturating_add(leaves.len() as u64);
-        let mut named = Vec::new();
-        for (at, leaf) in (self.next..).zip(&leaves) {
-            let event = Event::from_leaf(leaf).map_err(|_| Reason::Tampered)?;
+        let client = client.ok_or_else(|| self.caller.unknown_caller_error(Reason::UnknownClient))?.id.clone();
+        let entries = self.node.store.log_entries(self.next, ENTRIES_MAX)?;
+        let end = self.next.saturating_add(entries.len() as u64);
+        let mut mentions = Vec::new();
+        for (at, entry) in (self.next..).zip(&entries) {
+            let event = Event::from_entry(entry).map_err(|_| Reason::Tampered)?;
             let ours = event.request().filter(|(tenant, _)| tenant.as_ref().is_none_or(|t| *t == self.tenant));
-            named.extend(ours.map(|(_, id)| (at, id)));
+            mentions.extend(ours.map(|(_, id)| (at, id)));
         }
-        for (at, id) in last_of_each(named) {
-            if let Some(request) = requests::one(&self.node, &client, &self.tenant, id).await? {
+        for (at, id) in last_of_each(mentions) {
+            if let Some(request) = requests::get(&self.node, &client, &self.tenant, id).await? {
                 self.next = at.saturating_add(1);
-                self.tell(request).await;
+                self.send(request).await;
             }
         }
         self.next = end;
-        Ok(leaves.len())
+        Ok(entries.len())
     }
 
-    async fn tell(&self, request: v1::Request) {
-        let told = v1::WatchRequestsResponse { request: Some(request), cursor: self.cursor() };
+    async fn send(&self, request: v1::Request) {
+        let response = v1::WatchRequestsResponse { request: Some(request), cursor: self.cursor() };
         // The loop in `run` notices a watcher that has gone.
-        drop(self.out.send(Ok(told)).await);
+        drop(self.out.send(Ok(response)).await);
     }
 
     fn cursor(&self) -> String {
@@ -181,12 +181,12 @@ mod tests {
     #[test]
     fn each_cursor_in_a_page_separates_sent_from_unsent_events() {
         let id = |n: u8| RequestId([n; 16]);
-        let named: Vec<_> = [1, 2, 1, 3, 2, 1].into_iter().map(id).zip(10..).map(|(id, at)| (at, id)).collect();
-        let told = last_of_each(named.clone());
-        assert_eq!(told, [(13, id(3)), (14, id(2)), (15, id(1))]);
-        for (nth, (at, _)) in told.iter().enumerate() {
-            let rest = named.iter().filter(|(leaf, _)| leaf > at).copied().collect();
-            assert_eq!(last_of_each(rest), told[nth + 1..], "resuming from a cursor sends exactly the remaining events");
+        let mentions: Vec<_> = [1, 2, 1, 3, 2, 1].into_iter().map(id).zip(10..).map(|(id, at)| (at, id)).collect();
+        let sent = last_of_each(mentions.clone());
+        assert_eq!(sent, [(13, id(3)), (14, id(2)), (15, id(1))]);
+        for (nth, (at, _)) in sent.iter().enumerate() {
+            let rest = mentions.iter().filter(|(entry, _)| entry > at).copied().collect();
+            assert_eq!(last_of_each(rest), sent[nth + 1..], "resuming from a cursor sends exactly the remaining events");
         }
     }
 }

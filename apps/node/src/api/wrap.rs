@@ -1,14 +1,14 @@
 //! `KeyWrapService`. A plaintext is moved out of its request immediately, and put into a response as the last step.
 
-use super::serve::{Effort, Signed, decoded, serve, span, with_secret};
+use super::serve::{RunMode, SignedRequest, decode_response, serve, span, with_secret};
 use super::service::service;
 use super::visibility::visibility;
-use super::{FROZEN, is_stopped, refused};
+use super::{FROZEN, is_frozen, refused};
 use crate::kek;
 use crate::key;
 use crate::life::{Call, Reply};
 use crate::node::Node;
-use crate::node::hsm_keys::HsmHeld;
+use crate::node::hsm_keys::HsmKeyEntry;
 use crate::wire::reply::status;
 use std::sync::Arc;
 use tally_domain::intent::ENVELOPE_MAX_BYTES;
@@ -16,7 +16,7 @@ use tally_domain::wrap::BLOB_MAX_BYTES;
 use tally_domain::{Action, KeyName, Material, Reason, SecretBytes};
 use tally_proto::v1;
 use tally_proto::v1::key_wrap_service_server::{KeyWrapService, KeyWrapServiceServer};
-use tally_signer::hsm_sign::must_be_home;
+use tally_signer::hsm_sign::check_is_home;
 use tally_signer::wrap::AttachedData;
 use tonic::{Request, Response, Status};
 
@@ -24,27 +24,27 @@ use tonic::{Request, Response, Status};
 const MESSAGE_MAX_BYTES: usize = ENVELOPE_MAX_BYTES + BLOB_MAX_BYTES + 256;
 
 /// One node's service.
-pub struct Wrapping(Arc<Node>);
+pub struct KeyWrapApi(Arc<Node>);
 
 /// `KeyWrapService`.
-pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<Wrapping> {
-    KeyWrapServiceServer::new(Wrapping(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
+pub fn service(node: Arc<Node>) -> KeyWrapServiceServer<KeyWrapApi> {
+    KeyWrapServiceServer::new(KeyWrapApi(node)).max_decoding_message_size(MESSAGE_MAX_BYTES)
 }
 
-impl Wrapping {
+impl KeyWrapApi {
     /// Handles one of the four data calls. `attached` extracts the data that accompanies the intent.
-    async fn call<M: Signed>(
+    async fn call<M: SignedRequest>(
         &self,
         request: Request<M>,
         action: Action,
         attached: fn(M) -> AttachedData,
     ) -> Result<Reply, Status> {
         let work = |call, message| kek::wrap::call(call, action, attached(message));
-        serve(&self.0, request, span!("wrap", action), Effort::WhileAwaited, work).await.map(Response::into_inner)
+        serve(&self.0, request, span!("wrap", action), RunMode::UntilDeadline, work).await.map(Response::into_inner)
     }
 }
 
-service!(KeyWrapService for Wrapping {
+service!(KeyWrapService for KeyWrapApi {
     generate_data_key(v1::GenerateDataKeyRequest) -> v1::GenerateDataKeyResponse;
     wrap(v1::WrapRequest) -> v1::WrapResponse;
     unwrap(v1::UnwrapRequest) -> v1::UnwrapResponse;
@@ -55,36 +55,36 @@ service!(KeyWrapService for Wrapping {
     list_keks(v1::ListKeksRequest) -> v1::ListKeksResponse;
 });
 
-impl Wrapping {
+impl KeyWrapApi {
     async fn generate_data_key(
         &self,
         request: Request<v1::GenerateDataKeyRequest>,
     ) -> Result<Response<v1::GenerateDataKeyResponse>, Status> {
         let reply = self.call(request, Action::GenerateDataKey, |_| AttachedData::Nothing).await?;
-        with_secret(reply, |answer| &mut answer.plaintext)
+        with_secret(reply, |response| &mut response.plaintext)
     }
 
     async fn wrap(&self, request: Request<v1::WrapRequest>) -> Result<Response<v1::WrapResponse>, Status> {
         let attached =
             |r: v1::WrapRequest| AttachedData::Plaintext { salt: r.salt, plaintext: SecretBytes::new(r.plaintext) };
-        decoded(&self.call(request, Action::Wrap, attached).await?.message)
+        decode_response(&self.call(request, Action::Wrap, attached).await?.message)
     }
 
     async fn unwrap(&self, request: Request<v1::UnwrapRequest>) -> Result<Response<v1::UnwrapResponse>, Status> {
         let reply = self.call(request, Action::Unwrap, |r| AttachedData::Wrapped(r.wrapped)).await?;
-        with_secret(reply, |answer| &mut answer.plaintext)
+        with_secret(reply, |response| &mut response.plaintext)
     }
 
     async fn rewrap(&self, request: Request<v1::RewrapRequest>) -> Result<Response<v1::RewrapResponse>, Status> {
-        decoded(&self.call(request, Action::Rewrap, |r| AttachedData::Wrapped(r.wrapped)).await?.message)
+        decode_response(&self.call(request, Action::Rewrap, |r| AttachedData::Wrapped(r.wrapped)).await?.message)
     }
 
     async fn create_kek(
         &self,
         request: Request<v1::CreateKekRequest>,
     ) -> Result<Response<v1::CreateKekResponse>, Status> {
-        let work = |call: Call, _| async { key::hsm::create(call.open(Action::CreateKek).await?).await };
-        let (held, rule) = serve(&self.0, request, span!("create_kek"), Effort::WhileAwaited, work).await?.into_inner();
+        let work = |call: Call, _| async { key::hsm::create(call.verify(Action::CreateKek).await?).await };
+        let (held, rule) = serve(&self.0, request, span!("create_kek"), RunMode::UntilDeadline, work).await?.into_inner();
         Ok(Response::new(v1::CreateKekResponse { kek: Some(self.kek_out(&held)?), rule }))
     }
 
@@ -93,24 +93,24 @@ impl Wrapping {
         request: Request<v1::ChangeKekRequest>,
     ) -> Result<Response<v1::ChangeKekResponse>, Status> {
         let work = |call, _| kek::change(call);
-        decoded(serve(&self.0, request, span!("change_kek"), Effort::WhileAwaited, work).await?.get_ref())
+        decode_response(serve(&self.0, request, span!("change_kek"), RunMode::UntilDeadline, work).await?.get_ref())
     }
 
     async fn get_kek(&self, request: Request<v1::GetKekRequest>) -> Result<Response<v1::GetKekResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
         let held = KeyName::parse(&request.get_ref().name).ok().and_then(|name| self.0.hsm_keys.get(&name));
-        let seen = held.filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-        let held = seen.ok_or_else(|| refused(Reason::KeyNotFound))?;
+        let visible = held.filter(|held| visibility.owned_by(Some(&held.record.tenant)));
+        let held = visible.ok_or_else(|| refused(Reason::KeyNotFound))?;
         if !matches!(held.record.material, Material::Kek { .. }) {
             return Err(refused(Reason::KeyPurpose));
         }
-        must_be_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
+        check_is_home(&held.record.home, self.0.name(), self.0.bundle().roster()).map_err(|r| status(&r))?;
         Ok(Response::new(v1::GetKekResponse { kek: Some(self.kek_out(&held)?) }))
     }
 
     async fn list_keks(&self, request: Request<v1::ListKeksRequest>) -> Result<Response<v1::ListKeksResponse>, Status> {
         let visibility = visibility(&self.0, &request)?;
-        let is_kek = |held: &HsmHeld| matches!(held.record.material, Material::Kek { .. });
+        let is_kek = |held: &HsmKeyEntry| matches!(held.record.material, Material::Kek { .. });
         let all = self.0.hsm_keys.all().into_iter();
         let keks = all.filter(|held| is_kek(held) && visibility.owned_by(Some(&held.record.tenant)));
         let keks = keks.map(|held| Ok(v1::Kek { certificate: Vec::new(), ..self.kek_out(&held)? }));
@@ -118,16 +118,16 @@ impl Wrapping {
     }
 }
 
-impl Wrapping {
+impl KeyWrapApi {
     /// A KEK as clients see it. Includes its versions if this is its home node.
-    fn kek_out(&self, held: &HsmHeld) -> Result<v1::Kek, Status> {
+    fn kek_out(&self, held: &HsmKeyEntry) -> Result<v1::Kek, Status> {
         let versions = if held.record.home == *self.0.name() {
             self.0.store.kek_versions(Some(&held.record.name)).map_err(|e| status(&e.into()))?
         } else {
             Vec::new()
         };
         let mut kek = key::shown::kek_out(held, &versions);
-        if is_stopped(&self.0, &held.record.name, &kek.state) {
+        if is_frozen(&self.0, &held.record.name, &kek.state) {
             kek.state = FROZEN.into();
         }
         Ok(kek)

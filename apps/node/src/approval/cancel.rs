@@ -13,25 +13,25 @@ use futures_util::future::join_all;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::cancel::{BadCancellation, Cancellation};
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::{KeyEnd, KeyEndCertificate};
+use tally_domain::key::end::{KeyRetirement, RetirementCertificate};
 use tally_domain::ports::store::{
-    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, Step, StoreError, Write,
+    ApprovalWrite, AttemptState, CancellationRow, Conflict, RequestState, ReserveId, WriteBatch, StoreError, Write,
 };
 use tally_domain::{Action, ClientId, NodeName, Quorum, Reason, Refusal, RequestId, Tenant};
 use tally_proto::v1;
 
 /// A node's answer to a cancellation.
-enum CancelAnswer {
+enum CancelResponse {
     /// The node promises never to release anything for the request.
-    Never,
+    Promised,
     /// The node had released its part of the result before the cancellation arrived.
     Released,
     /// The node has the request's result.
-    Done(Vec<u8>),
+    Completed(Vec<u8>),
 }
 
 /// Cancels a client's own request here and at as many nodes as needed. Repeating the call is harmless.
@@ -40,47 +40,47 @@ enum CancelAnswer {
 /// `ALREADY_SIGNED`; `IN_DOUBT` when too few nodes have answered yet; a [`Refusal`] that says why the cancellation is
 /// invalid.
 pub async fn cancel(node: &Arc<Node>, caller: &ClientId, envelope: Envelope) -> Result<RequestName, Refusal> {
-    let asked = open(node, &envelope)?;
-    if asked.client != *caller {
+    let cancellation = verify(node, &envelope)?;
+    if cancellation.client != *caller {
         return Err(Reason::Acl.into());
     }
-    tracing::Span::current().record("request", asked.request_id.to_string());
+    tracing::Span::current().record("request", cancellation.request_id.to_string());
     // This rejects another tenant's key, so it must run before anything is stored.
-    let (deciders, needed) = deciders(node, &asked).await?;
-    let own = learn(node, &envelope, &asked).await?;
-    let name = (asked.tenant.clone(), asked.request_id);
-    let (mut never, mut released) = (0, 0);
+    let (deciders, needed) = deciders(node, &cancellation).await?;
+    let own = store_cancellation(node, &envelope, &cancellation).await?;
+    let name = (cancellation.tenant.clone(), cancellation.request_id);
+    let (mut promised, mut released) = (0, 0);
     let mut done = false;
-    for (peer, answer) in collect_answers(node, &envelope, &asked, own).await {
-        match answer {
-            CancelAnswer::Done(result) => {
+    for (peer, response) in collect_responses(node, &envelope, &cancellation, own).await {
+        match response {
+            CancelResponse::Completed(result) => {
                 done = true;
-                adopt(node, &name, peer, result).await;
+                store_peer_result(node, &name, peer, result).await;
             }
-            CancelAnswer::Never if deciders.contains(&peer) => never += 1,
-            CancelAnswer::Released if deciders.contains(&peer) => released += 1,
-            CancelAnswer::Never | CancelAnswer::Released => {}
+            CancelResponse::Promised if deciders.contains(&peer) => promised += 1,
+            CancelResponse::Released if deciders.contains(&peer) => released += 1,
+            CancelResponse::Promised | CancelResponse::Released => {}
         }
     }
-    outcome(done, AnswerCounts { deciders: deciders.len(), needed, never, released })?;
-    tracing::info!(client = %caller, nodes = never, "a request is cancelled");
+    outcome(done, ResponseCounts { deciders: deciders.len(), needed, promised, released })?;
+    tracing::info!(client = %caller, nodes = promised, "a request is cancelled");
     Ok(name)
 }
 
 /// The answers of the deciders: the nodes that could release a part of the result.
-struct AnswerCounts {
+struct ResponseCounts {
     deciders: usize,
     needed: usize,
-    never: usize,
+    promised: usize,
     released: usize,
 }
 
 /// Decides whether the cancellation succeeded. Once the result exists, the counts of releases and promises are
 /// irrelevant, so the error omits them.
-fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
-    let AnswerCounts { deciders, needed, never, released } = counts;
+fn outcome(done: bool, counts: ResponseCounts) -> Result<(), Refusal> {
+    let ResponseCounts { deciders, needed, promised, released } = counts;
     let with_counts = |reason| {
-        let refusal = Refusal::new(reason).with("cancelled_at", never.to_string());
+        let refusal = Refusal::new(reason).with("cancelled_at", promised.to_string());
         refusal.with("needed", needed.to_string()).with("released_at", released.to_string())
     };
     if done {
@@ -89,7 +89,7 @@ fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
     if deciders.saturating_sub(released) < needed {
         return Err(with_counts(Reason::AlreadySigned));
     }
-    if never < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
+    if promised < needed { Err(with_counts(Reason::InDoubt)) } else { Ok(()) }
 }
 
 /// Stores a cancellation received from a peer, and answers it.
@@ -97,12 +97,12 @@ fn outcome(done: bool, counts: AnswerCounts) -> Result<(), Refusal> {
 /// # Errors
 /// A [`Refusal`] when the cancellation is not valid.
 pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1::AnnounceApprovalResponse, Refusal> {
-    let asked = open(node, envelope)?;
-    tracing::Span::current().record("request", asked.request_id.to_string());
-    Ok(match learn(node, envelope, &asked).await? {
-        CancelAnswer::Never => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
-        CancelAnswer::Released => v1::AnnounceApprovalResponse::default(),
-        CancelAnswer::Done(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
+    let cancellation = verify(node, envelope)?;
+    tracing::Span::current().record("request", cancellation.request_id.to_string());
+    Ok(match store_cancellation(node, envelope, &cancellation).await? {
+        CancelResponse::Promised => v1::AnnounceApprovalResponse { never: true, ..Default::default() },
+        CancelResponse::Released => v1::AnnounceApprovalResponse::default(),
+        CancelResponse::Completed(result) => v1::AnnounceApprovalResponse { result, ..Default::default() },
     })
 }
 
@@ -111,10 +111,10 @@ pub async fn on_cancellation(node: &Arc<Node>, envelope: &Envelope) -> Result<v1
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceApprovalRequest>, Refusal> {
-    let known = node.store.cancellation(&name.0, &name.1)?;
-    let Some(row) = known else { return Ok(None) };
+    let stored = node.store.cancellation(&name.0, &name.1)?;
+    let Some(row) = stored else { return Ok(None) };
     let envelope = Envelope::decode(row.envelope.as_slice()).map_err(|_| Reason::Tampered)?;
-    Ok(Some(tells(&envelope)))
+    Ok(Some(announcement_of(&envelope)))
 }
 
 /// Checks that a request is not cancelled.
@@ -128,12 +128,12 @@ pub fn check_not_cancelled(node: &Node, tenant: &Tenant, request: RequestId) -> 
     }
 }
 
-fn tells(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
+fn announcement_of(envelope: &Envelope) -> v1::AnnounceApprovalRequest {
     v1::AnnounceApprovalRequest { cancelled: Some(wire::envelope_out(envelope)), ..Default::default() }
 }
 
 /// Verifies a cancellation. It must be signed by a client in the roster, for the client's own tenant and this cluster.
-fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
+fn verify(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
     let bundle = node.bundle();
     let roster = bundle.roster();
     let malformed = |bad| match bad {
@@ -141,72 +141,72 @@ fn open(node: &Node, envelope: &Envelope) -> Result<Cancellation, Refusal> {
         BadCancellation::Signature => Reason::IntentSignature.into(),
     };
     let client = Cancellation::claimed_client(envelope).map_err(malformed)?;
-    let known = roster.client(&client).ok_or(Reason::UnknownClient)?;
-    let asked = known.open_cancellation(envelope).map_err(malformed)?;
-    if asked.tenant != known.tenant || asked.cluster != roster.cluster {
+    let roster_client = roster.client(&client).ok_or(Reason::UnknownClient)?;
+    let cancellation = roster_client.verify_cancellation(envelope).map_err(malformed)?;
+    if cancellation.tenant != roster_client.tenant || cancellation.cluster != roster.cluster {
         return Err(Reason::Acl.into());
     }
-    if !Action::CANCELLABLE.contains(&asked.action) {
+    if !Action::CANCELLABLE.contains(&cancellation.action) {
         let detail = "only requests to sign, to reveal, to retire or destroy a key, or to change its shares can be cancelled";
         return Err(Refusal::new(Reason::ParameterRange).with("detail", detail));
     }
-    Ok(asked)
+    Ok(cancellation)
 }
 
 /// Stores a cancellation unless the request is completed, and returns this node's answer. The promise is permanent: the
 /// store accepts no vote or release after the cancellation.
-async fn learn(node: &Arc<Node>, envelope: &Envelope, asked: &Cancellation) -> Result<CancelAnswer, Refusal> {
-    let (tenant, request) = (&asked.tenant, asked.request_id);
-    let _learning = node.approvals.learning().await;
+async fn store_cancellation(node: &Arc<Node>, envelope: &Envelope, cancellation: &Cancellation) -> Result<CancelResponse, Refusal> {
+    let (tenant, request) = (&cancellation.tenant, cancellation.request_id);
+    let _learning = node.approvals.write_lock().await;
     let row = node.store.request(tenant, &request)?;
-    if row.as_ref().is_some_and(|row| row.claim.client != asked.client) {
+    if row.as_ref().is_some_and(|row| row.reserved_id.client != cancellation.client) {
         return Err(Reason::Acl.into());
     }
     if node.store.cancellation(tenant, &request)?.is_none() {
-        let step = step(node, envelope, asked);
-        match write(node, step).await {
-            Ok(()) => node.approvals.changed(&(tenant.clone(), request)),
+        let write_batch = write_batch(node, envelope, cancellation);
+        match write(node, write_batch).await {
+            Ok(()) => node.approvals.mark_changed(&(tenant.clone(), request)),
             Err(CommitError::Store(StoreError::Conflict(Conflict::Completed))) => {}
-            Err(unwritten) => return Err(unwritten.into()),
+            Err(error) => return Err(error.into()),
         }
     }
     let row = node.store.request(tenant, &request)?;
     if let Some(RequestState::Completed(result)) = row.map(|row| row.state) {
-        return Ok(CancelAnswer::Done(result));
+        return Ok(CancelResponse::Completed(result));
     }
     let attempts = node.store.attempts(tenant, &request)?;
     let released = attempts.iter().any(|attempt| matches!(attempt.state, AttemptState::Released { .. }));
     // The machine that previously ran this node may have released its part of the result.
-    let told = node.store.bound_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
-    Ok(if released || told { CancelAnswer::Released } else { CancelAnswer::Never })
+    let released_before_sync = node.store.inherited_request((tenant, &request))?.is_some_and(|bound| bound.may_be_signed());
+    Ok(if released || released_before_sync { CancelResponse::Released } else { CancelResponse::Promised })
 }
 
-fn step(node: &Node, envelope: &Envelope, asked: &Cancellation) -> Step {
-    let (tenant, request, at) = (asked.tenant.clone(), asked.request_id, now());
-    let claim = ReserveId {
+fn write_batch(node: &Node, envelope: &Envelope, cancellation: &Cancellation) -> WriteBatch {
+    let (tenant, request, at) = (cancellation.tenant.clone(), cancellation.request_id, now());
+    let reservation = ReserveId {
         tenant: tenant.clone(),
         request,
-        intent_digest: asked.intent_digest,
-        client: asked.client.clone(),
-        key: asked.key.clone(),
-        action: asked.action,
+        intent_digest: cancellation.intent_digest,
+        client: cancellation.client.clone(),
+        key: cancellation.key.clone(),
+        action: cancellation.action,
         at,
     };
     let row = CancellationRow { tenant, request, envelope: envelope.encode_to_vec(), at };
-    Step {
-        writes: vec![Write::ReserveId(claim), Write::Approval(ApprovalWrite::Cancel(row))],
-        leaves: vec![node.leaf(What::Cancelled { cancellation: envelope.clone() })],
+    WriteBatch {
+        writes: vec![Write::ReserveId(reservation), Write::Approval(ApprovalWrite::Cancel(row))],
+        log_entries: vec![node.log_entry(EventBody::Cancelled { cancellation: envelope.clone() })],
     }
 }
 
 /// The nodes that could release a part of the result, and how many of them must promise not to, so that there can be no
 /// result.
-async fn deciders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    let holders = key_holders(node, asked).await?;
+async fn deciders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    let holders = key_holders(node, cancellation).await?;
     let bundle = node.bundle();
-    let votes = match KeyEnd::of(asked.action) {
-        Some(_) => KeyEndCertificate::votes_needed(bundle.roster()),
-        None if ShareChange::ACTIONS.contains(&asked.action) => Quorum::of(bundle.roster()).votes(),
+    let votes = match KeyRetirement::of(cancellation.action) {
+        Some(_) => RetirementCertificate::votes_needed(bundle.roster()),
+        None if ShareChange::ACTIONS.contains(&cancellation.action) => Quorum::of(bundle.roster()).votes(),
         None => return Ok(holders),
     };
     let all: Vec<_> = bundle.roster().nodes.iter().map(|n| n.name.clone()).collect();
@@ -217,18 +217,18 @@ async fn deciders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeNam
 }
 
 /// As `deciders`, for a request that uses a key.
-async fn key_holders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
-    if let Some(held) = node.hsm_keys.get(&asked.key) {
-        let own = held.record.tenant == asked.tenant;
+async fn key_holders(node: &Arc<Node>, cancellation: &Cancellation) -> Result<(Vec<NodeName>, usize), Refusal> {
+    if let Some(held) = node.hsm_keys.get(&cancellation.key) {
+        let own = held.record.tenant == cancellation.tenant;
         return if own { Ok((vec![held.record.home.clone()], 1)) } else { Err(Reason::KeyNotFound.into()) };
     }
-    for whom in node.peers.by_reachability() {
-        if let Some((record, _)) = request::known_key(node, &whom, &asked.key).await {
-            if record.tenant != asked.tenant {
+    for peer in node.peers.by_reachability() {
+        if let Some((record, _)) = request::get_or_fetch_key(node, &peer, &cancellation.key).await {
+            if record.tenant != cancellation.tenant {
                 break;
             }
             // The promising nodes must intersect every signer set, including those of the holders before a reshare.
-            let former = node.epochs.former_holders(&asked.key, asked.request_id, &*node.store)?;
+            let former = node.epochs.former_holders(&cancellation.key, cancellation.request_id, &*node.store)?;
             let holders: BTreeSet<_> =
                 former.iter().chain([&*record]).flat_map(|one| one.participants.clone()).collect();
             let t = former.iter().map(|one| one.threshold.t()).fold(record.threshold.t(), u8::min);
@@ -240,37 +240,37 @@ async fn key_holders(node: &Arc<Node>, asked: &Cancellation) -> Result<(Vec<Node
 }
 
 /// The answers of this node and of all reachable ones.
-async fn collect_answers(
+async fn collect_responses(
     node: &Arc<Node>,
     envelope: &Envelope,
-    asked: &Cancellation,
-    own: CancelAnswer,
-) -> Vec<(NodeName, CancelAnswer)> {
-    let asking = node.peers.by_reachability().into_iter().map(|peer| {
-        let (node, request) = (node.clone(), tells(envelope));
+    cancellation: &Cancellation,
+    own: CancelResponse,
+) -> Vec<(NodeName, CancelResponse)> {
+    let calls = node.peers.by_reachability().into_iter().map(|peer| {
+        let (node, request) = (node.clone(), announcement_of(envelope));
         async move {
-            let call = node.peers.ask(&peer, |mut p| async move { p.announce_approval(request).await });
-            let answer = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
-            let answer = answer.inspect_err(|refusal| {
+            let call = node.peers.call_with_probe(&peer, |mut p| async move { p.announce_approval(request).await });
+            let response = tokio::time::timeout(timings().approval_gossip, call).await.ok()?;
+            let response = response.inspect_err(|refusal| {
                 tracing::warn!(peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept a cancellation");
             });
-            let answer = match answer.ok()? {
-                v1::AnnounceApprovalResponse { never: true, .. } => CancelAnswer::Never,
-                v1::AnnounceApprovalResponse { result, .. } if result.is_empty() => CancelAnswer::Released,
-                v1::AnnounceApprovalResponse { result, .. } => CancelAnswer::Done(result),
+            let response = match response.ok()? {
+                v1::AnnounceApprovalResponse { never: true, .. } => CancelResponse::Promised,
+                v1::AnnounceApprovalResponse { result, .. } if result.is_empty() => CancelResponse::Released,
+                v1::AnnounceApprovalResponse { result, .. } => CancelResponse::Completed(result),
             };
-            Some((peer, answer))
+            Some((peer, response))
         }
     });
-    let mut all: Vec<_> = join_all(asking).await.into_iter().flatten().collect();
+    let mut all: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
     all.push((node.name().clone(), own));
-    tracing::debug!(request = %asked.request_id, answers = all.len(), "collected responses to a cancellation");
+    tracing::debug!(request = %cancellation.request_id, answers = all.len(), "collected responses to a cancellation");
     all
 }
 
 /// Verifies and stores a peer's result for a request that is pending here.
-async fn adopt(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
-    let Ok(Some(row)) = node.store.waiting(&name.0, &name.1) else { return };
+async fn store_peer_result(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec<u8>) {
+    let Ok(Some(row)) = node.store.pending_approval(&name.0, &name.1) else { return };
     let Ok(intent) = Envelope::decode(row.intent.as_slice()) else { return };
     let done = v1::CompleteRequest { intent: Some(wire::envelope_out(&intent)), result, leaf: None };
     if let Err(refusal) = request::store_result(node, peer, done).await {
@@ -282,8 +282,8 @@ async fn adopt(node: &Arc<Node>, name: &RequestName, peer: NodeName, result: Vec
 mod tests {
     use super::*;
 
-    fn counts(never: usize, released: usize) -> AnswerCounts {
-        AnswerCounts { deciders: 3, needed: 2, never, released }
+    fn counts(promised: usize, released: usize) -> ResponseCounts {
+        ResponseCounts { deciders: 3, needed: 2, promised, released }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Gossips pending requests, approvals, rejections and cancellations. Each node that has one sends it to every other
 //! node, until all have stored it durably.
 
-use super::{DecodedRequest, decode, learn_approval, store_waiting, stored_approvals, waiting};
+use super::{DecodedRequest, decode, accept_approval, store_pending, stored_approvals, pending_row};
 use crate::approval::cancel;
 use crate::node::approvals::RequestName;
 use crate::node::{Node, now};
@@ -14,47 +14,47 @@ use std::sync::Arc;
 use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::key::change::ShareChange;
-use tally_domain::key::end::KeyEnd;
-use tally_domain::ports::store::{RequestState, WaitingRow};
+use tally_domain::key::end::KeyRetirement;
+use tally_domain::ports::store::{RequestState, PendingApprovalRow};
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{self, Opened};
+use tally_signer::admit::{self, VerifiedIntent};
 use tally_signer::lead::Audience;
 
 /// Maximum approvals and rejections per message: one of each for the maximum number of approvers.
-const SAID_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
+const DECISIONS_MAX: usize = 2 * tally_policy::APPROVALS_MAX;
 
 /// Announces a request to every peer, with any other requests whose latest state the peer lacks.
-pub async fn tell_all(node: &Arc<Node>, name: &RequestName) {
-    let tellings = node.peers.by_reachability().into_iter().map(|peer| {
+pub async fn announce_to_all(node: &Arc<Node>, name: &RequestName) {
+    let sends = node.peers.by_reachability().into_iter().map(|peer| {
         let node = node.clone();
-        tokio::spawn(async move { tell(&node, &peer).await })
+        tokio::spawn(async move { announce_to(&node, &peer).await })
     });
     // Unfinished tasks continue in the background.
-    if tokio::time::timeout(timings().approval_gossip, join_all(tellings)).await.is_err() {
+    if tokio::time::timeout(timings().approval_gossip, join_all(sends)).await.is_err() {
         tracing::info!(request = %name.1, "the pending request has not reached every node yet");
     }
 }
 
 /// Sends a result to other nodes in the background. Each verifies it independently.
-pub fn tell_result(node: &Arc<Node>, to: Audience, opened: &Opened, bytes: &[u8]) {
-    tell_each(node, peers_in(node, to), &result_out(node, opened, bytes));
+pub fn broadcast_result(node: &Arc<Node>, to: Audience, opened: &VerifiedIntent, bytes: &[u8]) {
+    send_to_each(node, peers_in(node, to), &result_out(node, opened, bytes));
 }
 
-/// As [`tell_result`] to the signers, but waits until `member` has received the message or is unreachable.
-pub async fn hand_result(node: &Arc<Node>, member: &NodeName, opened: &Opened, bytes: &[u8]) {
+/// As [`broadcast_result`] to the signers, but waits until `member` has received the message or is unreachable.
+pub async fn deliver_result(node: &Arc<Node>, member: &NodeName, opened: &VerifiedIntent, bytes: &[u8]) {
     let (node, member, request) = (node.clone(), member.clone(), result_out(node, opened, bytes));
     // Run in a separate task, so that all signers get the result even if the client disconnects. `member` goes first,
     // because the caller waits for it.
-    let telling = tokio::spawn(async move {
-        let handed = request.clone();
-        let is_handed = node.peers.ask(&member, |mut p| async move { p.hand_result(handed).await }).await.is_ok();
+    let task = tokio::spawn(async move {
+        let message = request.clone();
+        let is_delivered = node.peers.call_with_probe(&member, |mut p| async move { p.hand_result(message).await }).await.is_ok();
         let mut others = peers_in(&node, Audience::Signers);
-        others.retain(|peer| !is_handed || *peer != member);
-        tell_each(&node, others, &request);
+        others.retain(|peer| !is_delivered || *peer != member);
+        send_to_each(&node, others, &request);
     });
     // The result is already durable on this node, so the client gets it even if the task fails.
-    drop(telling.await);
+    drop(task.await);
 }
 
 fn peers_in(node: &Node, audience: Audience) -> Vec<NodeName> {
@@ -63,47 +63,47 @@ fn peers_in(node: &Node, audience: Audience) -> Vec<NodeName> {
     peers
 }
 
-fn result_out(node: &Node, opened: &Opened, bytes: &[u8]) -> v1::CompleteRequest {
+fn result_out(node: &Node, opened: &VerifiedIntent, bytes: &[u8]) -> v1::CompleteRequest {
     let intent = Some(wire::envelope_out(opened.envelope()));
-    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: node.last_leaf() }
+    v1::CompleteRequest { intent, result: bytes.to_vec(), leaf: node.last_log_entry() }
 }
 
-fn tell_each(node: &Arc<Node>, peers: Vec<NodeName>, request: &v1::CompleteRequest) {
+fn send_to_each(node: &Arc<Node>, peers: Vec<NodeName>, request: &v1::CompleteRequest) {
     for peer in peers {
-        let Some(place) = node.peers.announcement_permit(&peer) else { continue };
+        let Some(permit) = node.peers.announcement_permit(&peer) else { continue };
         let (node, request) = (node.clone(), request.clone());
         tokio::spawn(async move {
             let _ = node.peers.call(&peer, |mut p| async move { p.complete(request).await }).await;
-            drop(place);
+            drop(permit);
         });
     }
 }
 
 /// Sends each reachable peer the requests whose latest state it lacks.
-pub fn spread(node: &Arc<Node>) {
+pub fn gossip_pending(node: &Arc<Node>) {
     for peer in node.peers.by_reachability().into_iter().filter(|peer| node.peers.status(peer).reachable) {
         let node = node.clone();
-        tokio::spawn(async move { tell(&node, &peer).await });
+        tokio::spawn(async move { announce_to(&node, &peer).await });
     }
 }
 
 /// Sends one peer the requests whose latest state it lacks. Stops if the peer is unreachable.
-async fn tell(node: &Arc<Node>, peer: &NodeName) {
+async fn announce_to(node: &Arc<Node>, peer: &NodeName) {
     for (name, version) in node.approvals.unannounced_to(peer) {
         let Ok(Some(request)) = announcement(node, &name) else { continue };
         let intent = request.intent.clone().or_else(|| intent_of(node, &name));
-        match node.peers.ask(peer, |mut p| async move { p.announce_approval(request).await }).await {
-            Ok(answer) if answer.result.is_empty() => node.approvals.note_acknowledged(&name, peer, version),
+        match node.peers.call_with_probe(peer, |mut p| async move { p.announce_approval(request).await }).await {
+            Ok(response) if response.result.is_empty() => node.approvals.record_ack(&name, peer, version),
             Ok(v1::AnnounceApprovalResponse { result, .. }) => {
                 let done = v1::CompleteRequest { intent, result, leaf: None };
                 if let Err(refusal) = request::store_result(node, peer.clone(), done).await
-                    && node.approvals.note_refused(&name, peer, refusal.reason.as_str())
+                    && node.approvals.record_refusal(&name, peer, refusal.reason.as_str())
                 {
                     tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer's result was not accepted");
                 }
             }
             Err(refusal) if refusal.reason == Reason::Signers || refusal.reason == Reason::Deadline => return,
-            Err(refusal) if node.approvals.note_refused(&name, peer, refusal.reason.as_str()) => {
+            Err(refusal) if node.approvals.record_refusal(&name, peer, refusal.reason.as_str()) => {
                 tracing::warn!(peer = %peer, request = %name.1, reason = refusal.reason.as_str(), "the peer did not accept the pending request");
             }
             Err(_) => {}
@@ -113,7 +113,7 @@ async fn tell(node: &Arc<Node>, peer: &NodeName) {
 
 /// The client's signed intent for a request that is pending here.
 fn intent_of(node: &Node, name: &RequestName) -> Option<v1::Envelope> {
-    let row = waiting(node, &name.0, name.1).ok()??;
+    let row = pending_row(node, &name.0, name.1).ok()??;
     Envelope::decode(row.intent.as_slice()).ok().map(|intent| wire::envelope_out(&intent))
 }
 
@@ -121,7 +121,7 @@ fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceAp
     if let Some(cancelled) = cancel::announcement(node, name)? {
         return Ok(Some(cancelled));
     }
-    let Some(row) = waiting(node, &name.0, name.1)? else { return Ok(None) };
+    let Some(row) = pending_row(node, &name.0, name.1)? else { return Ok(None) };
     let intent = Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered)?;
     let mut rows = stored_approvals(node, &name.0, name.1)?;
     // A rejection is final: send it first, so that approvals cannot crowd it out.
@@ -130,7 +130,7 @@ fn announcement(node: &Node, name: &RequestName) -> Result<Option<v1::AnnounceAp
     Ok(Some(v1::AnnounceApprovalRequest {
         intent: Some(wire::envelope_out(&intent)),
         owner: row.owner.to_string(),
-        said: envelopes.take(SAID_MAX).map(|e| wire::envelope_out(&e)).collect(),
+        said: envelopes.take(DECISIONS_MAX).map(|e| wire::envelope_out(&e)).collect(),
         cancelled: None,
     }))
 }
@@ -144,73 +144,73 @@ pub async fn on_announcement(
     node: &Arc<Node>,
     from: NodeName,
     request: v1::AnnounceApprovalRequest,
-) -> Result<(v1::AnnounceApprovalResponse, Option<WaitingRow>), Refusal> {
-    if request.said.len() > SAID_MAX {
+) -> Result<(v1::AnnounceApprovalResponse, Option<PendingApprovalRow>), Refusal> {
+    if request.said.len() > DECISIONS_MAX {
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "approval"));
     }
     if request.cancelled.is_some() {
         return Ok((cancel::on_cancellation(node, &wire::envelope_in(request.cancelled)?).await?, None));
     }
     let envelope = wire::envelope_in(request.intent)?;
-    let opened = request::content::open_with_content(node, envelope, &Origin::Peer(from.clone())).await?;
+    let opened = request::content::verify_with_content(node, envelope, &Origin::Peer(from.clone())).await?;
     let intent = opened.intent();
     tracing::Span::current().record("request", intent.request_id.to_string());
     admit::check_sign_times(intent, now())?;
     if let Some(result) = request::stored_result(node, &opened)? {
         // Only the token domain's home node knows the result of a card request.
-        let others = node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
+        let has_other_home = node.hsm_keys.get(&intent.key).is_some_and(|k| k.is_domain() && k.record.home != *node.name());
         // The peer learns of a key's retirement, destruction or new shares from the quorum certificate.
-        let is_certified = KeyEnd::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
-        let result = if others || is_certified { Vec::new() } else { result };
+        let is_certified = KeyRetirement::of(intent.action).is_some() || ShareChange::ACTIONS.contains(&intent.action);
+        let result = if has_other_home || is_certified { Vec::new() } else { result };
         return Ok((v1::AnnounceApprovalResponse { result, never: false }, None));
     }
     let name = (intent.tenant.clone(), intent.request_id);
     let owner = NodeName::parse(&request.owner).ok().filter(|owner| node.bundle().roster().node(owner).is_some());
-    let take = async {
-        let read = decode(node, opened.clone(), &from).await?;
-        taken(node, &read, &from, owner.as_ref().unwrap_or(&from)).await
+    let accept = async {
+        let decoded = decode(node, opened.clone(), &from).await?;
+        accept_pending(node, &decoded, &from, owner.as_ref().unwrap_or(&from)).await
     };
     // A restarted witness fetches the key here from the announcing peer, because the request's owner may be
     // unreachable.
     let has_key = node.keys.get(&intent.key).is_some() || node.hsm_keys.get(&intent.key).is_some();
-    let is_known = has_key && waiting(node, &name.0, name.1)?.is_some();
-    let mut news = !is_known && request::aside(node, intent, take).await?;
-    let held = v1::AnnounceApprovalResponse::default();
-    let Some(row) = waiting(node, &name.0, name.1)? else { return Ok((held, None)) };
+    let is_known = has_key && pending_row(node, &name.0, name.1)?.is_some();
+    let mut has_changed = !is_known && request::offload(node, intent, accept).await?;
+    let ack = v1::AnnounceApprovalResponse::default();
+    let Some(row) = pending_row(node, &name.0, name.1)? else { return Ok((ack, None)) };
     for envelope in request.said {
         let envelope = wire::envelope_in(Some(envelope))?;
-        match learn_approval(node, &row, &envelope).await {
-            Ok(learnt) => news |= learnt,
+        match accept_approval(node, &row, &envelope).await {
+            Ok(is_new) => has_changed |= is_new,
             // Only a storage error fails the call. An approval refused here may be valid at the peer, whose clock or
             // bundle may differ.
             Err(refusal) if refusal.reason == Reason::Storage => return Err(refusal),
             Err(refusal) => tracing::debug!(reason = refusal.reason.as_str(), "an approval or rejection was not accepted"),
         }
     }
-    if news {
-        node.approvals.changed(&name);
+    if has_changed {
+        node.approvals.mark_changed(&name);
         // Forward it, because the peer may crash before it has reached every node.
-        spread(node);
+        gossip_pending(node);
     }
-    Ok((held, news.then_some(row)))
+    Ok((ack, has_changed.then_some(row)))
 }
 
 /// Stores a peer's request as pending, if this node's own policy decision requires approvals. Returns whether it is
 /// new.
-async fn taken(node: &Arc<Node>, read: &DecodedRequest, from: &NodeName, owner: &NodeName) -> Result<bool, Refusal> {
-    let intent = read.opened().intent();
-    let _learning = node.approvals.learning().await;
-    if waiting(node, &intent.tenant, intent.request_id)?.is_some() {
+async fn accept_pending(node: &Arc<Node>, decoded: &DecodedRequest, from: &NodeName, owner: &NodeName) -> Result<bool, Refusal> {
+    let intent = decoded.opened().intent();
+    let _learning = node.approvals.write_lock().await;
+    if pending_row(node, &intent.tenant, intent.request_id)?.is_some() {
         return Ok(false);
     }
-    let known = node.store.request(&intent.tenant, &intent.request_id)?;
-    let over = [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
-    if known.is_some_and(|row| over.contains(&row.state)) {
+    let stored = node.store.request(&intent.tenant, &intent.request_id)?;
+    let final_states = [Reason::Rejected, Reason::Cancelled].map(|reason| RequestState::Refused(reason.as_str().into()));
+    if stored.is_some_and(|row| final_states.contains(&row.state)) {
         return Ok(false);
     }
-    match read.question().decide(&node.bundle(), now()) {
+    match decoded.policy_query().decide(&node.bundle(), now()) {
         Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-            store_waiting(node, read, Origin::Peer(from.clone()), owner, &missing).await
+            store_pending(node, decoded, Origin::Peer(from.clone()), owner, &missing).await
         }
         Err(refusal) => Err(refusal),
         Ok(_) => Err(Reason::NotWaiting.into()),

@@ -1,14 +1,14 @@
 //! Encodes pending requests for clients and approvers.
 
 use super::{DecodedRequest, decode_row, stored_approvals};
-use crate::node::approvals::WhyNot;
+use crate::node::approvals::SigningFailure;
 use crate::node::{Node, now};
-use crate::request::aside_for_row;
+use crate::request::offload_for_row;
 use std::sync::Arc;
 use tally_domain::approval::Verdict;
-use tally_domain::ports::store::{ApprovalRow, WaitingRow};
+use tally_domain::ports::store::{ApprovalRow, PendingApprovalRow};
 use tally_domain::{Approval, Reason, Refusal, Tenant, passkey};
-use tally_policy::{ApprovalPath, Need, Quorum};
+use tally_policy::{ApprovalPath, ApprovalRequirement, Quorum};
 use tally_proto::v1;
 use tally_signer::approval::ApprovalState;
 
@@ -19,17 +19,17 @@ const APPROVED: &str = "approved";
 ///
 /// # Errors
 /// A [`Refusal`] when this node cannot decode it.
-pub async fn view(node: &Arc<Node>, row: &WaitingRow) -> Result<v1::PendingRequest, Refusal> {
+pub async fn view(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<v1::PendingRequest, Refusal> {
     let approvals = stored_approvals(node, &row.tenant, row.request)?;
     view_with(node, row, &approvals).await
 }
 
 async fn view_with(
     node: &Arc<Node>,
-    row: &WaitingRow,
+    row: &PendingApprovalRow,
     approvals: &[ApprovalRow],
 ) -> Result<v1::PendingRequest, Refusal> {
-    aside_for_row(node, row, async { Ok(pending_out(node, row, &decode_row(node, row).await?, approvals)) }).await
+    offload_for_row(node, row, async { Ok(pending_out(node, row, &decode_row(node, row).await?, approvals)) }).await
 }
 
 /// Lists the tenant's pending requests, without the summaries that approvers sign. Omits requests that this node cannot
@@ -37,20 +37,20 @@ async fn view_with(
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
-    let rows = node.store.all_waiting()?;
+pub async fn list_pending(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
+    let rows = node.store.pending_approvals()?;
     let mut all = Vec::new();
     let at = now();
-    let open = |row: &&WaitingRow| {
-        !super::is_past(row, at) && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
+    let open = |row: &&PendingApprovalRow| {
+        !super::is_expired(row, at) && crate::approval::cancel::check_not_cancelled(node, &row.tenant, row.request).is_ok()
     };
     for row in rows.iter().filter(|row| row.tenant == *tenant).filter(open) {
-        if let Ok(whole) = view_with(node, row, &stored_approvals(node, &row.tenant, row.request)?).await {
+        if let Ok(full) = view_with(node, row, &stored_approvals(node, &row.tenant, row.request)?).await {
             all.push(v1::PendingRequest {
                 summary: String::new(),
                 approvers: Vec::new(),
                 initiators: Vec::new(),
-                ..whole
+                ..full
             });
         }
     }
@@ -64,17 +64,17 @@ pub async fn list_waiting(node: &Arc<Node>, tenant: &Tenant) -> Result<Vec<v1::P
 /// `STORAGE`, `TAMPERED`.
 pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest>, Refusal> {
     // In this order, a request that ends between the two reads is in both lists, not in neither.
-    let (mut past, at) = (node.store.all_waiting()?, now());
-    let mut rows = node.store.ended_waiting(tenant)?;
-    past.retain(|row| row.tenant == *tenant && super::is_past(row, at));
+    let (mut past, at) = (node.store.pending_approvals()?, now());
+    let mut rows = node.store.ended_approvals(tenant)?;
+    past.retain(|row| row.tenant == *tenant && super::is_expired(row, at));
     past.retain(|row| !rows.iter().any(|ended| ended.request == row.request));
     rows.extend(past);
     let mut all = Vec::new();
     for row in rows {
         let request = node.store.request(&row.tenant, &row.request)?;
         let approvals = stored_approvals(node, &row.tenant, row.request)?;
-        let over = super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
-        let state = match over {
+        let closed_reason = super::check_open(node, &row.tenant, row.request, &approvals).err().map(|refusal| refusal.reason);
+        let state = match closed_reason {
             None => "expired",
             Some(Reason::Rejected) => "rejected",
             Some(Reason::Cancelled) => "cancelled",
@@ -84,15 +84,15 @@ pub fn list_ended(node: &Node, tenant: &Tenant) -> Result<Vec<v1::PendingRequest
             node: node.name().to_string(),
             tenant: row.tenant.to_string(),
             request_id: row.request.0.to_vec(),
-            client: request.claim.client.to_string(),
-            key: request.claim.key.to_string(),
-            intent_digest: request.claim.intent_digest.0.to_vec(),
+            client: request.reserved_id.client.to_string(),
+            key: request.reserved_id.key.to_string(),
+            intent_digest: request.reserved_id.intent_digest.0.to_vec(),
             bundle_digest: row.bundle.0.to_vec(),
             summary_digest: row.summary.0.to_vec(),
             expires_at_ms: row.expires_at.0,
             owner: row.owner.to_string(),
             state: state.into(),
-            said: approvals.iter().map(person_said).collect(),
+            said: approvals.iter().map(decision_out).collect(),
             ..v1::PendingRequest::default()
         }));
     }
@@ -110,8 +110,8 @@ pub async fn with_approvals(
 ) -> Result<v1::Request, Refusal> {
     let Some(id) = tally_domain::RequestId::from_slice(&request.request_id) else { return Ok(request) };
     let rows = stored_approvals(node, tenant, id)?;
-    request.said = rows.iter().map(person_said).collect();
-    if let Some(row) = super::waiting(node, tenant, id)?
+    request.said = rows.iter().map(decision_out).collect();
+    if let Some(row) = super::pending_row(node, tenant, id)?
         && super::check_open(node, tenant, id, &rows).is_ok()
     {
         // Decoding may need peers, so only the owner replica can continue.
@@ -119,22 +119,22 @@ pub async fn with_approvals(
         let pending = view(node, &row).await.ok();
         // An approved request may be being signed at this moment.
         let approved = pending.as_ref().is_some_and(|pending| pending.state == APPROVED);
-        if super::is_past(&row, now()) && !approved {
-            expired(&mut request);
+        if super::is_expired(&row, now()) && !approved {
+            mark_expired(&mut request);
         } else {
-            awaiting(&mut request);
+            mark_awaiting(&mut request);
             request.pending = pending;
         }
     }
     Ok(request)
 }
 
-fn awaiting(request: &mut v1::Request) {
+fn mark_awaiting(request: &mut v1::Request) {
     request.state = v1::RequestState::AwaitingApproval.into();
     request.reason = String::new();
 }
 
-fn expired(request: &mut v1::Request) {
+fn mark_expired(request: &mut v1::Request) {
     request.state = v1::RequestState::Refused.into();
     request.reason = Reason::Expired.as_str().into();
 }
@@ -143,62 +143,62 @@ fn expired(request: &mut v1::Request) {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn with_waiting_state(node: &Node, mut request: v1::Request, tenant: &Tenant) -> Result<v1::Request, Refusal> {
+pub fn with_pending_state(node: &Node, mut request: v1::Request, tenant: &Tenant) -> Result<v1::Request, Refusal> {
     if request.state() != v1::RequestState::Completed
         && let Some(id) = tally_domain::RequestId::from_slice(&request.request_id)
-        && let Some(row) = super::waiting(node, tenant, id)?
+        && let Some(row) = super::pending_row(node, tenant, id)?
         && super::check_open(node, tenant, id, &stored_approvals(node, tenant, id)?).is_ok()
     {
-        if super::is_past(&row, now()) { expired(&mut request) } else { awaiting(&mut request) }
+        if super::is_expired(&row, now()) { mark_expired(&mut request) } else { mark_awaiting(&mut request) }
     }
     Ok(request)
 }
 
-fn pending_out(node: &Node, row: &WaitingRow, read: &DecodedRequest, approvals: &[ApprovalRow]) -> v1::PendingRequest {
+fn pending_out(node: &Node, row: &PendingApprovalRow, decoded: &DecodedRequest, approvals: &[ApprovalRow]) -> v1::PendingRequest {
     // Use one bundle throughout: another may become active meanwhile.
-    let (question, intent, bundle, now) = (read.question(), read.opened().intent(), node.bundle(), now());
-    let shown = question.summary(&bundle);
-    let counting = question.valid_approvals(&bundle, approvals, now);
+    let (query, intent, bundle, now) = (decoded.policy_query(), decoded.opened().intent(), node.bundle(), now());
+    let summary = query.summary(&bundle);
+    let valid = query.valid_approvals(&bundle, approvals, now);
     let counts = |row: &&ApprovalRow| {
         let envelope = tally_signer::approval::envelope_of(row);
-        row.verdict == Verdict::Reject || envelope.is_some_and(|e| counting.contains(&e))
+        row.verdict == Verdict::Reject || envelope.is_some_and(|e| valid.contains(&e))
     };
-    let mut why_not = WhyNot::default();
-    let (state, reason, needs) = match question.approval_state(&bundle, approvals, now) {
-        ApprovalState::Waiting(needs) => ("waiting", String::new(), needs),
+    let mut blocker = SigningFailure::default();
+    let (state, reason, needs) = match query.approval_state(&bundle, approvals, now) {
+        ApprovalState::Pending(needs) => ("waiting", String::new(), needs),
         ApprovalState::Approved => {
-            why_not = node.approvals.why_not(&(row.tenant.clone(), row.request)).unwrap_or_default();
-            (APPROVED, std::mem::take(&mut why_not.reason), Vec::new())
+            blocker = node.approvals.last_failure(&(row.tenant.clone(), row.request)).unwrap_or_default();
+            (APPROVED, std::mem::take(&mut blocker.reason), Vec::new())
         }
         ApprovalState::Rejected(_) => ("rejected", String::new(), Vec::new()),
         ApprovalState::Denied(refusal) => ("denied", refusal.reason.as_str().into(), Vec::new()),
     };
-    let approvers = bundle.approvers(&question.needs(&bundle, now), &intent.client);
+    let approvers = bundle.approvers(&query.needs(&bundle, now), &intent.client);
     v1::PendingRequest {
         node: node.name().to_string(),
         tenant: intent.tenant.to_string(),
         request_id: intent.request_id.0.to_vec(),
         client: intent.client.to_string(),
         key: intent.key.to_string(),
-        intent_digest: read.opened().digest().0.to_vec(),
+        intent_digest: decoded.opened().digest().0.to_vec(),
         bundle_digest: bundle.digest().0.to_vec(),
-        summary: shown.text,
-        summary_digest: shown.digest.0.to_vec(),
+        summary: summary.text,
+        summary_digest: summary.digest.0.to_vec(),
         expires_at_ms: intent.expires_at.0,
         owner: row.owner.to_string(),
-        signers: read.signers(),
+        signers: decoded.signers(),
         state: state.into(),
         reason,
         needs: needs.iter().map(need).collect(),
-        said: approvals.iter().filter(counts).map(person_said).collect(),
-        approvers: approvers.into_iter().map(|(person, keys)| approver(&person, &keys)).collect(),
-        limit: why_not.limit,
-        room_at_ms: why_not.room_at.map_or(0, |at| at.0),
-        initiators: bundle.operators(&intent.client).iter().map(|(person, keys)| approver(person, keys)).collect(),
+        said: approvals.iter().filter(counts).map(decision_out).collect(),
+        approvers: approvers.into_iter().map(|(name, keys)| approver(&name, &keys)).collect(),
+        limit: blocker.limit,
+        room_at_ms: blocker.available_at.map_or(0, |at| at.0),
+        initiators: bundle.operators(&intent.client).iter().map(|(name, keys)| approver(name, keys)).collect(),
     }
 }
 
-fn need(need: &Need) -> v1::ApprovalNeed {
+fn need(need: &ApprovalRequirement) -> v1::ApprovalNeed {
     v1::ApprovalNeed { paths: need.paths.iter().map(path).collect() }
 }
 
@@ -211,18 +211,18 @@ fn quorum(quorum: &Quorum) -> v1::GroupQuorum {
     v1::GroupQuorum { group: quorum.group.clone(), persons: u32::try_from(quorum.needed).unwrap_or(u32::MAX) }
 }
 
-fn person_said(row: &ApprovalRow) -> v1::PersonSaid {
+fn decision_out(row: &ApprovalRow) -> v1::PersonSaid {
     let verdict = match row.verdict {
         Verdict::Approve => "approved",
         Verdict::Reject => "rejected",
     };
     let envelope = tally_signer::approval::envelope_of(row).unwrap_or_default();
-    let named = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
+    let key_id = envelope.signatures.first().map(|s| s.key_id.clone()).unwrap_or_default();
     // Clients of the first release refuse a `key` that they cannot read.
     let (key, passkey) =
-        if named.starts_with(passkey::PREFIX) { (String::new(), named) } else { (named, String::new()) };
+        if key_id.starts_with(passkey::PREFIX) { (String::new(), key_id) } else { (key_id, String::new()) };
     v1::PersonSaid {
-        person: row.person.to_string(),
+        person: row.approver.to_string(),
         verdict: verdict.into(),
         at_ms: row.at.0,
         key,
@@ -231,6 +231,6 @@ fn person_said(row: &ApprovalRow) -> v1::PersonSaid {
     }
 }
 
-fn approver(person: &tally_domain::PersonName, keys: &[tally_domain::dsse::VerifyingKey]) -> v1::Approver {
-    v1::Approver { person: person.to_string(), keys: keys.iter().map(ToString::to_string).collect() }
+fn approver(name: &tally_domain::ApproverName, keys: &[tally_domain::dsse::VerifyingKey]) -> v1::Approver {
+    v1::Approver { person: name.to_string(), keys: keys.iter().map(ToString::to_string).collect() }
 }

@@ -2,75 +2,75 @@
 //! reconstruct the key, so a refresh protects it only once they are gone. They may be destroyed only when the key can
 //! be restored without them.
 
-use super::peers::lacking;
+use super::peers::holders_without;
 use crate::node::Node;
-use crate::node::backups::{Has, Old, Stored};
+use crate::node::backups::{BackupCoverage, ObsoleteBackup, StoredBackup};
 use std::collections::HashSet;
 use tally_domain::Digest;
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::store::EpochState;
 use tally_recovery::{Kind, share};
 
 /// The obsolete share backups in this node's backup directory.
-pub(super) fn shares(node: &Node) -> Vec<Old> {
+pub(super) fn shares(node: &Node) -> Vec<ObsoleteBackup> {
     let files = node.backups.files();
     let of_kind = |kind| files.iter().filter(move |stored| stored.label.kind == kind);
     let certified: HashSet<Digest> = of_kind(Kind::Certificate).map(|stored| stored.label.id).collect();
-    let old = |stored: &Stored| {
-        let (why, keep) = judge(node, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
-        Some(Old { file: stored.file.clone(), why: why.into(), keep })
+    let old = |stored: &StoredBackup| {
+        let (reason, keep_reason) = classify(node, stored, stored.record.as_ref()?, certified.contains(&stored.label.id))?;
+        Some(ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep_reason })
     };
     of_kind(Kind::Share).filter_map(old).collect()
 }
 
 /// Returns why a file is obsolete, and any reason to keep it. Returns `None` if it is not obsolete.
-fn judge(node: &Node, stored: &Stored, record: &KeyRecord, certified: bool) -> Option<(&'static str, Option<String>)> {
+fn classify(node: &Node, stored: &StoredBackup, record: &KeyRecord, certified: bool) -> Option<(&'static str, Option<String>)> {
     // A retried key creation generates a different key under the same request ID.
-    let is_ours = |now: &KeyRecord| {
+    let is_same_key = |now: &KeyRecord| {
         now.public_key == record.public_key
             || (!certified && (&now.tenant, now.request_id) == (&record.tenant, record.request_id))
     };
-    let Some(held) = node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_ours(&held.record))
+    let Some(held) = node.keys.get(&record.name).filter(|held| held.state == KeyState::Active && is_same_key(&held.record))
     else {
         return Some(("of a key that is not active at this node", Some("it may be the only remaining copy of the share".into())));
     };
     let current = &*held.record;
-    if node.key_ends.state(&record.name) == Some(EndState::Destroyed) {
+    if node.retirements.state(&record.name) == Some(RetirementState::Destroyed) {
         return Some(("of a destroyed key", None));
     }
-    if record.epoch > current.epoch && (certified || is_open(node, record)) {
+    if record.epoch > current.epoch && (certified || is_change_pending(node, record)) {
         return Some(("of a change that is not finished here", Some("its epoch may still become active".into())));
     }
     let former_key = node.backups.key_id() != Some(stored.recovery_key);
-    let why = match () {
+    let reason = match () {
         () if record.epoch < current.epoch => "of an older epoch",
         () if record != current => "of a creation or change that was stopped",
         () if former_key => "under a former recovery key",
         () => return None,
     };
-    let lacking = lacking(node, current, Has::Both);
-    let in_doubt = node.backups.known().drill.1.as_ref().is_some_and(|drill| !drill.vouches_for_shares());
-    let keep = if in_doubt {
+    let lacking = holders_without(node, current, BackupCoverage::Both);
+    let in_doubt = node.backups.inventory().drill.1.as_ref().is_some_and(|drill| !drill.confirms_shares());
+    let keep_reason = if in_doubt {
         Some("the last drill did not pass".into())
     } else if lacking.is_empty() {
-        (former_key && !is_proven(node, current)).then(|| "no drill has decrypted the backup that replaces it".into())
+        (former_key && !is_drill_verified(node, current)).then(|| "no drill has decrypted the backup that replaces it".into())
     } else {
         Some(format!("epoch {} is not backed up at {}", current.epoch.0, lacking.join(", ")))
     };
-    Some((why, keep))
+    Some((reason, keep_reason))
 }
 
 /// Whether the node still stores the share of `record` for a share change. Also true if the store cannot be read.
-fn is_open(node: &Node, record: &KeyRecord) -> bool {
+fn is_change_pending(node: &Node, record: &KeyRecord) -> bool {
     let rows = node.store.key_epochs(&record.name).ok();
     rows.is_none_or(|rows| rows.iter().any(|row| row.record == *record && row.state != EpochState::Discarded))
 }
 
 /// Whether a recovery drill has decrypted this node's backup of `record`. Also true if the node holds no share.
-fn is_proven(node: &Node, record: &KeyRecord) -> bool {
+fn is_drill_verified(node: &Node, record: &KeyRecord) -> bool {
     let Some(stored) = node.backups.find(&share::label(Kind::Share, record, node.name())) else {
         return record.party(node.name()).is_none();
     };
-    node.backups.known().drill.1.as_ref().is_some_and(|drill| drill.proven.contains(&stored.digest.to_string()))
+    node.backups.inventory().drill.1.as_ref().is_some_and(|drill| drill.proven.contains(&stored.digest.to_string()))
 }

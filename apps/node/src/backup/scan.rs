@@ -1,101 +1,101 @@
 //! Scans the backup directory, so that the node reports only backups that currently exist.
 
-use super::MEDIUM_MAX;
+use super::BACKUP_DIR_TIMEOUT;
 use crate::node::Node;
-use crate::node::backups::{Stored, Target};
+use crate::node::backups::{StoredBackup, BackupTarget};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tally_domain::key::KeyRecord;
-use tally_medium::{Medium, Stamp};
+use tally_medium::{BackupDir, FileStamp};
 use tally_recovery::drill::{Outcome, RECEIPT_FILE, Receipt};
 use tally_recovery::{Kind, RecoveryKey};
 
 /// How often apparently unchanged files are reread. Bit rot changes neither length nor modification time, and takes
 /// months.
-const READ_ALL: Duration = Duration::from_secs(24 * 60 * 60);
+const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Remembers when all files were last read.
 #[derive(Default)]
 pub(super) struct Scanner {
-    read_all: Option<Instant>,
+    last_full_scan: Option<Instant>,
 }
 
 impl Scanner {
     /// Updates the node's list of files. Returns whether the backup directory is usable.
-    pub(super) async fn run(&mut self, node: &Arc<Node>, target: &Arc<Target>) -> bool {
-        let all = self.read_all.is_none_or(|last| last.elapsed() >= READ_ALL);
-        if all {
-            self.read_all = Some(Instant::now());
+    pub(super) async fn run(&mut self, node: &Arc<Node>, target: &Arc<BackupTarget>) -> bool {
+        let full_scan = self.last_full_scan.is_none_or(|last| last.elapsed() >= FULL_SCAN_INTERVAL);
+        if full_scan {
+            self.last_full_scan = Some(Instant::now());
         }
         let moved = (node.clone(), target.clone());
-        let mut task = tokio::task::spawn_blocking(move || scan(&moved.0, &moved.1, all));
-        let outcome = match tokio::time::timeout(MEDIUM_MAX, &mut task).await {
+        let mut task = tokio::task::spawn_blocking(move || scan(&moved.0, &moved.1, full_scan));
+        let outcome = match tokio::time::timeout(BACKUP_DIR_TIMEOUT, &mut task).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                node.backups.known().fault = Some("the backup directory is slow or not responding".into());
+                node.backups.inventory().fault = Some("the backup directory is slow or not responding".into());
                 task.await
             }
         };
         let fault = outcome.unwrap_or_else(|crash| Err(crash.into())).err().map(|error| format!("{error:#}"));
-        let mut known = node.backups.known();
-        if fault.is_some() && known.fault != fault {
+        let mut state = node.backups.inventory();
+        if fault.is_some() && state.fault != fault {
             tracing::error!(fault, "the backup directory is unusable");
-            known.files.clear();
-            node.shares.changed();
+            state.files.clear();
+            node.shares.bump_version();
         }
-        known.listed = true;
-        known.fault = fault;
-        known.fault.is_none()
+        state.listed = true;
+        state.fault = fault;
+        state.fault.is_none()
     }
 }
 
 /// Checks the backup directory and copies the recovery key file into it. The custodians' recovery shares cannot decrypt
 /// anything without that file.
-pub(super) fn prepare(node: &Node, Target { medium, key }: &Target) -> anyhow::Result<()> {
-    node.config.recovery.iter().try_for_each(|recovery| recovery.check_medium(&node.config))?;
+pub(super) fn prepare(node: &Node, BackupTarget { backup_dir, key }: &BackupTarget) -> anyhow::Result<()> {
+    node.config.recovery.iter().try_for_each(|recovery| recovery.check_backup_dir(&node.config))?;
     // A configured public-only key must not replace a copy that includes the encrypted private key.
-    let serves = |copy: RecoveryKey| copy == *key || (copy.id() == key.id() && key.parts_needed().is_none());
-    if !medium.recovery_key(key.id()).is_ok_and(serves) {
-        medium.put(&RecoveryKey::file_name(key.id()), key.to_pem().as_bytes())?;
+    let is_sufficient = |copy: RecoveryKey| copy == *key || (copy.id() == key.id() && key.shares_needed().is_none());
+    if !backup_dir.recovery_key(key.id()).is_ok_and(is_sufficient) {
+        backup_dir.put(&RecoveryKey::file_name(key.id()), key.to_pem().as_bytes())?;
     }
     Ok(())
 }
 
-fn scan(node: &Node, target: &Target, all: bool) -> anyhow::Result<()> {
-    let busy = node.backups.busy.blocking_lock();
+fn scan(node: &Node, target: &BackupTarget, full_scan: bool) -> anyhow::Result<()> {
+    let busy = node.backups.io_lock.blocking_lock();
     prepare(node, target)?;
     // Partial files appear in no list, so pruning would miss them. Also clear them after a fault, because the directory
     // may have missed the first scan.
-    if all || node.backups.known().fault.is_some() {
-        target.medium.clear_leftovers()?;
+    if full_scan || node.backups.inventory().fault.is_some() {
+        target.backup_dir.clear_leftovers()?;
     }
     drop(busy);
     // Read the drill receipt first, so that no file looks safe to destroy while a failed drill is still unknown.
-    note_drill(node, &target.medium, all);
-    let listed = target.medium.list()?;
+    load_drill_receipt(node, &target.backup_dir, full_scan);
+    let listed = target.backup_dir.list()?;
     let due: BTreeSet<String> = {
-        let files = &node.backups.known().files;
-        let differs = |file: &&String| all || listed.get(*file) != files.get(*file).map(|(stamp, _)| stamp);
+        let files = &node.backups.inventory().files;
+        let differs = |file: &&String| full_scan || listed.get(*file) != files.get(*file).map(|(stamp, _)| stamp);
         listed.keys().chain(files.keys()).filter(differs).cloned().collect()
     };
     for file in due {
-        let _busy = node.backups.busy.blocking_lock();
-        let stamp = target.medium.stamp(&file);
-        note(node, &file, stamp.map(|_| (stamp, read(node, target, &file))));
+        let _busy = node.backups.io_lock.blocking_lock();
+        let stamp = target.backup_dir.stamp(&file);
+        record_file(node, &file, stamp.map(|_| (stamp, read(node, target, &file))));
     }
     Ok(())
 }
 
-fn note_drill(node: &Node, medium: &Medium, all: bool) {
-    let stamp = medium.stamp(RECEIPT_FILE);
-    let known = node.backups.known();
+fn load_drill_receipt(node: &Node, backup_dir: &BackupDir, full_scan: bool) {
+    let stamp = backup_dir.stamp(RECEIPT_FILE);
+    let state = node.backups.inventory();
     // Always reread after a fault, because fixing a file's permissions does not change its stamp.
-    if !all && stamp.is_some() && stamp == known.drill.0 && known.drill_fault.is_none() {
+    if !full_scan && stamp.is_some() && stamp == state.drill.0 && state.drill_fault.is_none() {
         return;
     }
-    drop(known);
-    let (receipt, fault) = match medium.receipt() {
+    drop(state);
+    let (receipt, fault) = match backup_dir.receipt() {
         Ok(receipt) => (receipt, None),
         Err(error) => {
             let written = stamp.and_then(|(_, at)| at.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
@@ -104,12 +104,12 @@ fn note_drill(node: &Node, medium: &Medium, all: bool) {
             (Some(Receipt { outcome: Outcome::Failed, started_ms, ..Receipt::default() }), Some(fault))
         }
     };
-    let mut known = node.backups.known();
-    (known.drill, known.drill_fault) = ((stamp, receipt), fault);
+    let mut state = node.backups.inventory();
+    (state.drill, state.drill_fault) = ((stamp, receipt), fault);
 }
 
-fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
-    let backup = target.medium.read(file).map_err(|error| error.to_string())?;
+fn read(node: &Node, target: &BackupTarget, file: &str) -> Result<StoredBackup, String> {
+    let backup = target.backup_dir.read(file).map_err(|error| error.to_string())?;
     let (cluster, writer) = (&backup.label.cluster, &backup.label.node);
     if (cluster, writer) != (&node.boot.cluster, node.name()) {
         return Err(format!("{file} belongs to {writer} in cluster {cluster}: give each node its own backup directory"));
@@ -117,17 +117,17 @@ fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
     if backup.file_name() != file {
         return Err(format!("{file} was written as {}: restore that name, or remove the file", backup.file_name()));
     }
-    let stored = Stored::of(file.to_owned(), &backup);
+    let stored = StoredBackup::of(file.to_owned(), &backup);
     // Compare with the known digest, because anyone can create a file with a valid checksum.
-    if stored.record.is_some() && node.backups.file(file).is_some_and(|known| known.digest != stored.digest) {
+    if stored.record.is_some() && node.backups.file(file).is_some_and(|previous| previous.digest != stored.digest) {
         tracing::error!(file, "somebody has replaced a backup");
         return Err(format!("{file} was replaced by somebody else: find out who writes to the backup directory"));
     }
-    let lives = |key: &Arc<KeyRecord>| {
-        node.key_ends.get(&key.name).is_none()
+    let is_active = |key: &Arc<KeyRecord>| {
+        node.retirements.get(&key.name).is_none()
             && node.keys.get(&key.name).is_some_and(|held| held.record.public_key == key.public_key)
     };
-    if stored.label.kind == Kind::End && stored.record.as_ref().is_some_and(lives) {
+    if stored.label.kind == Kind::Retirement && stored.record.as_ref().is_some_and(is_active) {
         return Err(format!("{file} records the retirement of a key that is active on this node: find out which state is correct"));
     }
     Ok(stored)
@@ -135,14 +135,14 @@ fn read(node: &Node, target: &Target, file: &str) -> Result<Stored, String> {
 
 /// Records a file's current content, or its removal. If that changes the backups of a threshold key, peers fetch this
 /// node's list again.
-pub(super) fn note(node: &Node, file: &str, found: Option<(Stamp, Result<Stored, String>)>) {
-    let of_key = |(_, stored): &(Stamp, Result<Stored, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
-    let is = found.as_ref().is_some_and(of_key);
+pub(super) fn record_file(node: &Node, file: &str, found: Option<(FileStamp, Result<StoredBackup, String>)>) {
+    let of_key = |(_, stored): &(FileStamp, Result<StoredBackup, String>)| stored.as_ref().is_ok_and(|s| s.record.is_some());
+    let is_key_backup = found.as_ref().is_some_and(of_key);
     let before = match found {
-        Some(found) => node.backups.known().files.insert(file.to_owned(), found),
-        None => node.backups.known().files.remove(file),
+        Some(found) => node.backups.inventory().files.insert(file.to_owned(), found),
+        None => node.backups.inventory().files.remove(file),
     };
-    if is != before.as_ref().is_some_and(of_key) {
-        node.shares.changed();
+    if is_key_backup != before.as_ref().is_some_and(of_key) {
+        node.shares.bump_version();
     }
 }

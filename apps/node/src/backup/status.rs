@@ -1,7 +1,7 @@
 //! Reports backup status to clients and metrics collectors.
 
 use super::{old, peers};
-use crate::node::backups::{Has, Item, Old, State};
+use crate::node::backups::{BackupCoverage, BackupItem, ObsoleteBackup, BackupItemState};
 use crate::node::{Node, now};
 use tally_domain::KeyName;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -12,45 +12,45 @@ use tally_recovery::{Kind, share};
 const LISTED_MAX: usize = 200;
 
 /// Sets the backup status of an active key. For an HSM key, only the home node knows it.
-pub fn mark(node: &Node, key: &mut v1::Key) {
-    let Some(name) = KeyName::parse(&key.name).ok().filter(|name| node.key_ends.get(name).is_none()) else { return };
+pub fn set_backup_status(node: &Node, key: &mut v1::Key) {
+    let Some(name) = KeyName::parse(&key.name).ok().filter(|name| node.retirements.get(name).is_none()) else { return };
     key.not_backed_up_at = match node.keys.get(&name) {
-        Some(held) if held.state == KeyState::Active => peers::lacking(node, &held.record, Has::Share),
+        Some(held) if held.state == KeyState::Active => peers::holders_without(node, &held.record, BackupCoverage::Share),
         None if key.home == node.name().as_str() => {
-            let known = node.backups.known();
-            let items = known.reported.values().flat_map(|(items, _)| items).filter(|item| item.name == key.name);
-            let is_whole = matches!(items.map(|item| &item.state).min(), Some(State::BackedUp { .. }));
-            if is_whole { Vec::new() } else { vec![key.home.clone()] }
+            let inventory = node.backups.inventory();
+            let items = inventory.reported.values().flat_map(|(items, _)| items).filter(|item| item.name == key.name);
+            let is_complete = matches!(items.map(|item| &item.state).min(), Some(BackupItemState::BackedUp { .. }));
+            if is_complete { Vec::new() } else { vec![key.home.clone()] }
         }
         _ => return,
     };
     key.backup = if key.not_backed_up_at.is_empty() { "backed-up" } else { "not-backed-up" }.into();
 }
 
-/// This node's backups, limited to the key names that `sees` accepts.
-pub fn of(node: &Node, sees: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
+/// This node's backups, limited to the key names that `is_visible` accepts.
+pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
     let (mut items, mut old) = (shares(node), old::shares(node));
-    for (kind, (more, older)) in &node.backups.known().reported {
+    for (kind, (more, older)) in &node.backups.inventory().reported {
         items.extend(more.iter().map(|item| (*kind, item.clone())));
         old.extend(older.iter().cloned());
     }
-    items.retain(|(_, item)| sees(&item.name));
+    items.retain(|(_, item)| is_visible(&item.name));
     items.sort_by(|(_, a), (_, b)| a.state.cmp(&b.state));
-    let mut old: Vec<_> = old.into_iter().filter_map(|old| old_out(node, old, &sees)).collect();
+    let mut old: Vec<_> = old.into_iter().filter_map(|old| old_out(node, old, &is_visible)).collect();
     old.sort_by_key(|old| (!old.keep.is_empty(), old.made_ms));
     let (key, same_key_peers) = (node.backups.key_id(), peers::with_same_key(node));
-    let known = node.backups.known();
-    let unreadable = known.files.values().filter_map(|(_, stored)| stored.as_ref().err());
-    let drill = known.drill.1.as_ref();
+    let inventory = node.backups.inventory();
+    let unreadable = inventory.files.values().filter_map(|(_, stored)| stored.as_ref().err());
+    let drill = inventory.drill.1.as_ref();
     let with_this_key = drill.filter(|drill| key.is_some_and(|key| drill.recovery_key == key.to_string()));
     v1::GetBackupsResponse {
         node: node.name().to_string(),
         time_ms: now().0,
         recovery_key: key.map(|key| key.0.to_vec()).unwrap_or_default(),
         same_key_peers,
-        faults: known.fault.iter().chain(&known.drill_fault).chain(unreadable).take(LISTED_MAX).cloned().collect(),
+        faults: inventory.fault.iter().chain(&inventory.drill_fault).chain(unreadable).take(LISTED_MAX).cloned().collect(),
         item_count: items.len() as u64,
-        missing_count: items.iter().filter(|(_, item)| matches!(item.state, State::Missing { .. })).count() as u64,
+        missing_count: items.iter().filter(|(_, item)| matches!(item.state, BackupItemState::Missing { .. })).count() as u64,
         items: items.into_iter().take(LISTED_MAX).map(item_out).collect(),
         old_count: old.len() as u64,
         old: old.into_iter().take(LISTED_MAX).collect(),
@@ -60,39 +60,39 @@ pub fn of(node: &Node, sees: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
     }
 }
 
-fn shares(node: &Node) -> Vec<(Kind, Item)> {
+fn shares(node: &Node) -> Vec<(Kind, BackupItem)> {
     let active = node.keys.all().into_iter().filter(|held| held.state == KeyState::Active).map(|held| held.record);
-    let own = active.filter(|record| record.party(node.name()).is_some() && node.key_ends.get(&record.name).is_none());
-    own.map(|r| (Kind::Share, Item { name: r.name.to_string(), version: r.epoch.0.into(), state: state(node, &r) }))
+    let own = active.filter(|record| record.party(node.name()).is_some() && node.retirements.get(&record.name).is_none());
+    own.map(|r| (Kind::Share, BackupItem { name: r.name.to_string(), version: r.epoch.0.into(), state: state(node, &r) }))
         .collect()
 }
 
-fn state(node: &Node, record: &KeyRecord) -> State {
+fn state(node: &Node, record: &KeyRecord) -> BackupItemState {
     let find = |kind| node.backups.find(&share::label(kind, record, node.name()));
     let (share, certificate) = (find(Kind::Share), find(Kind::Certificate));
-    let known = node.backups.known();
-    let why = match (share, certificate, known.failed.get(&record.name)) {
-        (Some(share), Some(_), _) => return State::BackedUp { made: share.made },
+    let inventory = node.backups.inventory();
+    let reason = match (share, certificate, inventory.failed.get(&record.name)) {
+        (Some(share), Some(_), _) => return BackupItemState::BackedUp { created_at: share.created_at },
         _ if node.config.recovery.is_none() => "the node has no [recovery] in its configuration",
-        _ if known.fault.is_some() => "the backup directory is unusable",
-        (_, _, Some(why)) => why,
+        _ if inventory.fault.is_some() => "the backup directory is unusable",
+        (_, _, Some(reason)) => reason,
         (Some(_), None, None) => "the share is backed up, and its quorum certificate will follow within seconds",
         (None, _, None) => "the node is about to write it",
     };
-    State::Missing { why: why.into() }
+    BackupItemState::Missing { reason: reason.into() }
 }
 
-fn item_out((kind, Item { name, version, state }): (Kind, Item)) -> v1::BackupItem {
-    let (state, why, made_ms) = match state {
-        State::BackedUp { made } => ("backed-up", String::new(), made.0),
-        State::Missing { why } => ("missing", why, 0),
-        State::CannotLeave { why } => ("cannot-leave", why, 0),
+fn item_out((kind, BackupItem { name, version, state }): (Kind, BackupItem)) -> v1::BackupItem {
+    let (state, reason, made_ms) = match state {
+        BackupItemState::BackedUp { created_at: made } => ("backed-up", String::new(), made.0),
+        BackupItemState::Missing { reason } => ("missing", reason, 0),
+        BackupItemState::NotExportable { reason } => ("cannot-leave", reason, 0),
     };
-    v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why, made_ms }
+    v1::BackupItem { kind: kind.as_str().into(), name, version, state: state.into(), why: reason, made_ms }
 }
 
-fn old_out(node: &Node, Old { file, why, keep }: Old, sees: impl Fn(&str) -> bool) -> Option<v1::OldBackup> {
-    let stored = node.backups.file(&file).filter(|stored| sees(&stored.label.name))?;
-    let (digest, made_ms) = (stored.digest.0.to_vec(), stored.made.0);
-    Some(v1::OldBackup { file, digest, made_ms, why, keep: keep.unwrap_or_default() })
+fn old_out(node: &Node, ObsoleteBackup { file, reason, retain_reason: keep }: ObsoleteBackup, is_visible: impl Fn(&str) -> bool) -> Option<v1::OldBackup> {
+    let stored = node.backups.file(&file).filter(|stored| is_visible(&stored.label.name))?;
+    let (digest, made_ms) = (stored.digest.0.to_vec(), stored.created_at.0);
+    Some(v1::OldBackup { file, digest, made_ms, why: reason, keep: keep.unwrap_or_default() })
 }

@@ -1,16 +1,16 @@
 //! Commands by which an operator changes the store of a stopped node.
 
-use super::kept;
-use super::store::Writable;
+use super::peer_record;
+use super::store::WritableStore;
 use crate::config::Config;
 use crate::disk;
 use crate::node::now;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
-use tally_audit::{Event, What};
-use tally_domain::ports::store::{Step, Store as _, Write};
+use tally_audit::{Event, EventBody};
+use tally_domain::ports::store::{WriteBatch, Store as _, Write};
 use tally_domain::{KeyName, NodeName};
-use tally_signer::fence::{self, Kept};
+use tally_signer::fence::{self, PeerRecord};
 use tally_store::SqliteStore;
 
 /// Makes this node, which must be stopped, accept the present state of a peer that was restored from an older copy.
@@ -19,15 +19,15 @@ use tally_store::SqliteStore;
 /// When the store is in use or cannot be written.
 pub fn accept_restore(config: &Config, peer: &NodeName) -> anyhow::Result<()> {
     commit(config, |store| {
-        let known = kept(store, peer)?;
-        let accepted = known.acceptance(peer, store.peer_head(peer)?.as_ref(), now()).to_bytes();
+        let record = peer_record(store, peer)?;
+        let accepted = record.acceptance(peer, store.peer_head(peer)?.as_ref(), now()).to_bytes();
         // Forget what the peer has signed about itself, but keep what it knows about this node.
-        let known = Kept { accepted, signed: fence::Signed::default(), starts: Vec::new(), ..known };
+        let record = PeerRecord { pending_acceptance: accepted, signed: fence::SignedState::default(), starts: Vec::new(), ..record };
         let writes = vec![
             Write::AcceptPeer { node: peer.clone() },
-            Write::PeerKept { node: peer.clone(), kept: known.encode_to_vec() },
+            Write::PeerState { node: peer.clone(), state: record.encode_to_vec() },
         ];
-        Ok(Step { writes, leaves: Vec::new() })
+        Ok(WriteBatch { writes, log_entries: Vec::new() })
     })
 }
 
@@ -39,21 +39,21 @@ pub fn lift_ban(config: &Config, key: &KeyName, peer: &NodeName) -> anyhow::Resu
     commit(config, |store| {
         let banned = store.bans()?.iter().any(|ban| ban.key == *key && ban.peer == *peer);
         ensure!(banned, "this node has not banned `{peer}` for key `{key}`; `tally node status` shows its bans");
-        let what = What::BanLifted { key: key.clone(), peer: peer.clone() };
-        let event = Event { node: config.name.clone(), incarnation: store.incarnation()?, time: now(), what };
+        let body = EventBody::BanLifted { key: key.clone(), peer: peer.clone() };
+        let event = Event { node: config.name.clone(), incarnation: store.incarnation()?, time: now(), body };
         let write = Write::LiftBan { key: key.clone(), peer: peer.clone() };
-        Ok(Step { writes: vec![write], leaves: vec![event.to_leaf()] })
+        Ok(WriteBatch { writes: vec![write], log_entries: vec![event.to_entry()] })
     })
 }
 
 /// Changes the store of this node, which must be stopped.
 ///
 /// # Errors
-/// When the store is in use or cannot be written, or when `step` fails.
-fn commit(config: &Config, step: impl FnOnce(&SqliteStore) -> anyhow::Result<Step>) -> anyhow::Result<()> {
+/// When the store is in use or cannot be written, or when `build_batch` fails.
+fn commit(config: &Config, build_batch: impl FnOnce(&SqliteStore) -> anyhow::Result<WriteBatch>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the runtime")?.block_on(async {
-        let writable = Writable::open(config).await?;
-        Ok(disk::commit_at_rest(&*writable.store, step(&writable.store)?).await?)
+        let writable = WritableStore::open(config).await?;
+        Ok(disk::commit_direct(&*writable.store, build_batch(&writable.store)?).await?)
     })
 }

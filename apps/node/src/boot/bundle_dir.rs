@@ -16,9 +16,9 @@ const BUNDLE_FILE_MAX_BYTES: u64 = 4 * 1024 * 1024;
 pub fn load_bundle(dir: &Path) -> anyhow::Result<Bundle> {
     let mut files = BTreeMap::new();
     read_files(dir, dir, &mut files)?;
-    let shown = dir.display();
+    let dir_name = dir.display();
     Bundle::load(&files)
-        .with_context(|| format!("the policy bundle {shown} is not valid (`tally policy check {shown}`)"))
+        .with_context(|| format!("the policy bundle {dir_name} is not valid (`tally policy check {dir_name}`)"))
 }
 
 fn read_files(root: &Path, dir: &Path, files: &mut BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {

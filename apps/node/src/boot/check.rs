@@ -19,7 +19,7 @@ use tally_hsm_adapter::PinSource;
 use tally_policy::Bundle;
 
 /// Faults of a configuration, each a sentence; empty if there is none.
-pub fn faults(file: &Path) -> Vec<String> {
+pub fn check_config(file: &Path) -> Vec<String> {
     let config = match Config::load(file) {
         Ok(config) => config,
         // Nothing else can be checked.
@@ -27,18 +27,18 @@ pub fn faults(file: &Path) -> Vec<String> {
     };
     let read = first_bundle::configured(&config);
     let bundle = read.as_ref().ok();
-    let mut outcomes = vec![config.log.filter().map(drop), data_dir(&config.data_dir)];
-    outcomes.extend(listeners(&config));
+    let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir)];
+    outcomes.extend(check_listeners(&config));
     outcomes.push(read.as_ref().map(drop).map_err(|error| anyhow!("{error:#}")));
     outcomes.extend(bundle.into_iter().flat_map(|bundle| {
-        [first_bundle::same_cluster(&config, bundle), first_bundle::own(&config, bundle).map(drop)]
+        [first_bundle::check_cluster(&config, bundle), first_bundle::own_roster_node(&config, bundle).map(drop)]
     }));
-    outcomes.extend(certificates(&config, bundle));
-    outcomes.extend(tokens(&config));
+    outcomes.extend(check_certificates(&config, bundle));
+    outcomes.extend(check_hsms(&config));
     if let Some(recovery) = &config.recovery {
-        outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_medium(&config)]);
+        outcomes.extend([recovery.read_key(config.mode).map(drop), recovery.check_backup_dir(&config)]);
     }
-    outcomes.extend(config.rpc.as_ref().map(|rpc| endpoint(&config, rpc, bundle)));
+    outcomes.extend(config.rpc.as_ref().map(|rpc| check_rpc(&config, rpc, bundle)));
     outcomes.extend(config.console.as_ref().map(crate::console::check));
     outcomes
         .extend(config.store.as_ref().map(|section| Ok(super::store::settings(&config, section)?.database.check()?)));
@@ -47,18 +47,18 @@ pub fn faults(file: &Path) -> Vec<String> {
 }
 
 /// Checks that the data directory exists and is writable, or that the node can create it at its start.
-fn data_dir(dir: &Path) -> anyhow::Result<()> {
-    let there = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
-    let (shown, there_shown) = (dir.display(), there.display());
+fn check_data_dir(dir: &Path) -> anyhow::Result<()> {
+    let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("/"));
+    let (path_name, existing_name) = (dir.display(), existing.display());
     ensure!(
-        there.is_dir(),
-        "cannot create `data_dir` {shown}, because there is a file and no directory at {there_shown}: name another \
+        existing.is_dir(),
+        "cannot create `data_dir` {path_name}, because there is a file and no directory at {existing_name}: name another \
          directory"
     );
-    let writable = rustix::fs::access(there, rustix::fs::Access::WRITE_OK);
+    let writable = rustix::fs::access(existing, rustix::fs::Access::WRITE_OK);
     writable.with_context(|| {
         format!(
-            "`data_dir` {shown}: this user cannot write in {there_shown}; create the directory and make this user \
+            "`data_dir` {path_name}: this user cannot write in {existing_name}; create the directory and make this user \
              its owner"
         )
     })
@@ -66,26 +66,26 @@ fn data_dir(dir: &Path) -> anyhow::Result<()> {
 
 /// Checks that each address belongs to this machine, and that no two are the same. Does not check whether a port is
 /// free: if the node already runs, it uses the port itself.
-fn listeners(config: &Config) -> Vec<anyhow::Result<()>> {
+fn check_listeners(config: &Config) -> Vec<anyhow::Result<()>> {
     let metrics = config.metrics.as_ref().map(|metrics| ("metrics.listen", metrics.listen));
     let rpc = config.rpc.as_ref().map(|rpc| ("rpc.listen", rpc.listen));
     let console = config.console.as_ref().map(|console| ("console.listen", console.listen));
     let direct = config.store.as_ref().and_then(|store| Some(("store.direct_listen", store.direct_listen?)));
     let all: Vec<_> = [Some(("listen", config.listen)), metrics, rpc, console, direct].into_iter().flatten().collect();
     let pairs = all.iter().enumerate().flat_map(|(i, one)| all.iter().skip(i + 1).map(move |other| (one, other)));
-    let apart = pairs.map(|((one, address), (other, same))| {
+    let distinct = pairs.map(|((one, address), (other, other_address))| {
         // With port 0 the system picks one that is free.
         ensure!(
-            address != same || address.port() == 0,
+            address != other_address || address.port() == 0,
             "`{one}` and `{other}` are both {address}: give each a port of its own"
         );
         Ok(())
     });
-    let own = all.iter().map(|(name, address)| is_own(name, *address));
-    apart.chain(own).collect()
+    let own = all.iter().map(|(name, address)| check_local_address(name, *address));
+    distinct.chain(own).collect()
 }
 
-fn is_own(name: &str, address: SocketAddr) -> anyhow::Result<()> {
+fn check_local_address(name: &str, address: SocketAddr) -> anyhow::Result<()> {
     let bound = TcpListener::bind((address.ip(), 0));
     let foreign = bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable);
     let ip = address.ip();
@@ -97,7 +97,7 @@ fn is_own(name: &str, address: SocketAddr) -> anyhow::Result<()> {
 }
 
 /// Checks each file of `[tls]` by itself and, if all are valid, whether they fit together.
-fn certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
+fn check_certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<()>> {
     let files = &config.tls;
     let each = [
         tls::certificates(&files.ca, "ca").map(drop),
@@ -111,24 +111,24 @@ fn certificates(config: &Config, bundle: Option<&Bundle>) -> Vec<anyhow::Result<
     vec![Tls::load(files).and_then(|tls| own.map_or(Ok(()), |(roster, own)| tls.check(roster, own)))]
 }
 
-fn tokens(config: &Config) -> Vec<anyhow::Result<()>> {
+fn check_hsms(config: &Config) -> Vec<anyhow::Result<()>> {
     let hsm = &config.hsm;
     let mut outcomes = vec![
-        module("[hsm] `module`", &hsm.module),
-        softhsm("[hsm]", &hsm.env),
-        pin("[hsm]", &hsm.pin()),
+        check_module("[hsm] `module`", &hsm.module),
+        check_softhsm("[hsm]", &hsm.env),
+        check_pin("[hsm]", &hsm.pin()),
         token::profile(hsm.profile.as_deref()).map(drop),
     ];
     if hsm.isolation == Isolation::Process {
-        outcomes.push(tally_hsm_adapter::beside_this_program().map_err(anyhow::Error::from).and_then(|program| {
-            let todo = "install `hsmd` beside `tallyd`, or set `isolation = \"thread\"` under [hsm]";
-            file_is_there("the HSM host program", &program, todo)
+        outcomes.push(tally_hsm_adapter::hsmd_path().map_err(anyhow::Error::from).and_then(|program| {
+            let advice = "install `hsmd` beside `tallyd`, or set `isolation = \"thread\"` under [hsm]";
+            check_file_exists("the HSM host program", &program, advice)
         }));
     }
     if let Some(standby) = &hsm.standby {
-        outcomes.push(module("[hsm.standby] `module`", &standby.module));
-        outcomes.extend(standby.env.as_ref().map(|env| softhsm("[hsm.standby]", env)));
-        outcomes.push(pin("[hsm.standby]", &standby.pin()));
+        outcomes.push(check_module("[hsm.standby] `module`", &standby.module));
+        outcomes.extend(standby.env.as_ref().map(|env| check_softhsm("[hsm.standby]", env)));
+        outcomes.push(check_pin("[hsm.standby]", &standby.pin()));
         outcomes.push(token::profile(standby.profile.as_deref()).map(drop));
     }
     outcomes
@@ -136,30 +136,30 @@ fn tokens(config: &Config) -> Vec<anyhow::Result<()>> {
 
 /// Checks that a file is a library with the entry function of PKCS#11 modules. Does not load the library: that would
 /// run it.
-fn module(what: &str, path: &Path) -> anyhow::Result<()> {
-    file_is_there(what, path, "install the PKCS#11 module, or correct the path")?;
-    let shown = path.display();
-    let library = std::fs::read(path).with_context(|| format!("{what}: cannot read {shown}"))?;
+fn check_module(setting: &str, path: &Path) -> anyhow::Result<()> {
+    check_file_exists(setting, path, "install the PKCS#11 module, or correct the path")?;
+    let path_name = path.display();
+    let library = std::fs::read(path).with_context(|| format!("{setting}: cannot read {path_name}"))?;
     // A library contains the names of its functions as plain text.
-    let named = library.windows(ENTRY.len()).any(|at| at == ENTRY);
+    let has_entry_point = library.windows(ENTRY_POINT.len()).any(|at| at == ENTRY_POINT);
     ensure!(
-        named,
-        "{what}: {shown} is not a PKCS#11 module, because it has no function C_GetFunctionList: correct the path"
+        has_entry_point,
+        "{setting}: {path_name} is not a PKCS#11 module, because it has no function C_GetFunctionList: correct the path"
     );
     Ok(())
 }
 
 /// Entry function of a PKCS#11 module (PKCS#11, 5.2).
-const ENTRY: &[u8] = b"C_GetFunctionList";
+const ENTRY_POINT: &[u8] = b"C_GetFunctionList";
 
 /// Checks that SoftHSM's configuration file exists. Without it, SoftHSM silently uses the system-wide PKCS#11 tokens.
 /// The environment variables of other modules are unknown.
-fn softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Result<()> {
+fn check_softhsm(section: &str, env: &BTreeMap<String, PathBuf>) -> anyhow::Result<()> {
     let Some(file) = env.get("SOFTHSM2_CONF") else { return Ok(()) };
-    file_is_there(&format!("{section} `env`"), file, "put SoftHSM's configuration there, or correct `SOFTHSM2_CONF`")
+    check_file_exists(&format!("{section} `env`"), file, "put SoftHSM's configuration there, or correct `SOFTHSM2_CONF`")
 }
 
-fn pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
+fn check_pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> {
     // Only a PIN file is checked. A file descriptor can be read just once, and a credential exists only when systemd
     // starts the node.
     let Ok(source @ PinSource::File(_)) = source else { return Ok(()) };
@@ -171,22 +171,22 @@ fn pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Result<()> 
 
 /// Checks the JSON-RPC endpoint's intent key, and its client in the roster. If the node has run before, a later bundle
 /// in its store may have added the client, so the roster is not checked.
-fn endpoint(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> anyhow::Result<()> {
+fn check_rpc(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> anyhow::Result<()> {
     let key = json_rpc::intent_key(&rpc.intent_key).context("[rpc] `intent_key`")?;
-    let may_be_later = config.policy.is_some() && first_bundle::has_run(config);
-    let Some(bundle) = bundle.filter(|_| !may_be_later) else { return Ok(()) };
-    let (client, shown) = (&rpc.client, rpc.intent_key.display());
-    let known = bundle.roster().client(client).with_context(|| {
+    let may_have_newer_bundle = config.policy.is_some() && first_bundle::has_run(config);
+    let Some(bundle) = bundle.filter(|_| !may_have_newer_bundle) else { return Ok(()) };
+    let (client, path_name) = (&rpc.client, rpc.intent_key.display());
+    let roster_client = bundle.roster().client(client).with_context(|| {
         format!("[rpc] `client`: the roster has no client `{client}`: correct the name, or have it added to the policy bundle")
     })?;
     ensure!(
-        known.intent_key == key.verifying_key(),
-        "[rpc] `intent_key`: {shown} is not the key that the roster names for client `{client}`: use that client's own file"
+        roster_client.intent_key == key.verifying_key(),
+        "[rpc] `intent_key`: {path_name} is not the key that the roster names for client `{client}`: use that client's own file"
     );
     Ok(())
 }
 
-fn file_is_there(what: &str, path: &Path, todo: &str) -> anyhow::Result<()> {
-    ensure!(path.is_file(), "{what}: {} is not a file: {todo}", path.display());
+fn check_file_exists(setting: &str, path: &Path, advice: &str) -> anyhow::Result<()> {
+    ensure!(path.is_file(), "{setting}: {} is not a file: {advice}", path.display());
     Ok(())
 }

@@ -14,7 +14,7 @@ use tally_domain::roster::RosterNode;
 use tally_policy::{Bundle, SignedBundle, Trust};
 
 /// The bundle, and the write that records it at the node's first start.
-pub struct First {
+pub struct StartupBundle {
     /// The active bundle.
     pub bundle: Bundle,
     /// At the first start: the write, and the signed bundle for the log if there is one.
@@ -25,11 +25,11 @@ pub struct First {
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
-    let kept = store.bundles()?;
-    check_words(config)?;
+pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<StartupBundle> {
+    let stored = store.bundles()?;
+    check_development_settings(config)?;
     match (&config.policy, &config.bundle_dir) {
-        (Some(policy), None) => match kept.iter().find(|row| row.previous.is_none()) {
+        (Some(policy), None) => match stored.iter().find(|row| row.previous.is_none()) {
             Some(first) if first.bundle.digest != policy.pinned.0 => bail!(
                 "[policy] pins bundle {}, but this node was initialized with {}, and a node never changes its first \
                  bundle. Restore the previous value of `pinned`",
@@ -37,13 +37,13 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
                 first.bundle.digest
             ),
             Some(_) => {
-                let first = reopened(store)?;
-                warn_of_unused(policy, &kept, first.bundle.digest());
+                let first = load_active(store)?;
+                warn_if_unused(policy, &stored, first.bundle.digest());
                 Ok(first)
             }
             None => pinned(policy),
         },
-        (None, Some(_)) if !kept.is_empty() => {
+        (None, Some(_)) if !stored.is_empty() => {
             bail!(
                 "this node already uses signed policy bundles and does not go back to a directory: replace \
                  `bundle_dir` with [policy]"
@@ -53,9 +53,9 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
             let bundle = load_bundle(dir)?;
             let name = BundleName { version: bundle.version(), digest: bundle.digest() };
             let begin = Write::Bundle(BundleWrite::Begin { bundle: name, envelope: None, at: now() });
-            Ok(First { bundle, begin: Some((begin, None)) })
+            Ok(StartupBundle { bundle, begin: Some((begin, None)) })
         }
-        _ => bail!(NEEDS_ONE),
+        _ => bail!(NO_POLICY_SOURCE),
     }
 }
 
@@ -65,7 +65,7 @@ pub fn find(config: &Config, store: &dyn Store) -> anyhow::Result<First> {
 /// # Errors
 /// An error message for the operator.
 pub fn configured(config: &Config) -> anyhow::Result<Bundle> {
-    check_words(config)?;
+    check_development_settings(config)?;
     match (&config.policy, &config.bundle_dir) {
         (Some(policy), None) => {
             let pinned = policy.pinned.0;
@@ -73,7 +73,7 @@ pub fn configured(config: &Config) -> anyhow::Result<Bundle> {
             read_pinned(policy, trust).map(|(bundle, _)| bundle)
         }
         (None, Some(dir)) => load_bundle(dir),
-        _ => bail!(NEEDS_ONE),
+        _ => bail!(NO_POLICY_SOURCE),
     }
 }
 
@@ -86,14 +86,14 @@ pub fn has_run(config: &Config) -> bool {
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn own<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a RosterNode> {
+pub fn own_roster_node<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a RosterNode> {
     let (roster, name) = (bundle.roster(), &config.name);
     roster.node(name).with_context(|| {
-        let known: Vec<_> = roster.nodes.iter().map(|node| node.name.as_str()).collect();
+        let names: Vec<_> = roster.nodes.iter().map(|node| node.name.as_str()).collect();
         format!(
             "the roster of the policy bundle has no node `{name}`, only {}: correct `name`, or use the bundle of this node's \
              cluster",
-            known.join(", ")
+            names.join(", ")
         )
     })
 }
@@ -102,7 +102,7 @@ pub fn own<'a>(config: &Config, bundle: &'a Bundle) -> anyhow::Result<&'a Roster
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn same_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
+pub fn check_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
     let (theirs, ours) = (&bundle.roster().cluster, &config.cluster);
     if theirs != ours {
         bail!(
@@ -113,10 +113,10 @@ pub fn same_cluster(config: &Config, bundle: &Bundle) -> anyhow::Result<()> {
     Ok(())
 }
 
-const NEEDS_ONE: &str = "the configuration needs either [policy] or, in development, `bundle_dir`";
+const NO_POLICY_SOURCE: &str = "the configuration needs either [policy] or, in development, `bundle_dir`";
 
 /// Refuses settings in production that are for development only.
-fn check_words(config: &Config) -> anyhow::Result<()> {
+fn check_development_settings(config: &Config) -> anyhow::Result<()> {
     if config.mode != Mode::Production {
         return Ok(());
     }
@@ -133,21 +133,21 @@ fn check_words(config: &Config) -> anyhow::Result<()> {
 }
 
 /// Loads the bundle that was active when the node stopped. Its signatures were verified when it was received.
-fn reopened(store: &dyn Store) -> anyhow::Result<First> {
+fn load_active(store: &dyn Store) -> anyhow::Result<StartupBundle> {
     let active = store.active_bundle()?.context("the store contains policy bundles, but none is active")?;
     let bytes = store.bundle(&active.digest)?.context("the active policy bundle is missing from the store")?;
     let signed = SignedBundle::from_bytes(&bytes).context("the active policy bundle in the store is damaged")?;
-    let opened = signed.open(Trust::Reopened(active.digest), now());
-    let bundle = opened.context("the active policy bundle in the store is damaged")?;
-    Ok(First { bundle, begin: None })
+    let verified = signed.verify(Trust::Reopened(active.digest), now());
+    let bundle = verified.context("the active policy bundle in the store is damaged")?;
+    Ok(StartupBundle { bundle, begin: None })
 }
 
 /// Warns if the configured file holds a bundle unknown to this node, because only the first start uses that file.
-fn warn_of_unused(policy: &Policy, kept: &[BundleRow], active: Digest) {
+fn warn_if_unused(policy: &Policy, stored: &[BundleRow], active: Digest) {
     // The file may be gone by now.
     let Ok((signed, _)) = read_signed(policy) else { return };
     let (path, found) = (policy.bundle.display(), signed.digest());
-    if kept.iter().all(|row| row.bundle.digest != found) {
+    if stored.iter().all(|row| row.bundle.digest != found) {
         tracing::warn!(
             "{path} has bundle {found}, which is not used: bundle {active} is active, and only `tally policy propose` \
              changes that"
@@ -155,11 +155,11 @@ fn warn_of_unused(policy: &Policy, kept: &[BundleRow], active: Digest) {
     }
 }
 
-fn pinned(policy: &Policy) -> anyhow::Result<First> {
+fn pinned(policy: &Policy) -> anyhow::Result<StartupBundle> {
     let (bundle, envelope) = read_pinned(policy, Trust::Pinned(policy.pinned.0))?;
     let name = BundleName { version: bundle.version(), digest: bundle.digest() };
     let begin = BundleWrite::Begin { bundle: name, envelope: Some(envelope.clone()), at: now() };
-    Ok(First { bundle, begin: Some((Write::Bundle(begin), Some(envelope))) })
+    Ok(StartupBundle { bundle, begin: Some((Write::Bundle(begin), Some(envelope))) })
 }
 
 /// Reads the configured file. Returns the unverified bundle and the file's bytes.
@@ -183,7 +183,7 @@ fn read_pinned(policy: &Policy, trust: Trust<'_>) -> anyhow::Result<(Bundle, Vec
     let path = policy.bundle.display();
     let (signed, envelope) = read_signed(policy)?;
     let bundle = signed
-        .open(trust, now())
+        .verify(trust, now())
         .with_context(|| {
             format!(
                 "the policy bundle {path} is not the one that [policy] pins, or is not valid; compare the digest that `tally \

@@ -4,14 +4,14 @@
 mod direct;
 mod rounds;
 
-use super::store::{self, Writable};
+use super::store::{self, WritableStore};
 use super::token;
 use crate::config::{self, Config};
 use crate::net::relay::relay;
 use crate::net::tls::Tls;
 use anyhow::Context as _;
 use futures_util::future::BoxFuture;
-use rounds::Rounds;
+use rounds::JournalPoller;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 /// The retry interval for a database that is unreachable at startup.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where the other replicas reach an owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,14 +40,14 @@ impl Listeners {
         let host = section.host();
         let is_local =
             host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let offered = |at: SocketAddr| {
+        let advertised = |at: SocketAddr| {
             (at.port() != 0 && (is_local || !at.ip().is_loopback())).then(|| format!("{host}:{}", at.port()))
         };
         Self {
             grpc: section.advertise.clone(),
-            rpc: config.rpc.as_ref().and_then(|rpc| offered(rpc.listen)),
-            console: config.console.as_ref().and_then(|console| offered(console.listen)),
-            metrics: config.metrics.as_ref().and_then(|metrics| offered(metrics.listen)),
+            rpc: config.rpc.as_ref().and_then(|rpc| advertised(rpc.listen)),
+            console: config.console.as_ref().and_then(|console| advertised(console.listen)),
+            metrics: config.metrics.as_ref().and_then(|metrics| advertised(metrics.listen)),
         }
     }
 }
@@ -61,13 +61,13 @@ pub async fn until_owner(
     config: &mut Config,
     section: &config::Store,
     stop: &mut BoxFuture<'static, ()>,
-) -> anyhow::Result<Option<Writable>> {
+) -> anyhow::Result<Option<WritableStore>> {
     let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     // Reap exited HSM processes left from before this program re-executed itself.
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
     let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the HSM")?);
     let replica = tokio::select! {
-        replica = reach(config, section, &*hsm) => replica?,
+        replica = open_replica(config, section, &*hsm) => replica?,
         () = &mut *stop => return Ok(None),
     };
     let own = Listeners::of(config, section);
@@ -77,14 +77,14 @@ pub async fn until_owner(
     let rpc = bind_if(config.rpc.as_ref().map(|rpc| rpc.listen)).await?;
     let console = bind_if(config.console.as_ref().map(|console| console.listen)).await?;
     let metrics = bind_if(config.metrics.as_ref().map(|metrics| metrics.listen)).await?;
-    let (rounds, mut owned) = Rounds::start(follower, own.grpc)?;
+    let (poller, mut owned) = JournalPoller::start(follower, own.grpc)?;
     let mut serving = JoinSet::new();
-    serving.spawn(relay(grpc, rounds.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone())));
-    rpc.map(|rpc| serving.spawn(relay(rpc, rounds.owner(), |owner| owner.as_ref()?.1.rpc.clone())));
-    console.map(|console| serving.spawn(relay(console, rounds.owner(), |owner| owner.as_ref()?.1.console.clone())));
-    metrics.map(|metrics| serving.spawn(relay(metrics, rounds.owner(), |owner| owner.as_ref()?.1.metrics.clone())));
-    let parts = direct::Parts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
-    direct.map(|direct| serving.spawn(direct::serve(direct, parts, rounds.clone())));
+    serving.spawn(relay(grpc, poller.owner(), |owner| Some(owner.as_ref()?.1.grpc.clone())));
+    rpc.map(|rpc| serving.spawn(relay(rpc, poller.owner(), |owner| owner.as_ref()?.1.rpc.clone())));
+    console.map(|console| serving.spawn(relay(console, poller.owner(), |owner| owner.as_ref()?.1.console.clone())));
+    metrics.map(|metrics| serving.spawn(relay(metrics, poller.owner(), |owner| owner.as_ref()?.1.metrics.clone())));
+    let parts = direct::FollowerParts { config: config.clone(), replica: replica.clone(), hsm: hsm.clone(), tls: tls.clone() };
+    direct.map(|direct| serving.spawn(direct::serve(direct, parts, poller.clone())));
     let ownership = loop {
         tokio::select! {
             () = &mut *stop => return Ok(None),
@@ -98,19 +98,19 @@ pub async fn until_owner(
     // Release the listeners, because the node will bind the same addresses.
     serving.shutdown().await;
     tracing::info!("this replica is the owner now");
-    Ok(Some(Writable::owned(ownership, hsm)))
+    Ok(Some(WritableStore::owned(ownership, hsm)))
 }
 
 /// Opens the replica, retrying while the database is unreachable. Any other error aborts startup.
-async fn reach(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
-    let (file, mut said) = (store::file(config)?, String::new());
+async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
+    let (file, mut last_error) = (store::open_file(config)?, String::new());
     loop {
         match store::replica(store::settings(config, section)?, file.clone(), hsm).await {
             Err(error) if matches!(error.downcast_ref(), Some(ReplicaError::Unreachable { .. })) => {
-                if std::mem::replace(&mut said, error.to_string()) != said {
+                if std::mem::replace(&mut last_error, error.to_string()) != last_error {
                     tracing::warn!(%error, "waiting for the database");
                 }
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             outcome => return outcome,
         }

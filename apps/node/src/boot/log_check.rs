@@ -12,31 +12,31 @@ use std::time::{Duration, Instant};
 use tally_audit::checkpoint::{Checkpoint, origin};
 use tally_audit::event::BundleEvent;
 use tally_audit::merkle::{Frontier, Subtree, leaf_hash};
-use tally_audit::{Event, What};
+use tally_audit::{Event, EventBody};
 use tally_domain::Digest;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::store::{Store, StoreError};
 
 /// Maximum entries verified before the node serves: about one second of reading, or 50,000 requests.
-const FIRST_MAX: u64 = 1 << 18;
+const STARTUP_ENTRIES_MAX: u64 = 1 << 18;
 
 /// Entries per read. This blocks the store's other readers for less than a millisecond.
 const READ_BATCH: u32 = 128;
 
 /// After each batch, the check pauses for this multiple of the batch's duration. It therefore uses at most a twentieth
 /// of a core.
-const REST: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 
 /// How long to wait before reading again from a store that cannot be read.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// File that marks a data directory whose log was found changed: the node reads the whole log before it serves again.
-const MARK: &str = "log-changed";
+const TAMPER_MARKER: &str = "log-changed";
 
 /// The older part of the log, which is read while the node serves.
-pub struct Unread {
-    signed: u64,
-    mark: PathBuf,
+pub struct UnverifiedLog {
+    signed_size: u64,
+    marker: PathBuf,
     subtrees: Vec<Subtree>,
 }
 
@@ -44,60 +44,60 @@ pub struct Unread {
 ///
 /// # Errors
 /// An error message for the operator. The node must not start with a tampered log.
-pub fn begin(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<Unread> {
-    let (size, mark) = (store.log_size()?, config.data_dir.join(MARK));
+pub fn verify_tail(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<UnverifiedLog> {
+    let (size, marker) = (store.log_size()?, config.data_dir.join(TAMPER_MARKER));
     let origin = origin(&config.cluster, &config.name);
     let Some(row) = store.checkpoint()? else {
         // The first checkpoint follows the first start. Only a crash between the two leaves boot entries without a
         // checkpoint.
-        return match store.leaves(0, READ_BATCH)?.iter().all(|l| is_of_start(l)) && size <= u64::from(READ_BATCH) {
-            true => Ok(Unread { signed: 0, mark, subtrees: Vec::new() }),
+        return match store.log_entries(0, READ_BATCH)?.iter().all(|l| is_startup_entry(l)) && size <= u64::from(READ_BATCH) {
+            true => Ok(UnverifiedLog { signed_size: 0, marker, subtrees: Vec::new() }),
             false => bail!("the audit log has {size} entries but no checkpoint: the checkpoint was removed"),
         };
     };
-    let signed = Checkpoint::open(&row.note, &origin, &origin, identity)
+    let signed = Checkpoint::verify(&row.note, &origin, &origin, identity)
         .context("the audit log checkpoint was not signed by this node's HSM")?;
     if size < signed.size {
         bail!("the audit log has {size} entries, but {} were signed: entries were removed", signed.size);
     }
     let frontier = Frontier::from_bytes(&row.frontier).ok();
     let frontier = frontier.filter(|f| f.size() == signed.size && f.root() == signed.root);
-    let Some(frontier) = frontier else { bail!(changed(signed.size)) };
-    let (first, rest) = split(&frontier, if mark.exists() { signed.size } else { FIRST_MAX });
+    let Some(frontier) = frontier else { bail!(tampered_message(signed.size)) };
+    let (first, rest) = split(&frontier, if marker.exists() { signed.size } else { STARTUP_ENTRIES_MAX });
     for subtree in first {
-        let mut reading = Reading::of(subtree);
-        while let Some((from, limit)) = reading.next() {
-            if !reading.take(&store.leaves(from, limit)?) {
-                bail!(changed(signed.size));
+        let mut check = SubtreeCheck::of(subtree);
+        while let Some((from, limit)) = check.next() {
+            if !check.append(&store.log_entries(from, limit)?) {
+                bail!(tampered_message(signed.size));
             }
         }
     }
-    if mark.exists() {
-        std::fs::remove_file(&mark).with_context(|| format!("cannot remove {}", mark.display()))?;
+    if marker.exists() {
+        std::fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))?;
     }
-    Ok(Unread { signed: signed.size, mark, subtrees: rest })
+    Ok(UnverifiedLog { signed_size: signed.size, marker, subtrees: rest })
 }
 
 /// Verifies the whole log against its checkpoint. Returns its size and root hash.
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<(u64, Digest)> {
+pub fn verify_all(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> anyhow::Result<(u64, Digest)> {
     let (origin, size) = (origin(&config.cluster, &config.name), store.log_size()?);
-    let signed = store.checkpoint()?.map(|row| Checkpoint::open(&row.note, &origin, &origin, identity)).transpose();
+    let signed = store.checkpoint()?.map(|row| Checkpoint::verify(&row.note, &origin, &origin, identity)).transpose();
     let signed = signed.context("the audit log checkpoint was not signed by this node's HSM")?;
     let mut read = Frontier::default();
     let mut read_to = |end: u64| {
         while read.size() < end {
             let leaves =
-                store.leaves(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
+                store.log_entries(read.size(), u32::try_from(end - read.size()).unwrap_or(READ_BATCH).min(READ_BATCH))?;
             anyhow::ensure!(!leaves.is_empty(), "the audit log ends before entry {end}: entries were removed");
             leaves.iter().for_each(|leaf| read.append(leaf_hash(leaf)));
         }
         Ok(read.root())
     };
     match signed {
-        Some(signed) if read_to(signed.size)? != signed.root => bail!(changed(signed.size)),
+        Some(signed) if read_to(signed.size)? != signed.root => bail!(tampered_message(signed.size)),
         None if size > u64::from(READ_BATCH) => {
             bail!("the audit log has {size} entries but no checkpoint: the checkpoint was removed")
         }
@@ -105,49 +105,49 @@ pub fn whole(store: &dyn Store, config: &Config, identity: &VerifyingKey) -> any
     }
 }
 
-impl Unread {
+impl UnverifiedLog {
     /// Checks the older part of the log, slowly.
     ///
     /// # Errors
     /// An error message for the operator. The node must stop.
-    pub async fn read(self, node: Arc<Node>) -> anyhow::Result<()> {
+    pub async fn verify(self, node: Arc<Node>) -> anyhow::Result<()> {
         if self.subtrees.is_empty() {
             return Ok(());
         }
         for subtree in self.subtrees {
-            let mut reading = Reading::of(subtree);
-            while let Some((from, limit)) = reading.next() {
+            let mut check = SubtreeCheck::of(subtree);
+            while let Some((from, limit)) = check.next() {
                 let began = Instant::now();
-                let holds = match node.store.leaves(from, limit) {
-                    Ok(leaves) => reading.take(&leaves),
-                    Err(StoreError::Unavailable { what }) => {
+                let is_intact = match node.store.log_entries(from, limit) {
+                    Ok(leaves) => check.append(&leaves),
+                    Err(StoreError::Unavailable { detail: what }) => {
                         tracing::warn!(what, "cannot read the audit log");
-                        tokio::time::sleep(AGAIN).await;
+                        tokio::time::sleep(RETRY_INTERVAL).await;
                         continue;
                     }
                     Err(_) => false,
                 };
-                if !holds {
-                    let said = changed(self.signed);
-                    std::fs::write(&self.mark, &said)
-                        .with_context(|| format!("cannot write {}; {said}", self.mark.display()))?;
-                    bail!(said);
+                if !is_intact {
+                    let message = tampered_message(self.signed_size);
+                    std::fs::write(&self.marker, &message)
+                        .with_context(|| format!("cannot write {}; {message}", self.marker.display()))?;
+                    bail!(message);
                 }
-                tokio::time::sleep(began.elapsed() * REST).await;
+                tokio::time::sleep(began.elapsed() * PAUSE_FACTOR).await;
             }
         }
-        tracing::info!(leaves = self.signed, "the whole audit log matches its signed checkpoint");
+        tracing::info!(leaves = self.signed_size, "the whole audit log matches its signed checkpoint");
         Ok(())
     }
 }
 
-fn changed(signed: u64) -> String {
+fn tampered_message(signed: u64) -> String {
     format!("the first {signed} entries of the audit log do not match its signed checkpoint: they were modified")
 }
 
 /// Whether this entry is written at startup: a boot event, or the pinned bundle at the first start.
-fn is_of_start(leaf: &[u8]) -> bool {
-    Event::from_leaf(leaf).is_ok_and(|e| matches!(e.what, What::Boot { .. } | What::Bundle(BundleEvent::Began { .. })))
+fn is_startup_entry(leaf: &[u8]) -> bool {
+    Event::from_entry(leaf).is_ok_and(|e| matches!(e.body, EventBody::Boot { .. } | EventBody::Bundle(BundleEvent::Pinned { .. })))
 }
 
 /// Splits the log into the subtrees that hold its last leaves, at most `first_max` together, and the others.
@@ -157,28 +157,28 @@ fn split(frontier: &Frontier, first_max: u64) -> (Vec<Subtree>, Vec<Subtree>) {
 }
 
 /// The check of one subtree of the log's Merkle tree.
-struct Reading {
-    wanted: Subtree,
-    read: Frontier,
+struct SubtreeCheck {
+    expected: Subtree,
+    frontier: Frontier,
 }
 
-impl Reading {
-    fn of(wanted: Subtree) -> Self {
-        Self { wanted, read: Frontier::default() }
+impl SubtreeCheck {
+    fn of(expected: Subtree) -> Self {
+        Self { expected, frontier: Frontier::default() }
     }
 
     /// The index of the next leaf to read, and how many to read from there; none at the end.
     fn next(&self) -> Option<(u64, u32)> {
-        let from = self.wanted.leaves.start + self.read.size();
-        let left = self.wanted.leaves.end - from;
+        let from = self.expected.leaves.start + self.frontier.size();
+        let left = self.expected.leaves.end - from;
         (left > 0).then(|| (from, u32::try_from(left).unwrap_or(READ_BATCH).min(READ_BATCH)))
     }
 
     /// Adds the next leaves. Returns `false` if there are none, or if the completed subtree does not have the signed
     /// hash.
-    fn take(&mut self, leaves: &[Vec<u8>]) -> bool {
-        leaves.iter().for_each(|leaf| self.read.append(leaf_hash(leaf)));
-        !leaves.is_empty() && (self.next().is_some() || self.read.root() == self.wanted.root)
+    fn append(&mut self, leaves: &[Vec<u8>]) -> bool {
+        leaves.iter().for_each(|leaf| self.frontier.append(leaf_hash(leaf)));
+        !leaves.is_empty() && (self.next().is_some() || self.frontier.root() == self.expected.root)
     }
 }
 
@@ -199,12 +199,12 @@ mod tests {
     }
 
     /// Whether the subtree matches its signed hash when it is read from this log.
-    fn holds(subtree: &Subtree, log: &[Vec<u8>]) -> bool {
-        let mut reading = Reading::of(subtree.clone());
-        while let Some((from, limit)) = reading.next() {
+    fn is_intact(subtree: &Subtree, log: &[Vec<u8>]) -> bool {
+        let mut check = SubtreeCheck::of(subtree.clone());
+        while let Some((from, limit)) = check.next() {
             let at = usize::try_from(from).unwrap_or(usize::MAX);
             let batch: Vec<_> = log.iter().skip(at).take(usize::try_from(limit).unwrap_or(0)).cloned().collect();
-            if !reading.take(&batch) {
+            if !check.append(&batch) {
                 return false;
             }
         }
@@ -234,12 +234,12 @@ mod tests {
         let log: Vec<_> = (0..size).map(leaf).collect();
         let (first, rest) = split(&frontier(size), 50);
         assert!(!first.is_empty() && !rest.is_empty());
-        assert!(first.iter().chain(&rest).all(|subtree| holds(subtree, &log)));
+        assert!(first.iter().chain(&rest).all(|subtree| is_intact(subtree, &log)));
         for n in 0..log.len() {
-            let bad = |log: &[Vec<u8>]| first.iter().chain(&rest).filter(|subtree| !holds(subtree, log)).count();
-            let mut changed = log.clone();
-            changed[n][0] ^= 1;
-            assert_eq!(bad(&changed), 1, "leaf {n}");
+            let bad = |log: &[Vec<u8>]| first.iter().chain(&rest).filter(|subtree| !is_intact(subtree, log)).count();
+            let mut modified = log.clone();
+            modified[n][0] ^= 1;
+            assert_eq!(bad(&modified), 1, "leaf {n}");
             assert!(bad(&log[..n]) > 0, "cut at {n}");
             let mut swapped = log.clone();
             swapped.swap(n, (n + 1) % log.len());

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use tally_domain::Digest;
-use tally_replica::{Proof, Replica};
+use tally_replica::{MoveProof, Replica};
 use tally_store::SqliteStore;
 
 /// Where a store goes.
@@ -22,31 +22,31 @@ pub enum Destination {
 }
 
 /// The result of a move.
-pub struct Moved {
+pub struct MoveReport {
     to: Destination,
     dry_run: bool,
     /// The verification result, including the audit log's size and root hash.
-    proof: Option<Proof<(u64, Digest)>>,
+    proof: Option<MoveProof<(u64, Digest)>>,
 }
 
 /// Moves the store; with `dry_run` only checks that it could.
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<Moved> {
+pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyhow::Result<MoveReport> {
     let section = config.store.as_ref().context(
         "the configuration has no [store] section: add one that names the database (docs/operate/replicas.md)",
     )?;
     let (settings, hsm) = (store::settings(config, section)?, token::connect(config).context("cannot use the HSM")?);
     let (own, identity) = (config.clone(), hsm.identity());
-    let check = move |copy: &SqliteStore| log_check::whole(copy, &own, &identity);
+    let check = move |copy: &SqliteStore| log_check::verify_all(copy, &own, &identity);
     let proof = match to {
         Destination::Postgres => {
             let settings = blocking(move || tally_replica::check_move_in(&settings).map(|()| settings)).await??;
             if dry_run {
-                return Ok(Moved { to, dry_run, proof: None });
+                return Ok(MoveReport { to, dry_run, proof: None });
             }
-            let (store, key) = (store::file(config)?, store::new_key(&settings, &*hsm).await?);
+            let (store, key) = (store::open_file(config)?, store::new_journal_key(&settings, &*hsm).await?);
             tracing::info!("copying the store to the database and reading it back");
             Some(blocking(move || tally_replica::move_in(&Replica { settings, store, key }, check)).await??)
         }
@@ -55,27 +55,27 @@ pub async fn move_store(config: &Config, to: Destination, dry_run: bool) -> anyh
                 !dry_run || first_bundle::has_run(config),
                 "`data_dir` has no copy of the store yet, and a dry run does not create one"
             );
-            let replica: Arc<Replica> = store::replica(settings, store::file(config)?, &*hsm).await?;
+            let replica: Arc<Replica> = store::replica(settings, store::open_file(config)?, &*hsm).await?;
             tracing::info!("waiting for the lease, then rebuilding the store from the database");
             blocking(move || tally_replica::move_out(&replica, dry_run, check)).await??
         }
     };
-    Ok(Moved { to, dry_run, proof })
+    Ok(MoveReport { to, dry_run, proof })
 }
 
-impl Moved {
+impl MoveReport {
     /// The human-readable report.
     pub fn text(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.
-        if let Some(Proof { tables, checked: (leaves, root) }) = &self.proof {
+        if let Some(MoveProof { tables, checked: (entries, root) }) = &self.proof {
             for table in tables.iter().filter(|table| table.rows > 0) {
                 let _ = writeln!(text, "{:<18} {:>10} rows  {}", table.table, table.rows, table.digest);
             }
             let _ = writeln!(text, "All {} tables are the same in the file and in the database.", tables.len());
             let _ = writeln!(
                 text,
-                "The audit log has {leaves} entries and the root {root}; it agrees with its signed checkpoint."
+                "The audit log has {entries} entries and the root {root}; it agrees with its signed checkpoint."
             );
         }
         text + match (self.to, self.dry_run) {

@@ -6,7 +6,7 @@ use crate::config::Config;
 use crate::events;
 use crate::net::links::Peers;
 use crate::net::tls::Tls;
-use crate::node::reload::Reloaded;
+use crate::node::reload::ReloadOutcome;
 use crate::node::{Node, now};
 use crate::watch::metrics::names::RELOAD_FAILED;
 use anyhow::Context as _;
@@ -16,17 +16,17 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Reloads at each `SIGHUP`.
 pub async fn on_hangup(node: Arc<Node>, tls: Tls) {
-    let mut told = match signal(SignalKind::hangup()) {
-        Ok(told) => told,
+    let mut hangups = match signal(SignalKind::hangup()) {
+        Ok(hangups) => hangups,
         Err(error) => return tracing::warn!(%error, "cannot install a SIGHUP handler, so SIGHUP will terminate this process"),
     };
-    while told.recv().await.is_some() {
+    while hangups.recv().await.is_some() {
         let sinks = reload_sinks(&node).await;
-        let (of, tls) = (node.clone(), tls.clone());
+        let (task_node, tls) = (node.clone(), tls.clone());
         // The lock prevents a roster change during the reload.
-        let _learning = node.bundles.learning().await;
+        let _learning = node.bundles.write_lock().await;
         // File reads block, so use a blocking thread. The panic hook logs any panic.
-        let _ = tokio::task::spawn_blocking(move || reload(&of, &tls, sinks)).await;
+        let _ = tokio::task::spawn_blocking(move || reload(&task_node, &tls, sinks)).await;
     }
 }
 
@@ -40,14 +40,14 @@ async fn reload_sinks(node: &Arc<Node>) -> anyhow::Result<()> {
 
 fn reload(node: &Node, tls: &Tls, sinks: anyhow::Result<()>) {
     let sinks = sinks.context("the certificates were reloaded, but the event sinks were not");
-    let outcome = reload_tls(node, tls).and_then(|()| same_directory(node)).and(sinks);
+    let outcome = reload_tls(node, tls).and_then(|()| check_bundle_dir_unchanged(node)).and(sinks);
     let fault = outcome.err().map(|error| format!("{error:#}"));
     match &fault {
         None => tracing::info!("reloaded: new connections use the new certificates"),
         Some(fault) => tracing::error!(fault, "reload refused: the previous settings stay in use"),
     }
     node.metrics.set(&RELOAD_FAILED, &[], f64::from(u8::from(fault.is_some())));
-    node.reload.note(Reloaded { at: now(), fault });
+    node.reload.record(ReloadOutcome { at: now(), fault });
 }
 
 /// Reloads TLS, and reconnects to peers if the key changed. Peers reject the old connections once a bundle drops the
@@ -56,14 +56,14 @@ fn reload_tls(node: &Node, tls: &Tls) -> anyhow::Result<()> {
     let (bundle, before) = (node.bundle(), tls.spki_sha256()?);
     tls.reload(bundle.roster(), node.name())?;
     if tls.spki_sha256()? != before {
-        node.peers.follow(Peers::dial(node.name(), bundle.roster(), tls)?, &BTreeSet::new());
+        node.peers.replace_channels(Peers::dial(node.name(), bundle.roster(), tls)?, &BTreeSet::new());
     }
     Ok(())
 }
 
 /// Reports a changed `bundle_dir`, which a reload does not apply. Only signed bundles change the policy and roster of a
 /// running node; a directory is for development.
-fn same_directory(node: &Node) -> anyhow::Result<()> {
+fn check_bundle_dir_unchanged(node: &Node) -> anyhow::Result<()> {
     let Some(dir) = &node.config.bundle_dir else { return Ok(()) };
     if load_bundle(dir)?.digest() != node.bundle().digest() {
         anyhow::bail!(

@@ -4,19 +4,19 @@
 mod shares;
 
 use super::boot;
-use super::store::Writable;
+use super::store::WritableStore;
 use super::token::create_sealing_key;
 use crate::config::{Config, Mode};
 use crate::home_backup;
 use crate::log::checkpoint;
 use crate::node::Node;
-use crate::node::backups::Stored;
+use crate::node::backups::StoredBackup;
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::sync::Arc;
 use tally_domain::Digest;
 use tally_domain::ports::hsm::{Hsm, SealingKeyId};
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::{Grant, KEY_FILE_MAX_BYTES, KeyBits, Label, PrivateKey};
 
 /// The file in the data directory that holds the restore request's private key, encrypted by the HSM.
@@ -27,22 +27,22 @@ const REQUEST_FILE: &str = "restore-request.sealed";
 const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/restore");
 
 /// A restore under way.
-struct Restoring {
+struct RestoreContext {
     /// The node, which does not serve.
     node: Arc<Node>,
     /// The backup directory.
-    medium: Medium,
+    backup_dir: BackupDir,
     /// The backups of this cluster, whichever node wrote them.
-    files: Vec<Stored>,
+    files: Vec<StoredBackup>,
     /// The grant that decrypts this node's backups.
     grant: Grant,
 }
 
 /// The result of a restore.
 #[derive(Debug, Default)]
-pub struct Restored {
+pub struct RestoreReport {
     /// A message for each key that was restored or needed no action.
-    pub done: Vec<String>,
+    pub succeeded: Vec<String>,
     /// A message for each key that could not be restored. One failure does not block the other keys.
     pub failed: Vec<String>,
 }
@@ -53,16 +53,16 @@ pub struct Restored {
 /// An error message for the operator.
 pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Digest> {
     // Fails while the node runs.
-    let store = Writable::open(config).await?;
-    let hsm = store.token(config)?;
+    let store = WritableStore::open(config).await?;
+    let hsm = store.connect_hsm(config)?;
     if !config.data_dir.join(REQUEST_FILE).exists() {
         let bits = if config.mode == Mode::Development { KeyBits::Development } else { KeyBits::Production };
         create_sealing_key(&*hsm, SEALING_KEY).await?;
         let sealed = hsm.seal(SEALING_KEY, REQUEST_FILE.into(), PrivateKey::generate(bits)?.to_pkcs8()?).await?;
-        Medium::at(&config.data_dir).put(REQUEST_FILE, &sealed)?;
+        BackupDir::at(&config.data_dir).put(REQUEST_FILE, &sealed)?;
     }
     let key = request_key(config, &*hsm).await?;
-    if !tally_medium::read_key(out).is_ok_and(|there| there == *key.public()) {
+    if !tally_medium::read_key(out).is_ok_and(|existing| existing == *key.public()) {
         tally_medium::write_new(out, key.public().to_pem().as_bytes())?;
     }
     Ok(key.public().id())
@@ -73,12 +73,12 @@ pub async fn request_restore(config: &Config, out: &Path) -> anyhow::Result<Dige
 ///
 /// # Errors
 /// An error message for the operator.
-pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: bool) -> anyhow::Result<Restored> {
+pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, allow_older: bool) -> anyhow::Result<RestoreReport> {
     let from = from.or(config.recovery.as_ref().map(|recovery| recovery.medium.as_path()));
-    let medium = Medium::at(
+    let backup_dir = BackupDir::at(
         from.context("the configuration has no [recovery] section: name the backup directory with --restore-from")?,
     );
-    let (grant, names) = (tally_medium::read_backup(grant)?, medium.list()?);
+    let (grant, names) = (tally_medium::read_backup(grant)?, backup_dir.list()?);
     let Label { cluster, node: owner, .. } = &grant.label;
     ensure!(
         (cluster, owner) == (&config.cluster, &config.name),
@@ -93,45 +93,45 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, older: b
     let key = request_key(&node.config, &*node.hsm).await?;
     let grant =
         Grant::open(&grant, &key).context("the file is not a valid grant for this node's open restore request")?;
-    let (mut files, mut restored) = (Vec::new(), Restored::default());
+    let (mut files, mut report) = (Vec::new(), RestoreReport::default());
     for file in names.into_keys() {
-        match medium.read(&file) {
-            Ok(backup) if backup.label.cluster == *cluster => files.push(Stored::of(file, &backup)),
+        match backup_dir.read(&file) {
+            Ok(backup) if backup.label.cluster == *cluster => files.push(StoredBackup::of(file, &backup)),
             Ok(_) => {}
-            Err(error) => restored.failed.push(error.to_string()),
+            Err(error) => report.failed.push(error.to_string()),
         }
     }
     let has_own = files.iter().any(|stored| stored.label.node == *owner);
-    ensure!(has_own, "{} has no backup of {owner}: name that node's backup directory with --restore-from", medium.dir().display());
-    let restoring = Restoring { node, medium, files, grant };
-    shares::restore(&restoring, &mut restored).await;
-    restore_homes(&restoring, older, &mut restored).await;
-    let node = restoring.node;
+    ensure!(has_own, "{} has no backup of {owner}: name that node's backup directory with --restore-from", backup_dir.dir().display());
+    let context = RestoreContext { node, backup_dir, files, grant };
+    shares::restore(&context, &mut report).await;
+    restore_hsm_keys(&context, allow_older, &mut report).await;
+    let node = context.node;
     checkpoint::note(&node).await.context("cannot sign an audit log checkpoint")?;
-    if restored.failed.is_empty() {
-        Medium::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
+    if report.failed.is_empty() {
+        BackupDir::at(&node.config.data_dir).destroy(REQUEST_FILE)?;
         node.hsm.destroy_sealing_key(SEALING_KEY).await?;
     }
-    Ok(restored)
+    Ok(report)
 }
 
-async fn restore_homes(Restoring { node, medium, files, grant }: &Restoring, older: bool, restored: &mut Restored) {
+async fn restore_hsm_keys(RestoreContext { node, backup_dir, files, grant }: &RestoreContext, allow_older: bool, report: &mut RestoreReport) {
     let own: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let outcomes = match home_backup::restore::all(node, medium, &own, grant, older).await {
+    let outcomes = match home_backup::restore::restore_all(node, backup_dir, &own, grant, allow_older).await {
         Ok(outcomes) => outcomes,
-        Err(error) => return restored.failed.push(format!("{error:#}")),
+        Err(error) => return report.failed.push(format!("{error:#}")),
     };
     for (name, outcome) in outcomes {
         match outcome {
-            Ok(done) => restored.done.push(format!("key {name}: {done}")),
-            Err(error) => restored.failed.push(format!("key {name}: {error:#}")),
+            Ok(message) => report.succeeded.push(format!("key {name}: {message}")),
+            Err(error) => report.failed.push(format!("key {name}: {error:#}")),
         }
     }
 }
 
 async fn request_key(config: &Config, hsm: &dyn Hsm) -> anyhow::Result<PrivateKey> {
     let path = config.data_dir.join(REQUEST_FILE);
-    let opened = hsm.open(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
+    let decrypted = hsm.unseal(SEALING_KEY, REQUEST_FILE.into(), tally_medium::read(&path, KEY_FILE_MAX_BYTES)?).await;
     let advice = || format!("the HSM cannot decrypt {}; remove that file and create a new restore request", path.display());
-    Ok(PrivateKey::from_pkcs8(&opened.with_context(advice)?)?)
+    Ok(PrivateKey::from_pkcs8(&decrypted.with_context(advice)?)?)
 }

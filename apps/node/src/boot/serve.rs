@@ -8,9 +8,9 @@ use crate::approval;
 use crate::backup;
 use crate::boot::boot;
 use crate::boot::follow;
-use crate::boot::log_check::Unread;
+use crate::boot::log_check::UnverifiedLog;
 use crate::boot::reload;
-use crate::boot::store::{Writable, must_start_again};
+use crate::boot::store::{WritableStore, needs_restart};
 use crate::bundle;
 use crate::config::Config;
 use crate::console;
@@ -22,14 +22,14 @@ use crate::json_rpc::Endpoint;
 use crate::kek::maintain::KekMaintenance;
 use crate::key;
 use crate::log::checkpoint;
-use crate::net::calls::Counted;
+use crate::net::calls::CallMetricsLayer;
 use crate::net::connections::accept;
-use crate::net::expiry::Expiring;
-use crate::net::gate::Gate;
+use crate::net::expiry::CertExpiryLayer;
+use crate::net::gate::StartupGateLayer;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::net::load::Shedding;
+use crate::net::load::LoadShedLayer;
 use crate::net::stop_signal;
-use crate::net::typed_errors::TypedErrors;
+use crate::net::typed_errors::TypedErrorsLayer;
 use crate::net::vouched;
 use crate::node::Node;
 use crate::peers;
@@ -37,7 +37,7 @@ use crate::peers::shares;
 use crate::sign::{approved, pending_checks, presign};
 use crate::timings::{Task, timings};
 use crate::vault;
-use crate::watch::traces::Traced;
+use crate::watch::traces::TraceLayer;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -45,7 +45,7 @@ use futures_util::stream::select_all;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_replica::{Ownership, ReplicaError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -68,7 +68,7 @@ const HEADERS_MAX_BYTES: u32 = 16 * 1024;
 const RESETS_MAX: usize = 20;
 
 /// How often the owner replica checks that it still holds the lease.
-const LOOK_AT_LEASE: Duration = Duration::from_millis(50);
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs a node until it is told to stop. A replica starts as a follower, and returns if it later loses the lease.
 ///
@@ -81,73 +81,73 @@ pub async fn run(mut config: Config) -> anyhow::Result<()> {
     let Some(owned) = follow::until_owner(&mut config, &section, &mut stop).await? else { return Ok(()) };
     let ownership = owned.ownership.clone().context("the replica has no lease")?;
     let stop = stop.shared();
-    let ended = tokio::select! {
-        ended = serve(config, Some(owned), stop.clone().boxed()) => ended.map_err(|error| ownership.check().err().map_or(error, Into::into)),
-        lost = lost(&ownership) => Err(lost.into()),
+    let result = tokio::select! {
+        result = serve(config, Some(owned), stop.clone().boxed()) => result.map_err(|error| ownership.check().err().map_or(error, Into::into)),
+        error = lease_lost(&ownership) => Err(error.into()),
     };
     ownership.release();
     // Dropping it could block on a hung database while callers wait here. The process is exiting anyway.
     std::mem::forget(ownership);
     // A node that was told to stop does not restart, even if its lease expired meanwhile.
-    ended.or_else(|error| if must_start_again(&error) && stop.now_or_never().is_some() { Ok(()) } else { Err(error) })
+    result.or_else(|error| if needs_restart(&error) && stop.now_or_never().is_some() { Ok(()) } else { Err(error) })
 }
 
-async fn lost(ownership: &Ownership) -> ReplicaError {
+async fn lease_lost(ownership: &Ownership) -> ReplicaError {
     loop {
-        if let Err(lost) = ownership.check() {
-            return lost;
+        if let Err(error) = ownership.check() {
+            return error;
         }
-        tokio::time::sleep(LOOK_AT_LEASE).await;
+        tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
     }
 }
 
 /// Renews the lease with an empty write batch, so that it expires if the runtime, the writer or the disk hangs.
-async fn keep_lease(node: Arc<Node>) {
+async fn renew_lease(node: Arc<Node>) {
     let Some(ownership) = node.replication.ownership() else { return };
-    ownership.serves();
+    ownership.end_startup();
     loop {
         // The writer logs why it fails.
-        let _failed = disk::commit_at_rest(&*node.store, Step::default()).await;
+        let _failed = disk::commit_direct(&*node.store, WriteBatch::default()).await;
         tokio::time::sleep(timings().housekeeping).await;
     }
 }
 
-async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
-    let (node, tls, unread) = boot(config, owned).await?;
+async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
+    let (node, tls, unverified) = boot(config, owned).await?;
     home_backup::restore::check_finished(&node)?;
     let listener = follow::bind(node.config.listen).await?;
     let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
-    tokio::spawn(keep_lease(node.clone()));
+    tokio::spawn(renew_lease(node.clone()));
     let rpc = Endpoint::open(&node).await?;
     events::start(&node).await?;
     tokio::spawn(reload::on_hangup(node.clone(), tls.clone()));
-    let places = node.connections.clone();
+    let slots = node.connections.clone();
     let connections = select_all([listener].into_iter().chain(direct).map(|listener| {
         let own = tls.clone();
-        accept(listener, move || own.server(), places.clone())
+        accept(listener, move || own.server(), slots.clone())
     }));
     let own = node.clone();
-    let vouched = move |call: http::Request<Body>| vouched::replace_caller(call, own.name(), own.replication.key());
-    show_metrics(&node).await?;
+    let forwarded = move |call: http::Request<Body>| vouched::replace_caller(call, own.name(), own.replication.key());
+    serve_metrics(&node).await?;
     let (health, health_service) = tonic_health::server::health_reporter();
-    let described = || {
+    let reflection_builder = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(tally_proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let reflection = described().build_v1().context("cannot load the gRPC API descriptors")?;
+    let reflection = reflection_builder().build_v1().context("cannot load the gRPC API descriptors")?;
     // Older tools know only the alpha of the same protocol.
-    let reflection_alpha = described().build_v1alpha().context("cannot load the gRPC API descriptors")?;
+    let reflection_alpha = reflection_builder().build_v1alpha().context("cannot load the gRPC API descriptors")?;
     let limit = PEER_MESSAGE_MAX_BYTES;
     let (open, gate) = watch::channel(false);
-    let server = bounded()
-        .layer(MapRequestLayer::new(vouched))
-        .layer(Counted(node.metrics.clone()))
-        .layer(Traced)
-        .layer(Expiring)
-        .layer(Shedding(node.load.clone()))
-        .layer(Gate(gate))
-        .layer(TypedErrors)
+    let server = bounded_server()
+        .layer(MapRequestLayer::new(forwarded))
+        .layer(CallMetricsLayer(node.metrics.clone()))
+        .layer(TraceLayer)
+        .layer(CertExpiryLayer)
+        .layer(LoadShedLayer(node.load.clone()))
+        .layer(StartupGateLayer(gate))
+        .layer(TypedErrorsLayer)
         .add_service(health_service)
         .add_service(reflection)
         .add_service(reflection_alpha)
@@ -165,9 +165,9 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
         .add_service(api::node(node.clone(), limit))
         .add_service(api::peer(node.clone(), limit))
         .add_service(api::replica(node.clone()))
-        .serve_with_incoming_shutdown(connections, pending_checks::settle_after(stop, node.clone()));
+        .serve_with_incoming_shutdown(connections, pending_checks::drain_after(stop, node.clone()));
     let server = tokio::spawn(server);
-    hear_first(&node).await;
+    catch_up_with_peers(&node).await;
     console::serve(&node).await?;
     // Health checks wait at the gate too, so their status must be set before it opens.
     api::health::report(&node, &health).await;
@@ -175,8 +175,8 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
     tracing::info!(node = %node.name(), address = %node.config.listen, incarnation = node.boot.incarnation.0,
         bundle = %node.bundle().digest(), "serving");
     let background = [
-        tokio::spawn(learn(node.clone(), health)).abort_handle(),
-        tokio::spawn(keep_house(node.clone())).abort_handle(),
+        tokio::spawn(run_state_sync(node.clone(), health)).abort_handle(),
+        tokio::spawn(run_housekeeping(node.clone())).abort_handle(),
         tokio::spawn(vault::run_maintenance(node.clone())).abort_handle(),
         tokio::spawn(key::shares::after::maintain(node.clone())).abort_handle(),
         tokio::spawn(shares::maintain(node.clone())).abort_handle(),
@@ -186,8 +186,8 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
         tokio::spawn(presign::maintain(node.clone())).abort_handle(),
         tokio::spawn(activity::maintain(node.clone())).abort_handle(),
     ];
-    let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, places))));
-    let log = tokio::spawn(read_log(node.clone(), unread));
+    let rpc = rpc.map(|(rpc, listener)| (rpc.clone(), tokio::spawn(rpc.serve(listener, tls, slots))));
+    let log = tokio::spawn(verify_log(node.clone(), unverified));
     server.await.context("the server crashed")?.context("the server failed")?;
     background.iter().for_each(|task| task.abort());
     if let Some((rpc, serving)) = rpc {
@@ -202,28 +202,28 @@ async fn serve(config: Config, owned: Option<Writable>, stop: BoxFuture<'static,
 }
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.
-async fn learn(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
-    peers::hand_over::learn(node.clone()).await;
+async fn run_state_sync(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
+    peers::hand_over::run(node.clone()).await;
     api::health::report(&node, &health).await;
 }
 
 /// Checks the older part of the log. If it was changed, stops the node with the signal that an operator would use.
-async fn read_log(node: Arc<Node>, unread: Unread) -> anyhow::Result<()> {
-    let read = unread.read(node).await;
-    if let Err(error) = &read {
+async fn verify_log(node: Arc<Node>, unverified: UnverifiedLog) -> anyhow::Result<()> {
+    let result = unverified.verify(node).await;
+    if let Err(error) = &result {
         tracing::error!(%error, "stopping the node");
         use rustix::process::{Signal, getpid, kill_process};
         kill_process(getpid(), Signal::TERM).context("cannot stop")?;
     }
-    read
+    result
 }
 
 /// Asks peers for what this node may have missed, before it serves.
-async fn hear_first(node: &Arc<Node>) {
+async fn catch_up_with_peers(node: &Arc<Node>) {
     // Peers may know that this node was restored from an older copy, and which freezes were imposed while it was down.
     let peers = node.peers.by_reachability();
     futures_util::future::join_all(peers.iter().map(|peer| async {
-        peers::greet(node, peer).await;
+        peers::send_heartbeat(node, peer).await;
         freeze::gossip::fetch(node, peer).await;
     }))
     .await;
@@ -232,7 +232,7 @@ async fn hear_first(node: &Arc<Node>) {
 }
 
 /// A gRPC server with limits on each connection.
-pub(super) fn bounded() -> Server {
+pub(super) fn bounded_server() -> Server {
     Server::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -244,7 +244,7 @@ pub(super) fn bounded() -> Server {
 }
 
 /// Serves metrics to collectors, if that is configured.
-async fn show_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
+async fn serve_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
     let Some(config) = &node.config.metrics else { return Ok(()) };
     let listener = TcpListener::bind(config.listen)
         .await
@@ -255,7 +255,7 @@ async fn show_metrics(node: &Arc<Node>) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn keep_house(node: Arc<Node>) {
+async fn run_housekeeping(node: Arc<Node>) {
     let mut tick = tokio::time::interval(timings().housekeeping);
     let mut kek_maintenance = KekMaintenance::default();
     loop {
@@ -263,20 +263,20 @@ async fn keep_house(node: Arc<Node>) {
         node.contents.expire(std::time::Instant::now());
         for peer in node.peers.by_reachability() {
             let node = node.clone();
-            tokio::spawn(async move { peers::greet(&node, &peer).await });
+            tokio::spawn(async move { peers::send_heartbeat(&node, &peer).await });
         }
         for held in node.keys.all().into_iter().filter(|h| h.state == KeyState::Pending) {
             crate::key::sync_key(&node, &held.record.name).await;
         }
-        key::names::spread(&node).await;
-        freeze::gossip::spread(&node);
-        approved::maintain_waiting(&node).await;
-        approval::spread(&node);
-        bundle::gossip::spread(&node);
+        key::names::gossip_names(&node).await;
+        freeze::gossip::gossip_freezes(&node);
+        approved::maintain_pending(&node).await;
+        approval::gossip_pending(&node);
+        bundle::gossip::gossip_bundles(&node);
         kek_maintenance.round(&node).await;
         if let Err(refusal) = checkpoint::note(&node).await {
             tracing::warn!(%refusal, "cannot sign an audit log checkpoint");
         }
-        node.metrics.round_done(Task::Housekeeping);
+        node.metrics.count_round(Task::Housekeeping);
     }
 }

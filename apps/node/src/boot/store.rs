@@ -2,7 +2,7 @@
 
 use super::token;
 use crate::config::{self, Config};
-use crate::events::settings::{secret, trusting};
+use crate::events::settings::{read_secret, tls_with_ca};
 use anyhow::Context as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tally_store::{Options, SqliteStore};
 const SEALING_KEY: SealingKeyId = SealingKeyId(*b"tally/v1/journal");
 
 /// A store that accepts write batches.
-pub struct Writable {
+pub struct WritableStore {
     /// The store.
     pub store: Arc<SqliteStore>,
     /// The lease, if the node has replicas.
@@ -27,16 +27,16 @@ pub struct Writable {
     hsm: Option<Arc<dyn Hsm>>,
 }
 
-impl Writable {
+impl WritableStore {
     /// Opens the store of a node. None of its replicas may be running it.
     ///
     /// # Errors
     /// An error message for the operator.
     pub async fn open(config: &Config) -> anyhow::Result<Self> {
         let Some(section) = &config.store else {
-            return Ok(Self { store: file(config)?, ownership: None, hsm: None });
+            return Ok(Self { store: open_file(config)?, ownership: None, hsm: None });
         };
-        let (store, hsm) = (file(config)?, token::connect(config).context("cannot use the HSM")?);
+        let (store, hsm) = (open_file(config)?, token::connect(config).context("cannot use the HSM")?);
         let replica = replica(settings(config, section)?, store, &*hsm).await?;
         Ok(Self::owned(blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
     }
@@ -50,13 +50,13 @@ impl Writable {
     ///
     /// # Errors
     /// An error message for the operator.
-    pub fn token(&self, config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
+    pub fn connect_hsm(&self, config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
         self.hsm.clone().map_or_else(|| token::connect(config).context("cannot use the HSM"), Ok)
     }
 }
 
 /// Opens the database file in the data directory, in replica mode if the node has `[store]`.
-pub fn file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
+pub fn open_file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
     std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
@@ -71,9 +71,9 @@ pub fn file(config: &Config) -> anyhow::Result<Arc<SqliteStore>> {
 
 /// Reads the files named in `[store]`. Opens no connection.
 pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Settings> {
-    let tls = section.ca.as_deref().map(|ca| trusting(Some(ca))).transpose().context("[store]")?;
+    let tls = section.ca.as_deref().map(|ca| tls_with_ca(Some(ca))).transpose().context("[store]")?;
     let durability = Durability { commit: section.synchronous_commit, standby: section.synchronous_standby };
-    let database = Database::new(&secret(&section.url_file, "url_file").context("[store]")?, tls, durability);
+    let database = Database::new(&read_secret(&section.url_file, "url_file").context("[store]")?, tls, durability);
     Ok(Settings {
         database: database.with_context(|| format!("[store]: {}", section.url_file.display()))?,
         node: format!("{}/{}", config.cluster, config.name),
@@ -87,7 +87,7 @@ pub fn settings(config: &Config, section: &config::Store) -> anyhow::Result<Sett
 /// startup, not at takeover.
 pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm) -> anyhow::Result<Arc<Replica>> {
     let (sealed, settings) = blocking(move || settings.sealed_key().map(|sealed| (sealed, settings))).await??;
-    let key = hsm.open(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
+    let key = hsm.unseal(SEALING_KEY, settings.node.clone().into_bytes(), sealed.clone()).await.context(
         "the HSM cannot decrypt the journal key: every replica needs the node's own HSM, or a copy of it \
          made after `--store-to postgres`",
     )?;
@@ -95,11 +95,11 @@ pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm)
 }
 
 /// Generates a key for a new journal, and checks that the HSM can encrypt and decrypt it.
-pub async fn new_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<JournalKey>> {
+pub async fn new_journal_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<JournalKey>> {
     token::create_sealing_key(hsm, SEALING_KEY).await?;
     let node = || settings.node.clone().into_bytes();
-    let sealed = hsm.seal(SEALING_KEY, node(), JournalKey::draw()?).await?;
-    Ok(Arc::new(JournalKey::new(&hsm.open(SEALING_KEY, node(), sealed.clone()).await?, sealed)))
+    let sealed = hsm.seal(SEALING_KEY, node(), JournalKey::generate()?).await?;
+    Ok(Arc::new(JournalKey::new(&hsm.unseal(SEALING_KEY, node(), sealed.clone()).await?, sealed)))
 }
 
 /// Runs database work on a blocking thread.
@@ -108,6 +108,6 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 }
 
 /// Whether a restart fixes the error that stopped the node. The restarted replica follows the current owner.
-pub fn must_start_again(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ReplicaError::Lost(_) | ReplicaError::OtherKey))
+pub fn needs_restart(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ReplicaError::LeaseLost(_) | ReplicaError::OtherKey))
 }

@@ -8,39 +8,39 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::hsm::{Hsm, HsmError, SealingKeyId};
-use tally_hsm_adapter::{PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role, TokenPair};
+use tally_hsm_adapter::{PinSource, Pkcs11Hsm, Profile, RemoteConfig, RemoteHsm, Role, HsmPair};
 
 /// Creates the identity key in the HSM if there is none, and returns its public key. If there are two HSMs, pairs them.
 ///
 /// # Errors
 /// When a module, HSM or PIN does not match the configuration.
 pub fn init_identity(config: &Config) -> anyhow::Result<VerifyingKey> {
-    let (primary, standby) = tokens(config)?;
+    let (primary, standby) = hsm_settings(config)?;
     Ok(match (config.hsm.isolation, standby) {
-        (Isolation::Thread, None) => tally_hsm_adapter::provision(primary.within()?)?,
-        (Isolation::Thread, Some(standby)) => tally_hsm_adapter::provision_pair(primary.within()?, standby.within()?)?,
-        (Isolation::Process, None) => tally_hsm_adapter::provision_remote(&primary.behind()?)?,
+        (Isolation::Thread, None) => tally_hsm_adapter::provision(primary.in_process()?)?,
+        (Isolation::Thread, Some(standby)) => tally_hsm_adapter::provision_pair(primary.in_process()?, standby.in_process()?)?,
+        (Isolation::Process, None) => tally_hsm_adapter::provision_remote(&primary.out_of_process()?)?,
         (Isolation::Process, Some(standby)) => {
-            tally_hsm_adapter::provision_pair_remote(&primary.behind()?, &standby.behind()?)?
+            tally_hsm_adapter::provision_pair_remote(&primary.out_of_process()?, &standby.out_of_process()?)?
         }
     })
 }
 
 /// Connects to the HSM, or to both the primary and the standby.
 pub fn connect(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
-    let (primary, standby) = tokens(config)?;
+    let (primary, standby) = hsm_settings(config)?;
     Ok(match (config.hsm.isolation, standby) {
-        (Isolation::Thread, None) => Arc::new(Pkcs11Hsm::connect(primary.within()?)?),
-        (Isolation::Thread, Some(standby)) => Arc::new(TokenPair::connect(primary.within()?, standby.within()?)?),
-        (Isolation::Process, None) => Arc::new(RemoteHsm::connect(primary.behind()?)?),
+        (Isolation::Thread, None) => Arc::new(Pkcs11Hsm::connect(primary.in_process()?)?),
+        (Isolation::Thread, Some(standby)) => Arc::new(HsmPair::connect(primary.in_process()?, standby.in_process()?)?),
+        (Isolation::Process, None) => Arc::new(RemoteHsm::connect(primary.out_of_process()?)?),
         (Isolation::Process, Some(standby)) => {
-            Arc::new(TokenPair::connect_remote(primary.behind()?, standby.behind()?)?)
+            Arc::new(HsmPair::connect_remote(primary.out_of_process()?, standby.out_of_process()?)?)
         }
     })
 }
 
-/// The configuration of one HSM. `TokenPair` assigns the primary and standby roles.
-struct Token<'a> {
+/// The configuration of one HSM. `HsmPair` assigns the primary and standby roles.
+struct HsmSettings<'a> {
     config: &'a Config,
     env: &'a BTreeMap<String, PathBuf>,
     module: &'a Path,
@@ -50,9 +50,9 @@ struct Token<'a> {
     profile: Option<Profile>,
 }
 
-fn tokens(config: &Config) -> anyhow::Result<(Token<'_>, Option<Token<'_>>)> {
+fn hsm_settings(config: &Config) -> anyhow::Result<(HsmSettings<'_>, Option<HsmSettings<'_>>)> {
     let hsm = &config.hsm;
-    let primary = Token {
+    let primary = HsmSettings {
         config,
         env: &hsm.env,
         module: &hsm.module,
@@ -63,7 +63,7 @@ fn tokens(config: &Config) -> anyhow::Result<(Token<'_>, Option<Token<'_>>)> {
     };
     let env = &hsm.env;
     let Some(hsm) = &hsm.standby else { return Ok((primary, None)) };
-    let standby = Token {
+    let standby = HsmSettings {
         config,
         env: hsm.env.as_ref().unwrap_or(env),
         module: &hsm.module,
@@ -75,9 +75,9 @@ fn tokens(config: &Config) -> anyhow::Result<(Token<'_>, Option<Token<'_>>)> {
     Ok((primary, Some(standby)))
 }
 
-impl Token<'_> {
+impl HsmSettings<'_> {
     /// Settings for a module in the node's own process.
-    fn within(self) -> anyhow::Result<tally_hsm_adapter::Config> {
+    fn in_process(self) -> anyhow::Result<tally_hsm_adapter::Config> {
         Ok(tally_hsm_adapter::Config {
             module: self.module.to_owned(),
             token_label: self.label.to_owned(),
@@ -93,9 +93,9 @@ impl Token<'_> {
     }
 
     /// Settings for a module in a process of its own. Only that process reads the PIN.
-    fn behind(self) -> anyhow::Result<RemoteConfig> {
+    fn out_of_process(self) -> anyhow::Result<RemoteConfig> {
         Ok(RemoteConfig {
-            program: tally_hsm_adapter::beside_this_program()?,
+            program: tally_hsm_adapter::hsmd_path()?,
             env: self.env.clone(),
             module: self.module.to_owned(),
             token_label: self.label.to_owned(),
@@ -123,10 +123,10 @@ fn mode(config: &Config) -> tally_hsm_adapter::Mode {
 /// Reads an HSM's capability file, if one is configured.
 pub fn profile(path: Option<&Path>) -> anyhow::Result<Option<Profile>> {
     let Some(path) = path else { return Ok(None) };
-    let shown = path.display();
+    let path_name = path.display();
     let text = std::fs::read_to_string(path)
-        .with_context(|| format!("cannot read the capability file {shown}; `tally hsm doctor --out` writes one"))?;
-    Profile::parse(&text).with_context(|| format!("the capability file {shown} is not valid")).map(Some)
+        .with_context(|| format!("cannot read the capability file {path_name}; `tally hsm doctor --out` writes one"))?;
+    Profile::parse(&text).with_context(|| format!("the capability file {path_name} is not valid")).map(Some)
 }
 
 /// Creates a sealing key, unless an earlier attempt already did.

@@ -4,7 +4,7 @@
 use crate::config::Config;
 use crate::node::{Node, consent};
 use std::collections::BTreeSet;
-use tally_domain::quorum::{Consent, Seat, consents};
+use tally_domain::quorum::{Consent, NodeAssignment, consents};
 use tally_domain::roster::Roster;
 use tally_domain::{NodeName, Reason, Refusal};
 
@@ -22,12 +22,12 @@ fn displaced(subject: &str) -> String {
 
 /// The text of the operator's consent on a subject.
 fn accepted(config: &Config, subject: &str) -> Option<String> {
-    consent::given(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
+    consent::read(config, subject).map(|text| text.trim_end_matches(EVEN_IF_ALIVE).to_owned())
 }
 
-fn subject_and_text(what: &Consent) -> (String, String) {
-    match what {
-        Consent::Seat(seat) => (seat_subject(&seat.node), seat.to_string()),
+fn subject_and_text(change: &Consent) -> (String, String) {
+    match change {
+        Consent::NodeAssignment(seat) => (seat_subject(&seat.node), seat.to_string()),
         Consent::Voting(tolerance) => ("voting".into(), format!("{} {}", tolerance.faulty, tolerance.restored)),
     }
 }
@@ -36,12 +36,12 @@ fn subject_and_text(what: &Consent) -> (String, String) {
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
-    let (subject, text) = subject_and_text(what);
+pub fn accept_change(config: &Config, change: &Consent, even_if_alive: bool) -> anyhow::Result<String> {
+    let (subject, text) = subject_and_text(change);
     if let Some(earlier) = accepted(config, &subject).filter(|earlier| *earlier != text) {
-        consent::give(config, &displaced(&subject), &earlier)?;
+        consent::record(config, &displaced(&subject), &earlier)?;
     }
-    consent::give(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
+    consent::record(config, &subject, &format!("{text}{}", if even_if_alive { EVEN_IF_ALIVE } else { "" }))?;
     Ok(format!(
         "accepted for {} days: {text}\n{} will vote for a signed bundle that makes this change; no restart is needed. To undo this, run the same command with --withdraw",
         consent::VALID_DAYS,
@@ -53,8 +53,8 @@ pub fn accept_change(config: &Config, what: &Consent, even_if_alive: bool) -> an
 ///
 /// # Errors
 /// An error message for the operator.
-pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String> {
-    let (subject, _) = subject_and_text(what);
+pub fn withdraw_change(config: &Config, change: &Consent) -> anyhow::Result<String> {
+    let (subject, _) = subject_and_text(change);
     consent::withdraw(config, &displaced(&subject))?;
     anyhow::ensure!(
         consent::withdraw(config, &subject)?,
@@ -72,9 +72,9 @@ pub fn withdraw_change(config: &Config, what: &Consent) -> anyhow::Result<String
 /// # Errors
 /// `NODE_NOT_ACCEPTED`.
 pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet<NodeName>) -> Result<(), Refusal> {
-    for what in consents(before, after) {
-        let (subject, wanted) = subject_and_text(&what);
-        let is_lost = matches!(&what, Consent::Seat(seat) if lost_since.contains(&seat.node));
+    for change in consents(before, after) {
+        let (subject, wanted) = subject_and_text(&change);
+        let is_lost = matches!(&change, Consent::NodeAssignment(seat) if lost_since.contains(&seat.node));
         let detail = match accepted(&node.config, &subject) {
             Some(text) if text == wanted => continue,
             Some(_) if is_lost && accepted(&node.config, &displaced(&subject)).as_ref() == Some(&wanted) => continue,
@@ -92,9 +92,9 @@ pub fn check(node: &Node, before: &Roster, after: &Roster, lost_since: &BTreeSet
 /// # Errors
 /// `NODE_NOT_ACCEPTED`, `NODE_ALIVE`.
 pub fn check_gone(node: &Node, roster: &Roster, peer: &NodeName) -> Result<(), Refusal> {
-    let text = consent::given(&node.config, &seat_subject(peer)).unwrap_or_default();
-    let seat = text.trim_end_matches(EVEN_IF_ALIVE).parse::<Seat>();
-    if peer == node.name() || !seat.is_ok_and(|seat| seat.unseats(roster)) {
+    let text = consent::read(&node.config, &seat_subject(peer)).unwrap_or_default();
+    let seat = text.trim_end_matches(EVEN_IF_ALIVE).parse::<NodeAssignment>();
+    if peer == node.name() || !seat.is_ok_and(|seat| seat.removes_machine(roster)) {
         let detail = format!("its operator has not accepted that {peer} is gone");
         return Err(Refusal::new(Reason::NodeNotAccepted).with("detail", detail));
     }
@@ -105,20 +105,20 @@ pub fn check_gone(node: &Node, roster: &Roster, peer: &NodeName) -> Result<(), R
 }
 
 /// The peers that the operator has declared gone.
-pub fn gone(node: &Node, roster: &Roster) -> BTreeSet<NodeName> {
+pub fn declared_gone(node: &Node, roster: &Roster) -> BTreeSet<NodeName> {
     roster.nodes.iter().map(|n| n.name.clone()).filter(|peer| check_gone(node, roster, peer).is_ok()).collect()
 }
 
 /// Removes the consents to a change that a quorum has certified, so that they cannot be reused.
-pub fn use_up(node: &Node, before: &Roster, after: &Roster) {
-    for what in consents(before, after) {
-        let (subject, wanted) = subject_and_text(&what);
+pub fn consume(node: &Node, before: &Roster, after: &Roster) {
+    for change in consents(before, after) {
+        let (subject, wanted) = subject_and_text(&change);
         let earlier = displaced(&subject);
         // Keep a declaration that a machine is gone if it followed the consent to a change that retains the machine. It
         // applies to the next change.
-        let is_for_the_next = accepted(&node.config, &earlier) == Some(wanted)
-            && matches!(&what, Consent::Seat(seat) if !seat.unseats(before) && check_gone(node, before, &seat.node).is_ok());
-        for used in std::iter::once(earlier).chain((!is_for_the_next).then_some(subject)) {
+        let applies_to_next_change = accepted(&node.config, &earlier) == Some(wanted)
+            && matches!(&change, Consent::NodeAssignment(seat) if !seat.removes_machine(before) && check_gone(node, before, &seat.node).is_ok());
+        for used in std::iter::once(earlier).chain((!applies_to_next_change).then_some(subject)) {
             if let Err(error) = consent::withdraw(&node.config, &used) {
                 tracing::warn!(error = format!("{error:#}"), "cannot remove a used consent; it remains valid until it expires");
             }

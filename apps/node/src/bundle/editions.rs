@@ -4,7 +4,7 @@
 
 use crate::node::Node;
 use std::collections::BTreeSet;
-use tally_domain::activation::enough;
+use tally_domain::activation::is_quorum;
 use tally_domain::{Edition, NodeName, Reason, Refusal};
 use tally_policy::Bundle;
 
@@ -19,8 +19,8 @@ pub fn check(node: &Node, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeNa
     }
     let others =
         active.roster().nodes.iter().map(|n| &n.name).filter(|name| *name != node.name() && !gone.contains(name));
-    let said = others.map(|name| (name, node.peers.status(name).edition));
-    refusal(next.edition(), said).map_or(Ok(()), Err)
+    let reported = others.map(|name| (name, node.peers.status(name).edition));
+    refusal(next.edition(), reported).map_or(Ok(()), Err)
 }
 
 /// Refuses to change membership or exclude nodes from a quorum while a remaining node may run the first release, which
@@ -28,7 +28,7 @@ pub fn check(node: &Node, active: &Bundle, next: &Bundle, gone: &BTreeSet<NodeNa
 ///
 /// # Errors
 /// `BUNDLE_EDITION`, which names the nodes.
-pub fn check_staying(node: &Node, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+pub fn check_remaining_nodes(node: &Node, active: &Bundle, gone: &BTreeSet<NodeName>) -> Result<(), Refusal> {
     if active.edition() >= Edition::Two || !active.roster().earlier.is_empty() {
         return Ok(());
     }
@@ -42,30 +42,30 @@ pub fn check_staying(node: &Node, active: &Bundle, gone: &BTreeSet<NodeName>) ->
 /// only block every other successor of the active bundle until then.
 pub fn quorum_is_newer(node: &Node, active: &Bundle) -> bool {
     let names = active.roster().nodes.iter().map(|n| &n.name);
-    enough(&newer(names.map(|name| (name, node.peers.status(name).edition))), active.roster())
+    is_quorum(&newer(names.map(|name| (name, node.peers.status(name).edition))), active.roster())
 }
 
 /// The nodes not known to run the first release. A node that has not reported its edition may be newer.
-fn newer<'a>(said: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
-    said.filter(|(_, reads)| *reads != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
+fn newer<'a>(reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> BTreeSet<NodeName> {
+    reported.filter(|(_, supported)| *supported != Some(Edition::One.number())).map(|(name, _)| name.clone()).collect()
 }
 
-fn refusal<'a>(edition: Edition, said: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {
-    let (mut older, mut silent) = (Vec::new(), Vec::new());
-    for (name, reads) in said {
-        match reads {
-            None => silent.push(name.as_str()),
-            Some(reads) if reads < edition.number() => older.push(name.as_str()),
+fn refusal<'a>(edition: Edition, reported: impl Iterator<Item = (&'a NodeName, Option<u32>)>) -> Option<Refusal> {
+    let (mut older, mut unreported) = (Vec::new(), Vec::new());
+    for (name, supported) in reported {
+        match supported {
+            None => unreported.push(name.as_str()),
+            Some(supported) if supported < edition.number() => older.push(name.as_str()),
             Some(_) => {}
         }
     }
-    if older.is_empty() && silent.is_empty() {
+    if older.is_empty() && unreported.is_empty() {
         return None;
     }
     let mut refusal = Refusal::new(Reason::BundleEdition).with("edition", edition.to_string());
-    for (what, nodes) in [("update_first", older), ("not_heard_of", silent)] {
+    for (field, nodes) in [("update_first", older), ("not_heard_of", unreported)] {
         if !nodes.is_empty() {
-            refusal = refusal.with(what, nodes.join(", "));
+            refusal = refusal.with(field, nodes.join(", "));
         }
     }
     Some(refusal)
@@ -78,9 +78,9 @@ mod tests {
     #[test]
     fn nodes_with_older_or_unreported_edition_support_are_named() {
         let names: Vec<_> = ["a", "b", "c", "d"].map(|name| NodeName::parse(name).unwrap()).into();
-        let said = |reads: [Option<u32>; 4]| refusal(Edition::Two, names.iter().zip(reads));
-        assert_eq!(said([Some(2), Some(2), Some(3), Some(2)]), None);
-        let refused = said([Some(2), Some(1), None, Some(1)]).unwrap();
+        let reported = |supported: [Option<u32>; 4]| refusal(Edition::Two, names.iter().zip(supported));
+        assert_eq!(reported([Some(2), Some(2), Some(3), Some(2)]), None);
+        let refused = reported([Some(2), Some(1), None, Some(1)]).unwrap();
         assert_eq!(refused.reason, Reason::BundleEdition);
         let of = |name: &str| refused.metadata.get(name).map(String::as_str);
         assert_eq!((of("edition"), of("update_first"), of("not_heard_of")), (Some("2"), Some("b, d"), Some("c")));

@@ -19,7 +19,7 @@ pub fn proposal_out(node: &Node, known: &KnownBundle) -> v1::Proposal {
         first_seen_ms: row.first_seen.0,
         due_ms: row.previous.map_or(0, |_| row.due.0),
         activated_ms: row.activated.as_ref().map_or(0, |(_, at)| at.0),
-        tightens: row.tightens,
+        tightens: row.restrictive,
         vetoed_by: known.vetoes.iter().map(|v| v.by.to_string()).collect(),
         voted_by: voters(node, known),
         changes: changes.iter().map(change_out).collect(),
@@ -28,7 +28,7 @@ pub fn proposal_out(node: &Node, known: &KnownBundle) -> v1::Proposal {
 
 /// The bundle's changes to the active one.
 fn changed(node: &Node, known: &KnownBundle) -> Vec<Change> {
-    bundle::reopened(node, &known.row.bundle.digest).map(|next| changes(&node.bundle(), &next)).unwrap_or_default()
+    bundle::load_stored(node, &known.row.bundle.digest).map(|next| changes(&node.bundle(), &next)).unwrap_or_default()
 }
 
 fn voters(node: &Node, known: &KnownBundle) -> Vec<String> {
@@ -37,15 +37,15 @@ fn voters(node: &Node, known: &KnownBundle) -> Vec<String> {
     let bundle = node.bundle();
     votes
         .iter()
-        .filter_map(|s| Some(bundle.roster().open_past(|then| BundleVote::open(s, then)).ok()?.0.to_string()))
+        .filter_map(|s| Some(bundle.roster().verify_with_history(|then| BundleVote::verify(s, then)).ok()?.0.to_string()))
         .collect()
 }
 
 fn change_out(change: &Change) -> v1::Change {
     let direction = match change.direction {
-        Direction::Tighter => "tighter",
-        Direction::Looser => "looser",
+        Direction::Restrictive => "tighter",
+        Direction::Permissive => "looser",
     };
-    let Change { file, item, words, .. } = change.clone();
+    let Change { file, item, description: words, .. } = change.clone();
     v1::Change { direction: direction.into(), file, item, words }
 }

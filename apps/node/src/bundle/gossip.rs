@@ -3,7 +3,7 @@
 
 use crate::bundle;
 use crate::bundle::propose;
-use crate::bundle::vote::{self, Answer, Question, Stage};
+use crate::bundle::vote::{self, VoteReply, VoteQuery, Stage};
 use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, KnownBundle};
 use crate::node::Node;
 use crate::timings::timings;
@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::activation::{BundleCertificate, BundleName};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, NodeName, Reason, Refusal};
 use tally_proto::v1;
 
 /// The chunk size for sending a bundle between nodes: half the message limit.
-const PIECE_BYTES: usize = 128 * 1024;
+const CHUNK_BYTES: usize = 128 * 1024;
 
 /// Maximum activations per response. Each quorum certificate takes a few KiB.
 const ACTIVATIONS_MAX: usize = 8;
@@ -38,56 +38,56 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub async fn tell_all(node: &Arc<Node>, name: BundleName) -> Result<v1::Told, Refusal> {
-    let has: Vec<_> = ask_all(node, name, &Question::default()).await?.into_keys().collect();
+pub async fn announce_to_all(node: &Arc<Node>, name: BundleName) -> Result<v1::Told, Refusal> {
+    let acknowledged: Vec<_> = query_all(node, name, &VoteQuery::default()).await?.into_keys().collect();
     let bundle = node.bundle();
     let others = bundle.roster().nodes.iter().map(|n| &n.name).filter(|peer| *peer != node.name());
-    let waiting = others.filter(|peer| !has.contains(peer)).map(ToString::to_string).collect();
-    Ok(v1::Told { acknowledged: has.iter().map(ToString::to_string).collect(), waiting })
+    let waiting = others.filter(|peer| !acknowledged.contains(peer)).map(ToString::to_string).collect();
+    Ok(v1::Told { acknowledged: acknowledged.iter().map(ToString::to_string).collect(), waiting })
 }
 
 /// Announces a bundle to every peer, and returns the answers of those that accepted it.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub(super) async fn ask_all(
+pub(super) async fn query_all(
     node: &Arc<Node>,
     name: BundleName,
-    question: &Question,
-) -> Result<BTreeMap<NodeName, Answer>, Refusal> {
+    query: &VoteQuery,
+) -> Result<BTreeMap<NodeName, VoteReply>, Refusal> {
     let known = Arc::new(bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?);
-    let tellings = node.peers.by_reachability().into_iter().map(|peer| {
-        let (node, known, question) = (node.clone(), known.clone(), question.clone());
+    let calls = node.peers.by_reachability().into_iter().map(|peer| {
+        let (node, known, query) = (node.clone(), known.clone(), query.clone());
         // Spawn a task, so that the call continues after the timeout.
-        let work = tokio::spawn(async move { (peer.clone(), tell(&node, &known, &peer, &question).await) });
+        let work = tokio::spawn(async move { (peer.clone(), announce_to(&node, &known, &peer, &query).await) });
         tokio::time::timeout(timings().bundle_gossip, work)
     });
-    let answers = join_all(tellings).await.into_iter().filter_map(|answer| answer.ok()?.ok());
-    Ok(answers.filter_map(|(peer, answer)| Some((peer, answer.ok()?))).collect())
+    let responses = join_all(calls).await.into_iter().filter_map(|response| response.ok()?.ok());
+    Ok(responses.filter_map(|(peer, response)| Some((peer, response.ok()?))).collect())
 }
 
-async fn tell(node: &Arc<Node>, known: &KnownBundle, peer: &NodeName, question: &Question) -> Result<Answer, Refusal> {
-    let statement = |bytes: &Vec<u8>| Statement::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
-    let vetoes = known.vetoes.iter().map(|veto| statement(&veto.statement)).collect::<Result<Vec<_>, _>>()?;
+async fn announce_to(node: &Arc<Node>, known: &KnownBundle, peer: &NodeName, query: &VoteQuery) -> Result<VoteReply, Refusal> {
+    let statement = |bytes: &Vec<u8>| SignedMessage::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered));
+    let vetoes = known.vetoes.iter().map(|veto| statement(&veto.message)).collect::<Result<Vec<_>, _>>()?;
     let request = v1::TellBundleRequest {
         version: known.row.bundle.version,
         digest: known.row.bundle.digest.0.to_vec(),
-        vetoes: vetoes.iter().map(wire::statement_out).collect(),
-        certificate: certificate(known)?.map(|c| c.votes.iter().map(wire::statement_out).collect()).unwrap_or_default(),
-        without: question.without.iter().map(ToString::to_string).collect(),
-        enough_willing: question.stage == Stage::Voting,
-        confirming: question.stage == Stage::Confirming,
+        vetoes: vetoes.iter().map(wire::signed_message_out).collect(),
+        certificate: certificate(known)?.map(|c| c.votes.iter().map(wire::signed_message_out).collect()).unwrap_or_default(),
+        without: query.without.iter().map(ToString::to_string).collect(),
+        enough_willing: query.stage == Stage::Voting,
+        confirming: query.stage == Stage::Confirming,
     };
-    let answer = node.peers.ask(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
+    let response = node.peers.call_with_probe(peer, |mut p| async move { p.tell_bundle(request).await }).await.inspect_err(|r| {
         tracing::warn!(peer = %peer, bundle = %known.row.bundle, reason = r.reason.as_str(), "the peer did not accept the bundle");
     })?;
-    node.bundles.note_acknowledged(known.announced_state(), peer);
-    if answer.vote.is_some() || answer.willing {
-        return Ok(Ok(answer.vote.map(wire::statement_in)));
+    node.bundles.record_ack(known.announced_state(), peer);
+    if response.vote.is_some() || response.willing {
+        return Ok(Ok(response.vote.map(wire::signed_message_in)));
     }
     // Nodes of the first release give no reason.
-    let refusal = Refusal::new(Reason::parse(&answer.reason).unwrap_or(Reason::BundleWaits));
-    Ok(Err(if answer.detail.is_empty() { refusal } else { refusal.with("detail", answer.detail) }))
+    let refusal = Refusal::new(Reason::parse(&response.reason).unwrap_or(Reason::BundleWaits));
+    Ok(Err(if response.detail.is_empty() { refusal } else { refusal.with("detail", response.detail) }))
 }
 
 fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal> {
@@ -99,7 +99,7 @@ fn certificate(known: &KnownBundle) -> Result<Option<BundleCertificate>, Refusal
 /// it, or votes for it if no time lock remains.
 ///
 /// # Errors
-/// As [`propose::learn`]; `PROTOCOL_VIOLATION`.
+/// As [`propose::store_from_peer`]; `PROTOCOL_VIOLATION`.
 pub async fn on_announcement(
     node: &Arc<Node>,
     from: NodeName,
@@ -109,28 +109,28 @@ pub async fn on_announcement(
     let digest = Digest::from_slice(&request.digest).ok_or_else(bad)?;
     let name = BundleName { version: request.version, digest };
     if request.vetoes.len().max(request.certificate.len()).max(request.without.len())
-        > node.bundle().roster().most_nodes()
+        > node.bundle().roster().max_nodes()
     {
         return Err(bad());
     }
     for veto in request.vetoes {
-        propose::learn_veto(node, name, wire::statement_in(veto)).await?;
+        propose::store_veto(node, name, wire::signed_message_in(veto)).await?;
     }
-    let mut news = false;
+    let mut is_new = false;
     if bundle::find(node, name)?.is_none() {
         let bytes = fetch(node, &from, digest).await?;
-        match propose::learn(node, &bytes).await {
+        match propose::store_from_peer(node, &bytes).await {
             // The bundle may follow one that this node does not know yet. Or it is one side of a fork, and a quorum has
             // already chosen a side.
             Err(refusal) if matches!(refusal.reason, Reason::BundleChain | Reason::BundleForked) => {
                 catch_up(node, &from).await;
                 if bundle::find(node, name)?.is_none() {
-                    propose::learn(node, &bytes).await?;
+                    propose::store_from_peer(node, &bytes).await?;
                 }
             }
             outcome => drop(outcome?),
         }
-        news = true;
+        is_new = true;
     }
     if !request.certificate.is_empty() {
         let certificate = wire::bundle_certificate_in(request.certificate);
@@ -141,20 +141,20 @@ pub async fn on_announcement(
         }
         return Ok(v1::TellBundleResponse::default());
     }
-    if news {
+    if is_new {
         // Forward it, because the peer may crash before it has reached every node.
-        spread(node);
+        gossip_bundles(node);
     }
     let without = request.without.iter().map(|name| NodeName::parse(name).map_err(|_| bad()));
     let stage = match (request.enough_willing, request.confirming) {
         (true, _) => Stage::Voting,
         (_, true) => Stage::Confirming,
-        _ => Stage::Asking,
+        _ => Stage::Polling,
     };
-    let question = Question { stage, without: without.collect::<Result<_, _>>()? };
-    Ok(match vote::answer_peer(node, name, &question).await {
+    let query = VoteQuery { stage, without: without.collect::<Result<_, _>>()? };
+    Ok(match vote::reply_to_peer(node, name, &query).await {
         Ok(vote) => {
-            v1::TellBundleResponse { vote: vote.as_ref().map(wire::statement_out), willing: true, ..Default::default() }
+            v1::TellBundleResponse { vote: vote.as_ref().map(wire::signed_message_out), willing: true, ..Default::default() }
         }
         Err(mut refusal) => {
             let (reason, detail) = (refusal.reason.as_str().into(), refusal.metadata.remove("detail"));
@@ -168,11 +168,11 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName, digest: Digest) -> Result<Vec<
     while bytes.len() <= BUNDLE_MAX_BYTES {
         let offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let request = v1::FetchBundleRequest { digest: digest.0.to_vec(), offset };
-        let piece = node.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
-        if piece.is_empty() {
+        let chunk = node.peers.call(peer, |mut p| async move { p.fetch_bundle(request).await }).await?.piece;
+        if chunk.is_empty() {
             return Ok(bytes);
         }
-        bytes.extend(piece);
+        bytes.extend(chunk);
     }
     Err(Refusal::new(Reason::ProtocolViolation).with("round", "bundle"))
 }
@@ -181,11 +181,11 @@ async fn fetch(node: &Arc<Node>, peer: &NodeName, digest: Digest) -> Result<Vec<
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `STORAGE`.
-pub fn piece(node: &Node, request: &v1::FetchBundleRequest) -> Result<v1::FetchBundleResponse, Refusal> {
+pub fn chunk(node: &Node, request: &v1::FetchBundleRequest) -> Result<v1::FetchBundleResponse, Refusal> {
     let digest = Digest::from_slice(&request.digest).ok_or(Reason::BundleNotFound)?;
     let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
-    let piece = bundle::bytes(node, &digest)?.into_iter().skip(offset).take(PIECE_BYTES).collect();
-    Ok(v1::FetchBundleResponse { piece })
+    let chunk = bundle::bytes(node, &digest)?.into_iter().skip(offset).take(CHUNK_BYTES).collect();
+    Ok(v1::FetchBundleResponse { piece: chunk })
 }
 
 /// The bundles that became active here after the one that the request names, in order.
@@ -202,7 +202,7 @@ pub fn activations(
     while let Some(next) = known.iter().find(|k| k.row.previous.is_some_and(|p| p.0 == after.as_slice())) {
         let votes = certificate(next)?.map(|c| c.votes).unwrap_or_default();
         let BundleName { version, digest } = next.row.bundle;
-        let certificate = votes.iter().map(wire::statement_out).collect();
+        let certificate = votes.iter().map(wire::signed_message_out).collect();
         activations.push(v1::Activation { version, digest: digest.0.to_vec(), certificate });
         after = digest.0.to_vec();
         if activations.len() == ACTIVATIONS_MAX {
@@ -214,9 +214,9 @@ pub fn activations(
 
 /// Asks a peer which bundles became active after this node's, and activates them here.
 pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
-    let _once = node.bundles.catching_up().await;
+    let _once = node.bundles.catch_up_lock().await;
     for _ in 0..ROUNDS_MAX {
-        match caught_up(node, peer).await {
+        match fetch_and_activate(node, peer).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(refusal) => {
@@ -228,11 +228,11 @@ pub async fn catch_up(node: &Arc<Node>, peer: &NodeName) {
 }
 
 /// Activates the bundles in one response. Returns whether the peer has no more.
-async fn caught_up(node: &Arc<Node>, peer: &NodeName) -> Result<bool, Refusal> {
+async fn fetch_and_activate(node: &Arc<Node>, peer: &NodeName) -> Result<bool, Refusal> {
     let request = v1::FetchActivationsRequest { after: node.bundle().digest().0.to_vec() };
-    let answer = node.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
-    let last = answer.activations.is_empty();
-    for activation in answer.activations {
+    let response = node.peers.call(peer, |mut p| async move { p.fetch_activations(request).await }).await?;
+    let last = response.activations.is_empty();
+    for activation in response.activations {
         let digest = Digest::from_slice(&activation.digest).ok_or(Reason::ProtocolViolation)?;
         let bytes = match bundle::bytes(node, &digest) {
             Ok(bytes) => bytes,
@@ -253,7 +253,7 @@ pub async fn catch_up_with_all(node: &Arc<Node>) {
 
 /// Sends reachable peers the open and vetoed bundles that they have not acknowledged since this node started. Collects
 /// votes for bundles with no time lock remaining.
-pub fn spread(node: &Arc<Node>) {
+pub fn gossip_bundles(node: &Arc<Node>) {
     let known = match bundle::all(node) {
         Ok(known) => known,
         Err(refusal) => return tracing::warn!(%refusal, "cannot announce bundles to peers"),
@@ -274,7 +274,7 @@ pub fn spread(node: &Arc<Node>) {
                 if node.peers.status(&peer).reachable && !node.bundles.has_acknowledged(known.announced_state(), &peer)
                 {
                     // A failure has been logged; the next round tries again.
-                    let _ = tell(&node, &known, &peer, &Question::default()).await;
+                    let _ = announce_to(&node, &known, &peer, &VoteQuery::default()).await;
                 }
             }
         });
@@ -286,12 +286,12 @@ pub fn spread(node: &Arc<Node>) {
 ///
 /// # Errors
 /// Those of the operation; `BUNDLE_MISMATCH` when the nodes' bundles still differ.
-pub async fn retry_on_new_bundle<T, Doing>(node: &Arc<Node>, doing: impl Fn() -> Doing) -> Result<T, Refusal>
+pub async fn retry_on_new_bundle<T, Doing>(node: &Arc<Node>, operation: impl Fn() -> Doing) -> Result<T, Refusal>
 where
     Doing: Future<Output = Result<T, Refusal>>,
 {
     for _ in 0..RETRIES_MAX {
-        match doing().await {
+        match operation().await {
             Err(refusal) if refusal.reason == Reason::BundleMismatch => {
                 catch_up_with_all(node).await;
                 // If the peers are behind instead, they catch up with this node meanwhile.
@@ -300,5 +300,5 @@ where
             outcome => return outcome,
         }
     }
-    doing().await
+    operation().await
 }

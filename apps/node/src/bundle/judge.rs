@@ -7,19 +7,19 @@ use crate::limits;
 use crate::node::{Node, now};
 use crate::request::content;
 use std::sync::Arc;
-use tally_audit::event::LineStood;
-use tally_domain::key::end::KeyEnd;
-use tally_domain::ports::store::NamedLine;
+use tally_audit::event::BucketSnapshot;
+use tally_domain::key::end::KeyRetirement;
+use tally_domain::ports::store::NamedBucket;
 use tally_domain::{Action, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
-use tally_policy::{Bundle, Decision, Denied, Need, SignedBundle, Trust};
+use tally_policy::{Bundle, Decision, Denial, ApprovalRequirement, SignedBundle, Trust};
 use tally_proto::v1;
 use tally_signer::admit::NO_RULE;
-use tally_signer::judge::{ApprovalInput, Judged, judge};
-use tally_signer::key_end::check_step;
+use tally_signer::judge::{ApprovalInput, Evaluation, evaluate};
+use tally_signer::key_end::check_key_state;
 
 /// How much of a simulated decision a caller may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sight {
+pub enum DetailLevel {
     /// Verdict and reason.
     Codes,
     /// Also the rules and what limits are charged.
@@ -30,18 +30,18 @@ pub enum Sight {
 ///
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `PARAMETER_RANGE` when it is for another cluster.
-pub fn draft(node: &Node, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
+pub fn load_draft(node: &Node, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
     if bytes.len() > bundle::BUNDLE_MAX_BYTES {
         return Err(Refusal::new(Reason::Oversized).with("limit", bundle::BUNDLE_MAX_BYTES.to_string()));
     }
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
-    let bundle = signed.open(Trust::Reopened(signed.digest()), now()).map_err(|e| refusal(&e))?;
-    of_cluster(&bundle.header().cluster, &node.boot.cluster)?;
-    Ok(Arc::new(bundle.timeless()))
+    let bundle = signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|e| refusal(&e))?;
+    check_cluster(&bundle.header().cluster, &node.boot.cluster)?;
+    Ok(Arc::new(bundle.without_validity()))
 }
 
 /// Checks that a draft names this cluster. A draft has no signatures and no predecessor to check.
-fn of_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
+fn check_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
     if named == own {
         return Ok(());
     }
@@ -51,32 +51,32 @@ fn of_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
 }
 
 /// Simulates the decision on an intent, using this node's view of limit usage. Counts only the limit buckets that
-/// `is_shown` permits. Otherwise a caller could measure a hidden bucket's usage by testing which amounts still fit.
+/// `is_visible` permits. Otherwise a caller could measure a hidden bucket's usage by testing which amounts still fit.
 ///
 /// # Errors
 /// `MALFORMED` for an invalid intent, `PARAMETER_RANGE` when it cannot be simulated.
-pub fn simulated(
+pub fn simulate(
     node: &Node,
     intent: &Intent,
     bundle: &Bundle,
-    sight: Sight,
-    is_shown: impl Fn(&NamedLine) -> bool,
+    detail_level: DetailLevel,
+    is_visible: impl Fn(&NamedBucket) -> bool,
 ) -> Result<v1::Judgement, Refusal> {
     let at = now();
-    let judged = judged(node, intent, ApprovalInput::Silent, bundle, at);
-    let judged = judged.and_then(|judged| check_freezes(node, intent, judged.as_ref()).map(|()| judged));
+    let evaluation = evaluation(node, intent, ApprovalInput::None, bundle, at);
+    let evaluation = evaluation.and_then(|evaluation| check_freezes(node, intent, evaluation.as_ref()).map(|()| evaluation));
     let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
     let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
-    match judged {
-        Ok(judged) => {
-            let judged = judged.ok_or_else(unknown)?;
-            let (counted, uncounted): (Vec<_>, Vec<_>) = judged.charges.iter().cloned().partition(|charge| {
-                let named = judged.lines.iter().find(|named| named.line == charge.line);
-                named.is_some_and(&is_shown)
+    match evaluation {
+        Ok(evaluation) => {
+            let evaluation = evaluation.ok_or_else(unknown)?;
+            let (counted, uncounted): (Vec<_>, Vec<_>) = evaluation.charges.iter().cloned().partition(|charge| {
+                let named = evaluation.buckets.iter().find(|named| named.bucket == charge.bucket);
+                named.is_some_and(&is_visible)
             });
-            let lines = limits::usage::with_room_times(node, &judged.claimant, &counted, at);
+            let buckets = limits::usage::with_available_times(node, &evaluation.claimant, &counted, at);
             let uncounted = uncounted.iter().map(|charge| charge.limit.to_string()).collect();
-            Ok(v1::Judgement { uncounted, ..judgement_out(bundle, &judged, Some(&lines), sight) })
+            Ok(v1::Judgement { uncounted, ..evaluation_out(bundle, &evaluation, Some(&buckets), detail_level) })
         }
         Err(refused) => Ok(v1::Judgement {
             bundle: bundle.digest().0.to_vec(),
@@ -98,17 +98,17 @@ fn refusal_details(refused: &Refusal) -> Vec<String> {
 
 /// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after a
 /// permit for key creation.
-fn check_freezes(node: &Node, intent: &Intent, judged: Option<&Judged>) -> Result<(), Refusal> {
-    let known = node.freezes.known();
+fn check_freezes(node: &Node, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
+    let known = node.freezes.ledger();
     match intent.action {
         Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
         Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
             tally_signer::shares::check_freezes(intent, &known)
         }
-        Action::DestroyKey => check_step(KeyEnd::Destroy, &intent.key, &known),
+        Action::DestroyKey => check_key_state(KeyRetirement::Destroy, &intent.key, &known),
         Action::CreateKey | Action::CreateHsmKey | Action::CreateKek | Action::CreateDomain => {
-            match judged.map(|judged| &judged.decision) {
-                Some(Decision::Permit { .. }) => known.check_making(),
+            match evaluation.map(|evaluation| &evaluation.decision) {
+                Some(Decision::Permit { .. }) => known.check_key_creation(),
                 Some(Decision::Deny(_) | Decision::NeedsApproval(_)) | None => Ok(()),
             }
         }
@@ -120,23 +120,23 @@ fn check_freezes(node: &Node, intent: &Intent, judged: Option<&Judged>) -> Resul
 ///
 /// # Errors
 /// As [`judge`].
-pub fn judged(
+pub fn evaluation(
     node: &Node,
     intent: &Intent,
-    people: ApprovalInput<'_>,
+    approvals: ApprovalInput<'_>,
     bundle: &Bundle,
     now: UnixMillis,
-) -> Result<Option<Judged>, Refusal> {
-    let whole = content::attached(node, intent, &intent.client)?;
-    let intent = whole.as_ref().unwrap_or(intent);
-    node.with_key(&intent.key, |key| judge(intent, key, people, bundle, now))
+) -> Result<Option<Evaluation>, Refusal> {
+    let with_content = content::attached(node, intent, &intent.client)?;
+    let intent = with_content.as_ref().unwrap_or(intent);
+    node.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
 }
 
 /// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a
 /// denial.
-pub fn judgement_out(bundle: &Bundle, judged: &Judged, usage: Option<&[LineStood]>, sight: Sight) -> v1::Judgement {
-    let (mut verdict, mut reason) = codes(&judged.decision);
-    let full = usage.is_some_and(|lines| lines.iter().any(|line| line.room_at.is_some()));
+pub fn evaluation_out(bundle: &Bundle, evaluation: &Evaluation, usage: Option<&[BucketSnapshot]>, detail_level: DetailLevel) -> v1::Judgement {
+    let (mut verdict, mut reason) = codes(&evaluation.decision);
+    let full = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
     if full && verdict == "permit" {
         (verdict, reason) = ("deny", Some(Reason::VelocityLimit));
     }
@@ -145,42 +145,42 @@ pub fn judgement_out(bundle: &Bundle, judged: &Judged, usage: Option<&[LineStood
         version: bundle.version(),
         verdict: verdict.into(),
         reason: reason.map(|r| r.as_str().into()).unwrap_or_default(),
-        facts: judged.summary.clone(),
+        facts: evaluation.summary.clone(),
         ..v1::Judgement::default()
     };
-    if let Decision::Deny(denied) = &judged.decision {
-        out.errors = of_content(denied);
+    if let Decision::Deny(denied) = &evaluation.decision {
+        out.errors = public_details(denied);
     }
-    if sight == Sight::Rules {
-        add_rules(&mut out, judged);
+    if detail_level == DetailLevel::Rules {
+        add_rules(&mut out, evaluation);
         out.charges = match usage {
-            Some(usage) => lines_out(Some(bundle), &judged.lines, usage),
-            None => judged.charges.iter().map(|charge| charge_out(Some(bundle), &judged.lines, charge)).collect(),
+            Some(usage) => buckets_out(Some(bundle), &evaluation.buckets, usage),
+            None => evaluation.charges.iter().map(|charge| charge_out(Some(bundle), &evaluation.buckets, charge)).collect(),
         };
     }
     out
 }
 
 /// Encodes current or past limit usage.
-pub fn lines_out(bundle: Option<&Bundle>, named: &[NamedLine], usage: &[LineStood]) -> Vec<v1::LimitCharge> {
-    let one = |usage: &LineStood| {
-        let LineStood { limit, line, max, window_ms, amount, .. } = usage.clone();
+pub fn buckets_out(bundle: Option<&Bundle>, named: &[NamedBucket], usage: &[BucketSnapshot]) -> Vec<v1::LimitCharge> {
+    let one = |usage: &BucketSnapshot| {
+        let BucketSnapshot { limit, bucket, max, window_ms, amount, .. } = usage.clone();
         v1::LimitCharge {
-            taken: Some(usage.taken.to_string()),
-            left: Some(max.saturating_sub(usage.taken).to_string()),
-            full: usage.room_at.is_some(),
-            room_at_ms: usage.room_at.map_or(0, |at| at.0),
-            ..charge_out(bundle, named, &Charge { limit, line, max, window_ms, amount })
+            taken: Some(usage.used.to_string()),
+            left: Some(max.saturating_sub(usage.used).to_string()),
+            full: usage.available_at.is_some(),
+            room_at_ms: usage.available_at.map_or(0, |at| at.0),
+            ..charge_out(bundle, named, &Charge { limit, bucket, max, window_ms, amount })
         }
     };
     usage.iter().map(one).collect()
 }
 
 /// Encodes a request's charge on a limit bucket.
-pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedLine], charge: &Charge) -> v1::LimitCharge {
-    let limits = bundle.map(Bundle::limits_shown).unwrap_or_default();
+pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &Charge) -> v1::LimitCharge {
+    let limits = bundle.map(Bundle::limit_summaries).unwrap_or_default();
     let decimals = limits.into_iter().find(|limit| limit.id == charge.limit).and_then(|limit| limit.decimals);
-    let by = named.iter().find(|named| named.line == charge.line).map(|named| named.by.as_slice()).unwrap_or_default();
+    let by = named.iter().find(|named| named.bucket == charge.bucket).map(|named| named.by.as_slice()).unwrap_or_default();
     let field = |(name, value): &(String, String)| v1::Field { name: name.clone(), value: value.clone() };
     v1::LimitCharge {
         limit: charge.limit.to_string(),
@@ -207,50 +207,50 @@ pub fn rules(decision: &Decision) -> Vec<String> {
     match decision {
         Decision::Permit { rule } => rule.split(',').map(str::to_owned).collect(),
         Decision::NeedsApproval(needs) => needs.iter().flat_map(|n| n.paths.iter().map(|p| p.rule.clone())).collect(),
-        Decision::Deny(Denied { forbidden_by, .. }) => forbidden_by.clone(),
+        Decision::Deny(Denial { forbidden_by, .. }) => forbidden_by.clone(),
     }
 }
 
-fn add_rules(out: &mut v1::Judgement, judged: &Judged) {
-    out.rules = rules(&judged.decision);
-    match &judged.decision {
+fn add_rules(out: &mut v1::Judgement, evaluation: &Evaluation) {
+    out.rules = rules(&evaluation.decision);
+    match &evaluation.decision {
         Decision::Permit { .. } => {}
         Decision::NeedsApproval(_) => {
-            out.missing = missing(&judged.decision);
-            out.approvers = judged.approvers.iter().map(ToString::to_string).collect();
+            out.missing = missing(&evaluation.decision);
+            out.approvers = evaluation.approvers.iter().map(ToString::to_string).collect();
         }
         Decision::Deny(denied) => {
             let near = denied.near_misses.iter();
             out.near_misses =
                 near.map(|n| v1::NearMiss { rule: n.rule.clone(), condition: n.condition.clone() }).collect();
-            out.errors.splice(..0, denied.errors.iter().filter(|_| !denied.is_beyond_rules()).cloned());
+            out.errors.splice(..0, denied.errors.iter().filter(|_| !denied.is_builtin_check()).cloned());
         }
     }
 }
 
 /// The denial details that every caller may see: errors in the request's own content, or that no rule matches it.
-fn of_content(denied: &Denied) -> Vec<String> {
-    let Denied { reason, action, forbidden_by, near_misses, errors, why_opaque, no_text, payment, .. } = denied;
+fn public_details(denied: &Denial) -> Vec<String> {
+    let Denial { reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, .. } = denied;
     let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
     let unpermitted = nothing && *reason == Reason::PolicyDenied;
     let no_rule = unpermitted.then(|| NO_RULE.to_owned());
     let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
-    let beyond_rules = errors.iter().filter(|_| denied.is_beyond_rules());
+    let beyond_rules = errors.iter().filter(|_| denied.is_builtin_check());
     let payment = payment.iter().map(|payment| format!("payment {payment}"));
-    let statement = denied.statement.iter().map(ToString::to_string);
+    let attestation = denied.attestation.iter().map(ToString::to_string);
     let own = why_opaque.iter().chain(no_text).chain(beyond_rules).cloned();
-    statement.chain(own).chain(payment).chain(no_rule).chain(action).collect()
+    attestation.chain(own).chain(payment).chain(no_rule).chain(action).collect()
 }
 
 /// Missing approvals: one text for each rule by which the request could be permitted.
 pub fn missing(decision: &Decision) -> Vec<String> {
     match decision {
-        Decision::NeedsApproval(needs) => needs.iter().flat_map(ways).collect(),
+        Decision::NeedsApproval(needs) => needs.iter().flat_map(approval_paths).collect(),
         Decision::Permit { .. } | Decision::Deny(_) => Vec::new(),
     }
 }
 
-fn ways(need: &Need) -> impl Iterator<Item = String> {
+fn approval_paths(need: &ApprovalRequirement) -> impl Iterator<Item = String> {
     need.paths.iter().map(|path| {
         let quorums: Vec<_> = path.missing.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect();
         format!("{}: {}", path.rule, quorums.join(", "))
@@ -264,8 +264,8 @@ mod tests {
     #[test]
     fn draft_for_another_cluster_is_rejected_with_advice_to_name_this_cluster() {
         let of = |name| ClusterId::parse(name).unwrap();
-        assert!(of_cluster(&of("prod"), &of("prod")).is_ok());
-        let refused = of_cluster(&of("test"), &of("prod")).unwrap_err();
+        assert!(check_cluster(&of("prod"), &of("prod")).is_ok());
+        let refused = check_cluster(&of("test"), &of("prod")).unwrap_err();
         assert_eq!(refused.reason, Reason::ParameterRange, "nothing is to be signed again");
         let detail = &refused.metadata["detail"];
         assert!(detail.contains("`test`") && detail.contains("`prod`"), "{detail}");

@@ -7,10 +7,10 @@ use crate::net::links::Peers;
 use crate::node::Node;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tally_audit::event::{BundleEvent, What};
+use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::key::KeyState;
-use tally_domain::ports::store::{Step, Write};
-use tally_domain::quorum::Change;
+use tally_domain::ports::store::{WriteBatch, Write};
+use tally_domain::quorum::RosterChange;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 use tally_policy::{Bundle, node_change};
@@ -22,7 +22,7 @@ const KEYS_NAMED: usize = 20;
 ///
 /// # Errors
 /// `BUNDLE_ROSTER` if the change is not allowed.
-pub fn change(active: &Bundle, next: &Bundle) -> Result<Change, Refusal> {
+pub fn change(active: &Bundle, next: &Bundle) -> Result<RosterChange, Refusal> {
     node_change(active, next).map_err(|e| propose::refusal(&e))
 }
 
@@ -39,13 +39,13 @@ pub fn check(
     node: &Node,
     active: &Bundle,
     next: &Bundle,
-    change: &Change,
+    change: &RosterChange,
     without: &BTreeSet<NodeName>,
 ) -> Result<(), Refusal> {
     if change.is_empty() {
         return Ok(());
     }
-    editions::check_staying(node, active, without)?;
+    editions::check_remaining_nodes(node, active, without)?;
     Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(format!("a node address is invalid: {error}")))?;
     let own = next.roster().node(node.name()).filter(|own| change.altered.contains(&own.name));
     if let Some(Err(fault)) = own.map(|own| node.tls.check(next.roster(), own)) {
@@ -64,10 +64,10 @@ pub fn check(
 /// Returns the active keys that would lose their home node or fall below their threshold, unless the bundle declares
 /// them lost. Replacing a node loses no keys: it keeps its name, and recovers them by repair or from backups.
 fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
-    let leaves = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
-    let homeless = node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && leaves(&h.record.home));
+    let is_removed = |home: &NodeName| before.node(home).is_some() && after.node(home).is_none();
+    let without_home = node.hsm_keys.all().into_iter().filter(|h| h.state() == KeyState::Active && is_removed(&h.record.home));
     let signs = |roster: &Roster, name: &NodeName| roster.signers().any(|signer| signer.name == *name);
-    let short = node.keys.all().into_iter().filter(|held| {
+    let below_threshold = node.keys.all().into_iter().filter(|held| {
         let (key, holders) = (&held.record.name, &held.record.participants);
         let has_share = |holder: &NodeName| {
             let state = if holder == node.name() { node.shares.own(key) } else { node.shares.of_peer(holder, key) };
@@ -78,18 +78,18 @@ fn lost_keys(node: &Node, before: &Roster, after: &Roster) -> Vec<KeyName> {
             && holders.iter().any(|holder| signs(before, holder) && !signs(after, holder))
             && left < usize::from(held.record.threshold.t())
     });
-    let all = homeless.map(|held| held.record.name.clone()).chain(short.map(|held| held.record.name.clone()));
-    let given_up = |key: &KeyName| after.earlier.iter().any(|earlier| earlier.keys_lost.contains(key));
-    all.filter(|key| node.key_ends.get(key).is_none() && !given_up(key)).collect()
+    let all = without_home.map(|held| held.record.name.clone()).chain(below_threshold.map(|held| held.record.name.clone()));
+    let is_declared_lost = |key: &KeyName| after.earlier.iter().any(|earlier| earlier.keys_lost.contains(key));
+    all.filter(|key| node.retirements.get(key).is_none() && !is_declared_lost(key)).collect()
 }
 
-/// Commits the write batch `step`, which activates a bundle with a membership change. The same batch discards the boot
+/// Commits the write batch `batch`, which activates a bundle with a membership change. The same batch discards the boot
 /// history and log positions of departing machines. Otherwise their replacements would look rolled back and be fenced.
 ///
 /// # Errors
 /// `BUNDLE_ROSTER`, `STORAGE`.
-pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step: Step) -> Result<(), Refusal> {
-    if change.gone.contains(node.name()) {
+pub async fn activate(node: &Node, next: Arc<Bundle>, change: &RosterChange, mut batch: WriteBatch) -> Result<(), Refusal> {
+    if change.removed.contains(node.name()) {
         tracing::error!("this machine has been removed from the cluster; stop it");
         return Err(refused("this machine has been removed from the cluster"));
     }
@@ -97,25 +97,25 @@ pub async fn activate(node: &Node, next: Arc<Bundle>, change: &Change, mut step:
     let channels = Peers::dial(node.name(), next.roster(), &node.tls).map_err(|error| refused(error.to_string()))?;
     // Consume the consents before the commit, or a crash would leave them available for a second change. Activation by
     // quorum certificate needs no consent.
-    consents::use_up(node, active.roster(), next.roster());
+    consents::consume(node, active.roster(), next.roster());
     // Hold these locks until the new roster is active, so that no late heartbeat from an old machine is stored after
     // this write batch.
-    let mut greetings = Vec::new();
-    for peer in &change.gone {
-        greetings.push(node.peers.last_greeting(peer)?.lock_owned().await);
+    let mut heartbeat_guards = Vec::new();
+    for peer in &change.removed {
+        heartbeat_guards.push(node.peers.last_heartbeat(peer)?.lock_owned().await);
         let (size, root) = node.store.peer_head(peer)?.map_or((0, Digest([0; 32])), |head| (head.size, head.root));
-        step.leaves.insert(0, node.leaf(What::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
-        step.writes.push(Write::AcceptPeer { node: peer.clone() });
+        batch.log_entries.insert(0, node.log_entry(EventBody::Bundle(BundleEvent::MachineLeft { node: peer.clone(), size, root })));
+        batch.writes.push(Write::AcceptPeer { node: peer.clone() });
         node.fences.forget(peer);
     }
-    commit(node, step).await?;
+    commit(node, batch).await?;
     node.bundles.swap(next.clone());
-    node.peers.follow(channels, &change.gone);
+    node.peers.replace_channels(channels, &change.removed);
     node.fences.set_nodes(next.roster().nodes.len());
-    for peer in &change.gone {
+    for peer in &change.removed {
         node.forget_machine(peer);
     }
-    drop(greetings);
-    tracing::warn!(gone = ?change.gone, come = ?change.come, altered = ?change.altered, "the cluster membership has changed");
+    drop(heartbeat_guards);
+    tracing::warn!(gone = ?change.removed, come = ?change.added, altered = ?change.altered, "the cluster membership has changed");
     Ok(())
 }

@@ -4,21 +4,21 @@
 use crate::bundle;
 use crate::bundle::editions;
 use crate::bundle::gossip;
-use crate::bundle::vote::{BETWEEN_NODES, collect};
+use crate::bundle::vote::{NODE_SEPARATOR, collect};
 use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, nodes};
 use crate::disk::commit;
 use crate::node::{Node, now};
 use prost::Message as _;
 use std::sync::Arc;
-use tally_audit::event::{BundleEvent, What};
+use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName};
-use tally_domain::boot::Statement;
-use tally_domain::ports::store::{BundleWrite, Step, Write};
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
 use tally_domain::reason::Cause;
 use tally_domain::{Digest, Reason, Refusal};
-use tally_policy::{Bundle, OpenError, SignedBundle, Trust, changes, tightened_for_0_1, tightens_only};
+use tally_policy::{Bundle, BundleVerifyError, SignedBundle, Trust, changes, was_restrictive_in_0_1, is_restrictive};
 use tally_proto::v1;
-use tally_signer::veto::Vetoed;
+use tally_signer::veto::SignedVeto;
 
 /// Maximum length of a bundle error description. It goes into error metadata, which gRPC limits to 8 KiB.
 const DETAIL_MAX_CHARS: usize = 1_000;
@@ -29,22 +29,22 @@ const DETAIL_MAX_CHARS: usize = 1_000;
 /// A [`Refusal`].
 pub async fn propose(node: &Arc<Node>, bytes: &[u8]) -> Result<v1::ProposeResponse, Refusal> {
     let name = store_proposal(node, bytes, true).await?;
-    let told = gossip::tell_all(node, name).await?;
-    let mut answer = v1::ProposeResponse { told: Some(told), ..Default::default() };
+    let acks = gossip::announce_to_all(node, name).await?;
+    let mut response = v1::ProposeResponse { told: Some(acks), ..Default::default() };
     if bundle::find(node, name)?.is_some_and(|known| known.state == BundleState::Ready) {
         // Without a quorum now, the nodes collect votes again in the background.
         if let Err(refusal) = collect(node, name).await {
             tracing::warn!(bundle = %name, reason = refusal.reason.as_str(), "the bundle is not active yet");
             if let Some(&Cause::TooFew { needed, available }) = refusal.cause.as_deref() {
-                [answer.votes_needed, answer.votes] = [needed, available].map(|n| n.try_into().unwrap_or_default());
+                [response.votes_needed, response.votes] = [needed, available].map(|n| n.try_into().unwrap_or_default());
             }
             let waits_for = refusal.metadata.get("waits_for").or(refusal.metadata.get("detail"));
-            answer.waits_for = waits_for.iter().flat_map(|all| all.split(BETWEEN_NODES)).map(Into::into).collect();
-            refusal.reason.as_str().clone_into(&mut answer.reason);
+            response.waits_for = waits_for.iter().flat_map(|all| all.split(NODE_SEPARATOR)).map(Into::into).collect();
+            refusal.reason.as_str().clone_into(&mut response.reason);
         }
     }
-    answer.proposal = Some(proposal(node, name)?);
-    Ok(answer)
+    response.proposal = Some(proposal(node, name)?);
+    Ok(response)
 }
 
 /// Asks all nodes for their votes now, and activates the bundle.
@@ -64,11 +64,11 @@ pub async fn activate(node: &Arc<Node>, version: u64) -> Result<v1::ActivateResp
 /// # Errors
 /// `OVERSIZED`, `BUNDLE_INVALID`, `BUNDLE_SIGNATURES`, `BUNDLE_EXPIRED`, `BUNDLE_FORKED`, `BUNDLE_DOWNGRADE`, `BUNDLE_CHAIN`,
 /// `BUNDLE_ROSTER`, `STORAGE`.
-pub async fn learn(node: &Arc<Node>, bytes: &[u8]) -> Result<BundleName, Refusal> {
+pub async fn store_from_peer(node: &Arc<Node>, bytes: &[u8]) -> Result<BundleName, Refusal> {
     store_proposal(node, bytes, false).await
 }
 
-/// Like [`learn`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is rejected.
+/// Like [`store_from_peer`]. While any node does not support the bundle's edition, a bundle `proposed` by a client is rejected.
 /// One from a peer is stored, but gets no vote until all nodes support it.
 async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Result<BundleName, Refusal> {
     if bytes.len() > BUNDLE_MAX_BYTES {
@@ -76,7 +76,7 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
     }
     let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
     let name = BundleName { version: signed.header().version, digest: signed.digest() };
-    let _learning = node.bundles.learning().await;
+    let _learning = node.bundles.write_lock().await;
     if bundle::find(node, name)?.is_some() {
         return Ok(name);
     }
@@ -86,27 +86,27 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
         return Err(Refusal::new(Reason::BundleChain).with("detail", detail));
     }
     let opened = match opened(node, signed, &active).await {
-        Err(forked) if forked.reason == Reason::BundleForked => return Err(note_fork(node, bytes, name, forked).await),
+        Err(forked) if forked.reason == Reason::BundleForked => return Err(log_fork(node, bytes, name, forked).await),
         opened => opened?,
     };
     opened.check_time(now()).map_err(|e| refusal(&e))?;
     let change = nodes::change(&active, &opened)?;
     if proposed {
-        editions::check(node, &active, &opened, &bundle::consents::gone(node, active.roster()))?;
-        nodes::check(node, &active, &opened, &change, &change.gone)?;
+        editions::check(node, &active, &opened, &bundle::consents::declared_gone(node, active.roster()))?;
+        nodes::check(node, &active, &opened, &change, &change.removed)?;
     }
     let changes = changes(&active, &opened);
-    let tightens = tightens_only(&changes) && (tightened_for_0_1(&changes) || editions::quorum_is_newer(node, &active));
+    let is_restrictive = is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(node, &active));
     let at = now();
     // A membership change needs the operators' consent instead of a time lock.
-    let due = if tightens || !change.is_empty() { at } else { at.plus(delay_ms(node, &active)) };
+    let due = if is_restrictive || !change.is_empty() { at } else { at.plus(delay_ms(node, &active)) };
     let (envelope, previous) = (bytes.to_vec(), active.digest());
-    let leaf = node.leaf(What::Bundle(BundleEvent::Seen { envelope: envelope.clone(), tightens }));
-    let write = BundleWrite::Propose { bundle: name, previous, envelope, tightens, at, due };
-    match commit(node, Step { writes: vec![Write::Bundle(write)], leaves: vec![leaf] }).await {
-        Err(forked) if forked.reason == Reason::BundleForked => Err(note_fork(node, bytes, name, forked).await),
+    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Seen { envelope: envelope.clone(), restrictive: is_restrictive }));
+    let write = BundleWrite::Propose { bundle: name, previous, envelope, restrictive: is_restrictive, at, due };
+    match commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await {
+        Err(forked) if forked.reason == Reason::BundleForked => Err(log_fork(node, bytes, name, forked).await),
         outcome => {
-            tracing::warn!(bundle = %name, tightens, due = due.0, "a new policy bundle was proposed");
+            tracing::warn!(bundle = %name, tightens = is_restrictive, due = due.0, "a new policy bundle was proposed");
             outcome.map(|()| name)
         }
     }
@@ -115,9 +115,9 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
 /// The time lock for a permissive change on this node. Only a development configuration can shorten the active bundle's
 /// delay.
 fn delay_ms(node: &Node, active: &Bundle) -> u64 {
-    let most = node.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
-    let delay = active.header().loosening_delay_ms;
-    most.map_or(delay, |most| delay.min(most.ms))
+    let max = node.config.policy.as_ref().and_then(|policy| policy.delay_max.as_ref());
+    let delay = active.header().time_lock_ms;
+    max.map_or(delay, |max| delay.min(max.ms))
 }
 
 /// Opens a bundle and checks that the active one's admins have signed it as the successor. Its validity period is not
@@ -128,23 +128,23 @@ pub(super) async fn opened(
     active: &Arc<Bundle>,
 ) -> Result<Arc<Bundle>, Refusal> {
     let envelope = Digest::of(&signed.to_bytes());
-    if let Some(known) = node.bundles.follower(envelope) {
+    if let Some(known) = node.bundles.successor(envelope) {
         return Ok(known);
     }
     let after = active.clone();
-    let work = tokio::task::spawn_blocking(move || signed.open(Trust::Voted(&after), now()));
+    let work = tokio::task::spawn_blocking(move || signed.verify(Trust::Voted(&after), now()));
     let opened = work.await.map_err(|_| Refusal::from(Reason::Bug))?.map_err(|e| refusal(&e))?;
     let opened = Arc::new(opened);
-    node.bundles.note_follower(active.digest(), envelope, opened.clone());
+    node.bundles.cache_successor(active.digest(), envelope, opened.clone());
     Ok(opened)
 }
 
 /// Logs a fork, once, as evidence: the admins have signed two bundles with one version number.
-async fn note_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
+async fn log_fork(node: &Arc<Node>, bytes: &[u8], name: BundleName, refusal: Refusal) -> Refusal {
     if node.bundles.is_new_fork(name.digest) {
         tracing::error!(bundle = %name, "the admins have signed two different bundles with this version");
-        let leaf = node.leaf(What::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
-        if let Err(storage) = commit(node, Step { writes: Vec::new(), leaves: vec![leaf] }).await {
+        let entry = node.log_entry(EventBody::Bundle(BundleEvent::Forked { envelope: bytes.to_vec() }));
+        if let Err(storage) = commit(node, WriteBatch { writes: Vec::new(), log_entries: vec![entry] }).await {
             return storage;
         }
     }
@@ -166,10 +166,10 @@ pub async fn activate_certified(
     certificate: &BundleCertificate,
 ) -> Result<bool, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "bundle");
-    let _learning = node.bundles.learning().await;
+    let _learning = node.bundles.write_lock().await;
     let active = node.bundle();
     // Try earlier rosters too. An already active bundle may have replaced the voters that certified it.
-    let vote = active.roster().open_past(|then| certificate.open(then)).map_err(|_| bad())?;
+    let vote = active.roster().verify_with_history(|then| certificate.verify(then)).map_err(|_| bad())?;
     let (name, previous) = (vote.bundle, active.digest());
     if bundle::find(node, name)?.is_some_and(|known| known.row.activated.is_some() || known.row.previous.is_none()) {
         return Ok(false);
@@ -177,19 +177,19 @@ pub async fn activate_certified(
     if vote.previous != previous {
         return Err(Reason::BundleChain.into());
     }
-    certificate.open(active.roster()).map_err(|_| bad())?;
+    certificate.verify(active.roster()).map_err(|_| bad())?;
     let signed = SignedBundle::from_bytes(bytes).map_err(|_| bad())?;
     let next = opened(node, signed, &active).await.map_err(|_| bad())?;
     if (next.version(), next.digest()) != (name.version, name.digest) {
         return Err(bad());
     }
     let change = nodes::change(&active, &next)?;
-    if !change.gone.is_subset(&vote.without) {
+    if !change.removed.is_subset(&vote.excluded) {
         return Err(bad());
     }
     let seen = bundle::find(node, name)?.is_some();
     let envelope = if seen { Vec::new() } else { bytes.to_vec() };
-    let leaf = node.leaf(What::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
+    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Activated { certificate: certificate.clone(), envelope }));
     let write = BundleWrite::Activate {
         bundle: name,
         previous,
@@ -197,14 +197,14 @@ pub async fn activate_certified(
         certificate: certificate.encode_to_vec(),
         at: now(),
     };
-    let step = Step { writes: vec![Write::Bundle(write)], leaves: vec![leaf] };
+    let batch = WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] };
     if change.is_empty() {
-        commit(node, step).await?;
+        commit(node, batch).await?;
         node.bundles.swap(next);
     } else {
         // Run in a separate task, because disk and memory must agree even if the caller disconnects.
         let node = node.clone();
-        let work = tokio::spawn(async move { nodes::activate(&node, next, &change, step).await });
+        let work = tokio::spawn(async move { nodes::activate(&node, next, &change, batch).await });
         work.await.map_err(|_| Reason::Bug)??;
     }
     tracing::warn!(bundle = %name, "a new policy bundle is active");
@@ -215,19 +215,19 @@ pub async fn activate_certified(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION`, `STORAGE`.
-pub async fn learn_veto(node: &Arc<Node>, name: BundleName, statement: Statement) -> Result<bool, Refusal> {
+pub async fn store_veto(node: &Arc<Node>, name: BundleName, statement: SignedMessage) -> Result<bool, Refusal> {
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "veto");
     let (by, veto) =
-        tally_domain::activation::BundleVeto::open(&statement, node.bundle().roster()).map_err(|_| bad())?;
+        tally_domain::activation::BundleVeto::verify(&statement, node.bundle().roster()).map_err(|_| bad())?;
     if veto.bundle != name {
         return Err(bad());
     }
-    let _learning = node.bundles.learning().await;
+    let _learning = node.bundles.write_lock().await;
     if bundle::find(node, name)?.is_some_and(|known| known.vetoes.iter().any(|v| v.by == by)) {
         return Ok(false);
     }
-    let vetoed = Vetoed { by, veto, statement };
-    commit(node, vetoed.step(&node.boot, now())).await?;
+    let vetoed = SignedVeto { by, veto, message: statement };
+    commit(node, vetoed.batch(&node.boot, now())).await?;
     tracing::warn!(bundle = %name, by = %vetoed.by, "the bundle is vetoed");
     Ok(true)
 }
@@ -242,18 +242,18 @@ pub fn proposal(node: &Node, name: BundleName) -> Result<v1::Proposal, Refusal> 
 }
 
 /// The error for a bundle that fails to load or verify.
-pub fn refusal(e: &OpenError) -> Refusal {
+pub fn refusal(e: &BundleVerifyError) -> Refusal {
     let reason = match e {
-        OpenError::Oversized { .. } => Reason::Oversized,
-        OpenError::Signature { .. } | OpenError::TooFewSignatures { .. } | OpenError::NoAdmins => {
+        BundleVerifyError::Oversized { .. } => Reason::Oversized,
+        BundleVerifyError::Signature { .. } | BundleVerifyError::TooFewSignatures { .. } | BundleVerifyError::NoAdmins => {
             Reason::BundleSignatures
         }
-        OpenError::Expired { .. } | OpenError::NotYetValid { .. } => Reason::BundleExpired,
-        OpenError::Forked { .. } => Reason::BundleForked,
-        OpenError::Downgraded { .. } => Reason::BundleDowngrade,
-        OpenError::Nodes(_) | OpenError::NodesAndMore { .. } => Reason::BundleRoster,
-        OpenError::Known => Reason::BundleSettled,
-        OpenError::BrokenChain { .. } | OpenError::OtherCluster { .. } | OpenError::OtherDigest { .. } => {
+        BundleVerifyError::Expired { .. } | BundleVerifyError::NotYetValid { .. } => Reason::BundleExpired,
+        BundleVerifyError::Forked { .. } => Reason::BundleForked,
+        BundleVerifyError::Downgraded { .. } => Reason::BundleDowngrade,
+        BundleVerifyError::Nodes(_) | BundleVerifyError::MixedNodeChange { .. } => Reason::BundleRoster,
+        BundleVerifyError::AlreadyActive => Reason::BundleSettled,
+        BundleVerifyError::BrokenChain { .. } | BundleVerifyError::OtherCluster { .. } | BundleVerifyError::OtherDigest { .. } => {
             Reason::BundleChain
         }
         _ => Reason::BundleInvalid,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use tally_domain::{NodeName, Refusal};
 
 /// Refuses a leader with another active bundle. First asks the leader for activations that this node may have missed.
-pub async fn check(node: &Arc<Node>, leader: &NodeName, theirs: &[u8]) -> Result<(), Refusal> {
-    if node.check_same_bundle(leader, theirs).is_err() {
+pub async fn check(node: &Arc<Node>, leader: &NodeName, leader_digest: &[u8]) -> Result<(), Refusal> {
+    if node.check_same_bundle(leader, leader_digest).is_err() {
         gossip::catch_up(node, leader).await;
     }
-    node.check_same_bundle(leader, theirs)
+    node.check_same_bundle(leader, leader_digest)
 }

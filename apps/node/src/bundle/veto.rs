@@ -2,17 +2,17 @@
 
 use crate::bundle::propose::proposal;
 use crate::bundle::{self, BundleState, gossip};
-use crate::life::{self, Admitted, Call, Running, Work};
+use crate::life::{self, Admitted, Call, RunningRequest, Work};
 use crate::node::{Node, now};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::activation::{BundleName, VetoSpec};
 use tally_domain::{Action, ClientId, Intent, Reason, Refusal};
-use tally_policy::{changes, takes_only_from};
+use tally_policy::{changes, revokes_only_from};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::request::Started;
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::ClearedPermit;
 use tally_signer::veto::admit_veto;
 
 /// Vetoes a bundle for a client. If this intent was already carried out here, only repeats the answer.
@@ -21,39 +21,39 @@ use tally_signer::veto::admit_veto;
 /// A [`Refusal`].
 pub async fn veto(call: Call) -> Result<v1::VetoResponse, Refusal> {
     let node = call.node.clone();
-    let (vetoed, rule) = life::run(call.open(Action::VetoPolicy).await?, admit).await?;
-    let told = gossip::tell_all(&node, vetoed).await?;
-    Ok(v1::VetoResponse { proposal: Some(proposal(&node, vetoed)?), rule, told: Some(told) })
+    let (vetoed, rule) = life::run(call.verify(Action::VetoPolicy).await?, admit).await?;
+    let acks = gossip::announce_to_all(&node, vetoed).await?;
+    Ok(v1::VetoResponse { proposal: Some(proposal(&node, vetoed)?), rule, told: Some(acks) })
 }
 
-fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<Veto> {
+fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<Veto> {
     let permit = admit_veto(opened, node.name(), &node.bundle(), now())?;
-    check_may_veto(node, permit.ask().bundle, &permit.intent().client)?;
+    check_may_veto(node, permit.operation().bundle, &permit.intent().client)?;
     Ok((permit, Veto))
 }
 
 struct Veto;
 
 impl Work for Veto {
-    type Ask = VetoSpec;
-    type Answer = (BundleName, String);
+    type Operation = VetoSpec;
+    type Response = (BundleName, String);
 
     const TIME_MAX: Duration = life::UNLIMITED;
 
-    fn repeat(_: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+    fn repeat(_: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<Self::Ask>,
-        running: &Running,
-    ) -> Result<Self::Answer, Refusal> {
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
         let rule = started.rule().to_owned();
         let vetoed = started.veto(&node.boot, now());
-        let _learning = node.bundles.learning().await;
-        running.complete(vetoed.step(&node.boot, now()), vetoed.statement.encode_to_vec()).await?;
+        let _learning = node.bundles.write_lock().await;
+        running.complete(vetoed.batch(&node.boot, now()), vetoed.message.encode_to_vec()).await?;
         tracing::warn!(bundle = %vetoed.veto.bundle, "a client has vetoed the bundle");
         Ok((vetoed.veto.bundle, rule))
     }
@@ -66,8 +66,8 @@ fn check_may_veto(node: &Node, name: BundleName, client: &ClientId) -> Result<()
     match bundle::of_version(node, name.version)? {
         known if known.row.bundle != name => Err(Reason::BundleNotFound.into()),
         known if known.state.is_open() || known.state == BundleState::Vetoed => {
-            let next = bundle::reopened(node, &name.digest)?;
-            if !takes_only_from(&changes(&node.bundle(), &next), client) {
+            let next = bundle::load_stored(node, &name.digest)?;
+            if !revokes_only_from(&changes(&node.bundle(), &next), client) {
                 return Ok(());
             }
             let detail = "the bundle only removes rights from the requesting client; another client must veto it";

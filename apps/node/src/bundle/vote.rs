@@ -11,17 +11,17 @@ use crate::node::{Node, now};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tally_audit::event::{BundleEvent, What};
+use tally_audit::event::{BundleEvent, EventBody};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVote};
-use tally_domain::boot::Statement;
-use tally_domain::ports::store::{BundleWrite, Step, Write};
-use tally_domain::quorum::{Change, indispensable, staying};
+use tally_domain::boot::SignedMessage;
+use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
+use tally_domain::quorum::{RosterChange, required_consenters, quorum_without};
 use tally_domain::reason::Cause;
 use tally_domain::{NodeName, Quorum, Reason, Refusal};
 use tally_policy::{Bundle, SignedBundle};
 
 /// Separates the nodes in an error's `waits_for` text.
-pub const BETWEEN_NODES: &str = " | ";
+pub const NODE_SEPARATOR: &str = " | ";
 
 /// Maximum length of the text for one missing vote, so that two dozen nodes fit into 8 KiB of metadata.
 const DETAIL_MAX_CHARS: usize = 160;
@@ -31,9 +31,9 @@ const DETAIL_MAX_CHARS: usize = 160;
 pub enum Stage {
     /// Nodes only say whether they would vote.
     #[default]
-    Asking,
+    Polling,
     /// Enough nodes are willing. The collecting node casts the first vote, unless it has since seen a later change.
-    First,
+    FirstVote,
     /// A node that is asked to vote checks for itself that enough are willing. Later changes no longer matter.
     Confirming,
     /// The collecting node has voted.
@@ -42,7 +42,7 @@ pub enum Stage {
 
 /// A request for a node's vote on a bundle, or for its willingness to vote.
 #[derive(Debug, Clone, Default)]
-pub struct Question {
+pub struct VoteQuery {
     /// The voting stage.
     pub stage: Stage,
     /// Nodes to exclude from the quorum, in addition to those that the bundle replaces or removes.
@@ -50,34 +50,34 @@ pub struct Question {
 }
 
 /// A node's vote, `None` if it is willing but has not been asked to vote yet, or the reason it is unwilling.
-pub type Answer = Result<Option<Statement>, Refusal>;
+pub type VoteReply = Result<Option<SignedMessage>, Refusal>;
 
 /// Votes for a bundle with no time lock remaining. The vote is durable before it is returned.
 ///
 /// # Errors
 /// `BUNDLE_NOT_FOUND`, `BUNDLE_WAITS`, `BUNDLE_VETOED`, `BUNDLE_SETTLED`, `BUNDLE_EDITION`, `NODE_NOT_ACCEPTED`,
 /// `NODE_ALIVE`, `NODE_HOLDS_KEYS`, and as [`propose::learn`].
-pub async fn answer(node: &Arc<Node>, name: BundleName, question: &Question) -> Answer {
-    let _learning = node.bundles.learning().await;
+pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> VoteReply {
+    let _learning = node.bundles.write_lock().await;
     let active = node.bundle();
     let known = bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?;
     match known.row.vote.as_deref() {
         // Repeat the vote even if the bundle is active by now: the asking node may not know that.
         Some(voted) if known.row.previous != Some(active.digest()) => {
-            return Statement::decode(voted).map(Some).map_err(|_| Reason::Tampered.into());
+            return SignedMessage::decode(voted).map(Some).map_err(|_| Reason::Tampered.into());
         }
         Some(_) => {}
         None => may_vote(&known)?,
     }
     let next = successor(node, name, &active).await?;
     let change = nodes::change(&active, &next)?;
-    let without = &change.gone | &question.without;
-    if without != change.gone {
+    let without = &change.removed | &query.without;
+    if without != change.removed {
         node.check_not_fenced()?;
-        editions::check_staying(node, &active, &without)?;
-        (&without - &change.gone).iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))?;
+        editions::check_remaining_nodes(node, &active, &without)?;
+        (&without - &change.removed).iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))?;
     }
-    let vote = BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, without };
+    let vote = BundleVote { cluster: node.boot.cluster.clone(), previous: active.digest(), bundle: name, excluded: without };
     let statement = vote.sign(node.boot.key(), node.boot.cert());
     // The choice of bundle is already durable, and does not depend on which nodes are excluded.
     if known.row.vote.is_some() {
@@ -85,22 +85,22 @@ pub async fn answer(node: &Arc<Node>, name: BundleName, question: &Question) -> 
     }
     // Check again, because the active bundle or the time may have changed since the bundle was stored.
     next.check_time(now()).map_err(|e| propose::refusal(&e))?;
-    editions::check(node, &active, &next, &vote.without)?;
-    if known.vetoes.iter().any(|veto| !change.gone.contains(&veto.by)) {
+    editions::check(node, &active, &next, &vote.excluded)?;
+    if known.vetoes.iter().any(|veto| !change.removed.contains(&veto.by)) {
         return Err(Reason::BundleVetoed.into());
     }
     if !change.is_empty() {
-        check_rivals(node, name, &active, question.stage).await?;
-        check_willing(node, &active, &next, &change, &vote.without, question.stage)?;
-        if matches!(question.stage, Stage::Asking | Stage::Confirming) {
+        check_competing(node, name, &active, query.stage).await?;
+        check_willing(node, &active, &next, &change, &vote.excluded, query.stage)?;
+        if matches!(query.stage, Stage::Polling | Stage::Confirming) {
             return Ok(None);
         }
     }
-    let unseated = change.gone.into_iter().collect();
+    let unseated = change.removed.into_iter().collect();
     let write =
-        BundleWrite::Vote { previous: vote.previous, bundle: name, statement: statement.encode_to_vec(), unseated };
-    let leaf = node.leaf(What::Bundle(BundleEvent::Voted { statement: statement.clone() }));
-    commit(node, Step { writes: vec![Write::Bundle(write)], leaves: vec![leaf] }).await?;
+        BundleWrite::Vote { previous: vote.previous, bundle: name, message: statement.encode_to_vec(), removed_nodes: unseated };
+    let entry = node.log_entry(EventBody::Bundle(BundleEvent::Voted { message: statement.clone() }));
+    commit(node, WriteBatch { writes: vec![Write::Bundle(write)], log_entries: vec![entry] }).await?;
     Ok(Some(statement))
 }
 
@@ -112,7 +112,7 @@ async fn successor(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>) -> 
 fn may_vote(known: &KnownBundle) -> Result<(), Refusal> {
     match known.state {
         BundleState::Ready => Ok(()),
-        BundleState::Waiting => Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.due.0.to_string())),
+        BundleState::TimeLocked => Err(Refusal::new(Reason::BundleWaits).with("due_ms", known.row.due.0.to_string())),
         BundleState::Vetoed => {
             let by: Vec<_> = known.vetoes.iter().map(|v| v.by.as_str()).collect();
             Err(Refusal::new(Reason::BundleVetoed).with("vetoed_by", by.join(",")))
@@ -127,38 +127,38 @@ fn check_willing(
     node: &Node,
     active: &Bundle,
     next: &Bundle,
-    change: &Change,
+    change: &RosterChange,
     without: &BTreeSet<NodeName>,
     stage: Stage,
 ) -> Result<(), Refusal> {
-    if change.gone.contains(node.name()) {
+    if change.removed.contains(node.name()) {
         return Err(nodes::refused("this machine cannot vote on its own removal"));
     }
     node.check_not_fenced()?;
     // A machine still in state sync does not count as a remaining node with full state. The change could also remove
     // its sync sources.
-    node.learning.check_over()?;
+    node.state_sync.check_finished()?;
     nodes::check(node, active, next, change, without)?;
     let lost_since = match stage {
-        Stage::Asking | Stage::First => BTreeSet::new(),
-        Stage::Confirming | Stage::Voting => without - &change.gone,
+        Stage::Polling | Stage::FirstVote => BTreeSet::new(),
+        Stage::Confirming | Stage::Voting => without - &change.removed,
     };
     consents::check(node, active.roster(), next.roster(), &lost_since)?;
-    change.gone.iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))
+    change.removed.iter().try_for_each(|peer| consents::check_gone(node, active.roster(), peer))
 }
 
 /// Of two competing membership changes, the higher version wins unless the other already has a vote. So all nodes
 /// choose alike, and admins can correct a change by signing another.
-async fn check_rivals(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>, stage: Stage) -> Result<(), Refusal> {
+async fn check_competing(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>, stage: Stage) -> Result<(), Refusal> {
     for rival in bundle::all(node)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
         if rival.row.vote.is_some() {
             return Err(nodes::refused(format!("it has voted for version {version}; sign this change after that one")));
         }
-        if matches!(stage, Stage::Asking | Stage::First) && version > name.version && rival.state == BundleState::Ready
+        if matches!(stage, Stage::Polling | Stage::FirstVote) && version > name.version && rival.state == BundleState::Ready
         {
             let other = successor(node, rival.row.bundle, active).await?;
-            if other.check_time(now()).is_ok() && !Change::between(active.roster(), other.roster()).is_empty() {
+            if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
                 return Err(nodes::refused(format!("version {version} changes nodes too, and the higher number wins")));
             }
         }
@@ -169,9 +169,9 @@ async fn check_rivals(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle>, 
 /// Collects votes, this node's first, and activates the bundle when there are enough.
 ///
 /// # Errors
-/// As [`answer`]; `PARTICIPANTS`, with the nodes that it `waits_for`.
+/// As [`reply`]; `PARTICIPANTS`, with the nodes that it `waits_for`.
 pub async fn collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
-    let outcome = collected(node, name).await;
+    let outcome = try_collect(node, name).await;
     // Another node may have been faster.
     match bundle::find(node, name)?.map(|known| known.state) {
         Some(BundleState::Active) => Ok(()),
@@ -179,95 +179,95 @@ pub async fn collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> 
     }
 }
 
-async fn collected(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
+async fn try_collect(node: &Arc<Node>, name: BundleName) -> Result<(), Refusal> {
     let active = node.bundle();
     let known = bundle::find(node, name)?.ok_or(Reason::BundleNotFound)?;
     if known.row.vote.is_none() || known.row.previous != Some(active.digest()) {
         may_vote(&known)?;
     }
-    let change = Change::between(active.roster(), successor(node, name, &active).await?.roster());
+    let change = RosterChange::between(active.roster(), successor(node, name, &active).await?.roster());
     if !change.is_empty() && known.row.vote.is_none() {
         // Exclude no further nodes for the first vote. Until then the bundle blocks nothing, and admins can sign a
         // better one.
-        poll(node, name, &Question::default()).await?;
+        poll(node, name, &VoteQuery::default()).await?;
     }
-    let declared_gone = &change.gone | &consents::gone(node, active.roster());
-    let certificate = match ballot(node, name, &active, &change.gone).await {
-        Err(few)
-            if matches!(few.reason, Reason::Participants | Reason::BundleEdition) && declared_gone != change.gone =>
+    let declared_gone = &change.removed | &consents::declared_gone(node, active.roster());
+    let certificate = match gather_certificate(node, name, &active, &change.removed).await {
+        Err(refusal)
+            if matches!(refusal.reason, Reason::Participants | Reason::BundleEdition) && declared_gone != change.removed =>
         {
-            ballot(node, name, &active, &declared_gone).await?
+            gather_certificate(node, name, &active, &declared_gone).await?
         }
         outcome => outcome?,
     };
     propose::activate_certified(node, &bundle::bytes(node, &name.digest)?, &certificate).await?;
-    gossip::tell_all(node, name).await.map(drop)
+    gossip::announce_to_all(node, name).await.map(drop)
 }
 
 /// Answers a peer. Verifies its claim that enough nodes are willing, because a false claim could waste this node's
 /// vote.
 ///
 /// # Errors
-/// As [`answer`]; `PARTICIPANTS`.
-pub async fn answer_peer(node: &Arc<Node>, name: BundleName, question: &Question) -> Answer {
-    if question.stage == Stage::Voting {
-        let confirming = Question { stage: Stage::Confirming, ..question.clone() };
+/// As [`reply`]; `PARTICIPANTS`.
+pub async fn reply_to_peer(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> VoteReply {
+    if query.stage == Stage::Voting {
+        let confirming = VoteQuery { stage: Stage::Confirming, ..query.clone() };
         // This also checks that the operator has declared gone every node that the peer excludes.
-        if let Some(vote) = answer(node, name, &confirming).await? {
+        if let Some(vote) = reply(node, name, &confirming).await? {
             return Ok(Some(vote));
         }
         poll(node, name, &confirming).await?;
     }
-    answer(node, name, question).await
+    reply(node, name, query).await
 }
 
 /// Checks that a quorum, and every node that a membership change depends on, is willing to vote for it.
-async fn poll(node: &Arc<Node>, name: BundleName, question: &Question) -> Result<(), Refusal> {
+async fn poll(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Result<(), Refusal> {
     let active = node.bundle();
     let next = successor(node, name, &active).await?;
     let (before, after) = (active.roster(), next.roster());
-    let mut answers = gossip::ask_all(node, name, question).await?;
-    answers.insert(node.name().clone(), answer(node, name, question).await);
-    enough(&staying(before, &(&Change::between(before, after).gone | &question.without)), &answers)?;
+    let mut replies = gossip::query_all(node, name, query).await?;
+    replies.insert(node.name().clone(), reply(node, name, query).await);
+    check_quorum(&quorum_without(before, &(&RosterChange::between(before, after).removed | &query.without)), &replies)?;
     // Count lost nodes as willing, because the collecting node has already spent its vote. A new machine that waits for
     // a lost sync source is better than a permanently blocked bundle chain.
-    answers.extend(question.without.iter().map(|lost| (lost.clone(), Ok(None))));
-    enough(&indispensable(before, after), &answers)
+    replies.extend(query.without.iter().map(|lost| (lost.clone(), Ok(None))));
+    check_quorum(&required_consenters(before, after), &replies)
 }
 
-async fn ballot(
+async fn gather_certificate(
     node: &Arc<Node>,
     name: BundleName,
     active: &Bundle,
     without: &BTreeSet<NodeName>,
 ) -> Result<BundleCertificate, Refusal> {
-    let question = |stage| Question { stage, without: without.clone() };
-    let own = answer(node, name, &question(Stage::First)).await?;
-    let mut answers = gossip::ask_all(node, name, &question(Stage::Voting)).await?;
-    answers.insert(node.name().clone(), Ok(own));
+    let query = |stage| VoteQuery { stage, without: without.clone() };
+    let own = reply(node, name, &query(Stage::FirstVote)).await?;
+    let mut replies = gossip::query_all(node, name, &query(Stage::Voting)).await?;
+    replies.insert(node.name().clone(), Ok(own));
     let cluster = node.boot.cluster.clone();
-    let wanted = BundleVote { cluster, previous: active.digest(), bundle: name, without: without.clone() };
-    let counts = |peer: &NodeName, vote: &Statement| {
-        BundleVote::open(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == wanted)
+    let expected = BundleVote { cluster, previous: active.digest(), bundle: name, excluded: without.clone() };
+    let counts = |peer: &NodeName, vote: &SignedMessage| {
+        BundleVote::verify(vote, active.roster()).is_ok_and(|(by, vote)| by == *peer && vote == expected)
     };
-    answers.retain(|peer, answer| match answer {
+    replies.retain(|peer, reply| match reply {
         Ok(vote) => vote.as_ref().is_some_and(|vote| counts(peer, vote)),
         Err(_) => true,
     });
-    enough(&staying(active.roster(), without), &answers)?;
-    Ok(BundleCertificate { votes: answers.into_values().flatten().flatten().collect() })
+    check_quorum(&quorum_without(active.roster(), without), &replies)?;
+    Ok(BundleCertificate { votes: replies.into_values().flatten().flatten().collect() })
 }
 
 /// Checks that a quorum has answered yes.
-fn enough(quorum: &Quorum, answers: &BTreeMap<NodeName, Answer>) -> Result<(), Refusal> {
-    let missing = quorum.voters().iter().filter_map(|voter| match answers.get(voter) {
+fn check_quorum(quorum: &Quorum, replies: &BTreeMap<NodeName, VoteReply>) -> Result<(), Refusal> {
+    let missing = quorum.voters().iter().filter_map(|voter| match replies.get(voter) {
         Some(Ok(_)) => None,
         None => Some(format!("{voter}: does not answer")),
         Some(Err(refusal)) => {
             let detail = refusal.metadata.get("detail").map(|detail| format!(", {detail}")).unwrap_or_default();
             // Sanitise the peer's text, because it is shown in an admin's terminal.
-            let shown = detail.chars().filter(|c| matches!(c, ' '..='z')).take(DETAIL_MAX_CHARS);
-            Some(format!("{voter}: {}{}", refusal.reason.as_str(), shown.collect::<String>()))
+            let sanitised = detail.chars().filter(|c| matches!(c, ' '..='z')).take(DETAIL_MAX_CHARS);
+            Some(format!("{voter}: {}{}", refusal.reason.as_str(), sanitised.collect::<String>()))
         }
     });
     let missing: Vec<_> = missing.collect();
@@ -275,6 +275,6 @@ fn enough(quorum: &Quorum, answers: &BTreeMap<NodeName, Answer>) -> Result<(), R
     if available >= needed {
         return Ok(());
     }
-    let refusal = Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available });
-    Err(refusal.with("waits_for", missing.join(BETWEEN_NODES)))
+    let refusal = Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available });
+    Err(refusal.with("waits_for", missing.join(NODE_SEPARATOR)))
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 const PIN: &str = "tally.pin";
 const TLS_KEY: &str = "tally.tls-key";
 
-pub(super) fn take(config: &mut Config, directory: &Path) {
+pub(super) fn apply(config: &mut Config, directory: &Path) {
     if directory.join(PIN).exists() {
         (config.hsm.pin_file, config.hsm.pin_fd, config.hsm.pin_credential) = (None, None, Some(PIN.into()));
     }

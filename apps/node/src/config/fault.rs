@@ -4,7 +4,7 @@ use anyhow::anyhow;
 use toml::de::Error;
 
 /// The error's line, column and message.
-pub fn of(text: &str, error: &Error) -> anyhow::Error {
+pub fn describe(text: &str, error: &Error) -> anyhow::Error {
     let message = without_value(error.message());
     let Some(before) = error.span().and_then(|span| text.get(..span.start)) else { return anyhow!(message) };
     let line = before.matches('\n').count() + 1;
@@ -17,9 +17,9 @@ pub fn of(text: &str, error: &Error) -> anyhow::Error {
 fn without_value(message: &str) -> String {
     let quotes = ["invalid type", "invalid value", "unknown variant"].iter().any(|start| message.starts_with(start));
     match message.rsplit_once(", expected ") {
-        Some((value, wanted)) if quotes => {
+        Some((value, expected)) if quotes => {
             let kind = value.split(['"', '`']).next().unwrap_or_default().trim_end();
-            format!("{kind}, expected {wanted}")
+            format!("{kind}, expected {expected}")
         }
         _ => message.to_owned(),
     }

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use std::path::PathBuf;
 use tally_domain::Digest;
-use tally_domain::time::parse_span;
+use tally_domain::time::parse_duration;
 
 /// The node's initial policy bundle. The node receives later versions over the network and stores them.
 #[derive(Debug, Clone, Deserialize)]
@@ -47,7 +47,7 @@ impl TryFrom<String> for Span {
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
         let seconds =
-            parse_span(&text).ok_or("a duration must be a number of seconds, minutes, hours or days, such as \"24h\"")?;
+            parse_duration(&text).ok_or("a duration must be a number of seconds, minutes, hours or days, such as \"24h\"")?;
         Ok(Self { ms: u64::from(seconds) * 1_000 })
     }
 }

@@ -41,18 +41,18 @@ impl Recovery {
     ///
     /// # Errors
     /// A sentence for the operator.
-    pub fn check_medium(&self, config: &Config) -> anyhow::Result<()> {
-        let what = format!("[recovery] `medium` {}", self.medium.display());
+    pub fn check_backup_dir(&self, config: &Config) -> anyhow::Result<()> {
+        let setting = format!("[recovery] `medium` {}", self.medium.display());
         ensure!(
             self.medium.is_dir(),
-            "{what}: no directory exists at this path; mount the backup volume and create the backup directory on it"
+            "{setting}: no directory exists at this path; mount the backup volume and create the backup directory on it"
         );
         rustix::fs::access(&self.medium, rustix::fs::Access::WRITE_OK)
-            .with_context(|| format!("{what}: this user cannot write there"))?;
+            .with_context(|| format!("{setting}: this user cannot write there"))?;
         let data = config.data_dir.ancestors().find_map(|dir| dir.metadata().ok()).map(|data| data.dev());
         ensure!(
             config.mode == Mode::Development || data != Some(self.medium.metadata()?.dev()),
-            "{what} is on the same file system as `data_dir` and would be lost with it: mount another volume for \
+            "{setting} is on the same file system as `data_dir` and would be lost with it: mount another volume for \
              the backup directory"
         );
         Ok(())

@@ -87,7 +87,7 @@ mod tests {
         let paths: Vec<_> = rpc.accounts.iter().map(|a| a.path.0.to_string()).collect();
         assert_eq!((rpc.client.as_str(), &rpc.chains[..]), ("wallet-1", &[1][..]));
         assert_eq!(paths, ["m", "m/0/7"]);
-        for (change, to, said) in [
+        for (change, to, expected) in [
             ("8545", "7101", "`listen`"),
             ("[1]", "[]", "`chains`"),
             ("[1]", "[0]", "`chains`"),
@@ -97,7 +97,7 @@ mod tests {
             ("client = \"wallet-1\"", "", "client"),
         ] {
             let error = load(change, to).unwrap_err();
-            assert!(error.contains(said), "{change} {to}: {error}");
+            assert!(error.contains(expected), "{change} {to}: {error}");
         }
     }
 }

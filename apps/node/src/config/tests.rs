@@ -2,14 +2,14 @@
 
 use super::*;
 
-const ONE: &str = "module = \"m.so\"\ntoken_label = \"a\"\ntoken_serial = \"1\"\n";
+const HSM_FIELDS: &str = "module = \"m.so\"\ntoken_label = \"a\"\ntoken_serial = \"1\"\n";
 
 fn load(top: &str, hsm: &str) -> Result<Config, String> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
     let text = format!(
         "cluster = \"c\"\nname = \"node-1\"\nlisten = \"127.0.0.1:1\"\ndata_dir = \"d\"\nbundle_dir = \"b\"\n{top}\n\
-         [tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n[hsm]\n{ONE}{hsm}\n"
+         [tls]\nca = \"a\"\ncert = \"b\"\nkey = \"c\"\n[hsm]\n{HSM_FIELDS}{hsm}\n"
     );
     std::fs::write(&path, text).unwrap();
     Config::load(&path).map_err(|e| format!("{e:#}"))
@@ -17,20 +17,20 @@ fn load(top: &str, hsm: &str) -> Result<Config, String> {
 
 #[test]
 fn s_4_5_a_pin_comes_from_exactly_one_place_and_never_from_the_environment() {
-    for (hsm, wanted) in [
+    for (hsm, expected) in [
         ("pin_fd = 7", PinSource::Descriptor(7)),
         ("pin_credential = \"hsm-pin\"", PinSource::Credential("hsm-pin".into())),
         ("pin_file = \"/run/pin\"", PinSource::File("/run/pin".into())),
     ] {
-        assert_eq!(load("", hsm).unwrap().hsm.pin().unwrap(), wanted);
+        assert_eq!(load("", hsm).unwrap().hsm.pin().unwrap(), expected);
     }
     let two = "pin_file = \"p\"\npin_fd = 7";
     let all = "pin_file = \"p\"\npin_fd = 7\npin_credential = \"c\"";
     for bad in ["", two, all, "pin_fd = 7\npin_credential = \"c\""] {
-        let said = load("", bad).unwrap_err();
-        assert!(said.contains("[hsm] needs exactly one of `pin_file`, `pin_fd` and `pin_credential`"), "{said}");
-        let said = load("", &format!("pin_fd = 9\n[hsm.standby]\n{ONE}{bad}")).unwrap_err();
-        assert!(said.contains("[hsm.standby] needs exactly one"), "{said}");
+        let message = load("", bad).unwrap_err();
+        assert!(message.contains("[hsm] needs exactly one of `pin_file`, `pin_fd` and `pin_credential`"), "{message}");
+        let message = load("", &format!("pin_fd = 9\n[hsm.standby]\n{HSM_FIELDS}{bad}")).unwrap_err();
+        assert!(message.contains("[hsm.standby] needs exactly one"), "{message}");
     }
     for bad in ["pin = \"1234\"", "pin_env = \"PIN\""] {
         assert!(load("", bad).unwrap_err().contains("unknown field"), "{bad}");
@@ -40,7 +40,7 @@ fn s_4_5_a_pin_comes_from_exactly_one_place_and_never_from_the_environment() {
 
 #[test]
 fn s_4_5_pin_in_the_config_file_is_not_printed() {
-    for (bad, said) in [
+    for (bad, message) in [
         ("pin = \"998877\"", "unknown field `pin`, expected one of"),
         ("pin = 998877", "unknown field `pin`"),
         ("pin_fd = \"998877\"", "line 15, column 10: invalid type: string, expected u32"),
@@ -52,45 +52,45 @@ fn s_4_5_pin_in_the_config_file_is_not_printed() {
         ("pin_file = \"998877", "line 1"),
         ("pin_fd = 7\npin_fd = 998877", "duplicate key"),
     ] {
-        let words = load("", bad).unwrap_err();
-        assert!(words.contains(said) && !words.contains("99887"), "{bad}: {words}");
+        let error = load("", bad).unwrap_err();
+        assert!(error.contains(message) && !error.contains("99887"), "{bad}: {error}");
     }
 }
 
 #[test]
 fn hsm_worker_count_must_be_between_1_and_64() {
     for bad in [0, 65] {
-        let said = load("", &format!("pin_fd = 7\nworkers = {bad}")).unwrap_err();
-        assert!(said.contains("1 to 64 workers"), "{said}");
+        let message = load("", &format!("pin_fd = 7\nworkers = {bad}")).unwrap_err();
+        assert!(message.contains("1 to 64 workers"), "{message}");
     }
     load("", "pin_fd = 7\nworkers = 64").unwrap();
 }
 
 #[test]
 fn a_standby_has_paths_and_a_pin_of_its_own() {
-    let config = load("", &format!("pin_file = \"p1\"\n[hsm.standby]\n{ONE}pin_file = \"p2\"")).unwrap();
+    let config = load("", &format!("pin_file = \"p1\"\n[hsm.standby]\n{HSM_FIELDS}pin_file = \"p2\"")).unwrap();
     let standby = config.hsm.standby.as_ref().unwrap();
     assert!(standby.module.is_absolute() && standby.module.ends_with("m.so"));
     assert!(standby.pin_file.as_ref().is_some_and(|p| p.is_absolute() && p.ends_with("p2")));
     assert!(config.hsm.pin_file.is_some_and(|p| p.is_absolute() && p.ends_with("p1")));
-    let said = load("", &format!("pin_fd = 7\n[hsm.standby]\n{ONE}pin_fd = 7")).unwrap_err();
-    assert!(said.contains("each needs its own"), "{said}");
-    load("", &format!("pin_fd = 7\n[hsm.standby]\n{ONE}pin_fd = 8")).unwrap();
-    let said = load("", &format!("pin_fd = 7\n[hsm.standby]\n{ONE}pin_fd = 8\nworkers = 3")).unwrap_err();
-    assert!(said.contains("workers"), "{said}");
+    let message = load("", &format!("pin_fd = 7\n[hsm.standby]\n{HSM_FIELDS}pin_fd = 7")).unwrap_err();
+    assert!(message.contains("each needs its own"), "{message}");
+    load("", &format!("pin_fd = 7\n[hsm.standby]\n{HSM_FIELDS}pin_fd = 8")).unwrap();
+    let message = load("", &format!("pin_fd = 7\n[hsm.standby]\n{HSM_FIELDS}pin_fd = 8\nworkers = 3")).unwrap_err();
+    assert!(message.contains("workers"), "{message}");
 }
 
 #[test]
 fn standby_needs_a_separate_process_to_have_its_own_environment() {
     let with = |top: &str, env: &str| {
-        load("", &format!("pin_fd = 7\nenv = {{ A = \"./one\" }}\n{top}\n[hsm.standby]\n{ONE}pin_fd = 8\n{env}"))
+        load("", &format!("pin_fd = 7\nenv = {{ A = \"./one\" }}\n{top}\n[hsm.standby]\n{HSM_FIELDS}pin_fd = 8\n{env}"))
     };
     let env = with("", "env = { A = \"./two\" }").unwrap().hsm.standby.unwrap().env.unwrap();
     assert!(env.len() == 1 && env["A"].is_absolute() && env["A"].ends_with("two"), "{env:?}");
     assert_eq!(with("", "env = {}").unwrap().hsm.standby.unwrap().env.unwrap().len(), 0);
     assert!(with("", "").unwrap().hsm.standby.unwrap().env.is_none());
-    let said = with("isolation = \"thread\"", "env = { A = \"./two\" }").unwrap_err();
-    assert!(said.contains("isolation = \"process\"") && said.contains("[hsm.standby]"), "{said}");
+    let message = with("isolation = \"thread\"", "env = { A = \"./two\" }").unwrap_err();
+    assert!(message.contains("isolation = \"process\"") && message.contains("[hsm.standby]"), "{message}");
     for same in ["", "env = { A = \"./one\" }"] {
         with("isolation = \"thread\"", same).unwrap();
     }
@@ -109,10 +109,10 @@ fn minimum_kek_destroy_delay_defaults_to_one_day_and_is_configurable() {
     assert_eq!(delay(""), Ok(86_400));
     assert_eq!(delay("[wrap]"), Ok(86_400));
     assert_eq!(delay("[wrap]\ndestroy_delay_min = \"2s\""), Ok(2));
-    let place = "line 17, column 21";
-    for (bad, what) in [("\"31d\"", "`destroy_delay_min`"), ("\"soon\"", "`destroy_delay_min`"), ("2", place)] {
-        let said = delay(&format!("[wrap]\ndestroy_delay_min = {bad}")).unwrap_err();
-        assert!(said.contains(what), "{said}");
+    let position = "line 17, column 21";
+    for (bad, expected) in [("\"31d\"", "`destroy_delay_min`"), ("\"soon\"", "`destroy_delay_min`"), ("2", position)] {
+        let message = delay(&format!("[wrap]\ndestroy_delay_min = {bad}")).unwrap_err();
+        assert!(message.contains(expected), "{message}");
     }
 }
 
@@ -130,19 +130,19 @@ fn every_key_of_every_release_is_read_and_has_the_default_that_it_had() {
         }
     }
 
-    let least = load("", "pin_fd = 7").unwrap();
-    assert_eq!((least.mode, least.log.format, least.log.level.as_str()), (Mode::Production, LogFormat::Text, "info"));
-    assert_eq!((least.hsm.workers, least.hsm.isolation), (2, Isolation::Process));
-    assert_eq!(least.wrap.destroy_delay_min.ms, 24 * 3_600_000);
-    let shown = (least.metrics.is_none(), least.traces.is_none(), least.rpc.is_none(), least.policy.is_none());
-    assert_eq!(shown, (true, true, true, true));
-    assert_eq!((least.hsm.timeout.0.as_secs(), least.signing.presignatures), (2, 512));
-    assert!(least.store.is_none() && least.recovery.is_none() && least.console.is_none() && least.sinks.is_empty());
+    let minimal = load("", "pin_fd = 7").unwrap();
+    assert_eq!((minimal.mode, minimal.log.format, minimal.log.level.as_str()), (Mode::Production, LogFormat::Text, "info"));
+    assert_eq!((minimal.hsm.workers, minimal.hsm.isolation), (2, Isolation::Process));
+    assert_eq!(minimal.wrap.destroy_delay_min.ms, 24 * 3_600_000);
+    let disabled = (minimal.metrics.is_none(), minimal.traces.is_none(), minimal.rpc.is_none(), minimal.policy.is_none());
+    assert_eq!(disabled, (true, true, true, true));
+    assert_eq!((minimal.hsm.timeout.0.as_secs(), minimal.signing.presignatures), (2, 512));
+    assert!(minimal.store.is_none() && minimal.recovery.is_none() && minimal.console.is_none() && minimal.sinks.is_empty());
 
     let sections = "pin_fd = 7\n[store]\nengine = \"postgres\"\nurl_file = \"u\"\nadvertise = \"a:1\"\n\
                     [[sink]]\nname = \"s\"\nkind = \"slack\"\nurl_file = \"u\"\ntenants = [\"*\"]";
-    let least = load("", sections).unwrap();
-    let (store, sink) = (least.store.unwrap(), &least.sinks[0]);
+    let minimal = load("", sections).unwrap();
+    let (store, sink) = (minimal.store.unwrap(), &minimal.sinks[0]);
     assert!(store.synchronous_standby && store.synchronous_commit == tally_replica::SynchronousCommit::On);
     assert!(!sink.details && !sink.only_asked_here && sink.allow.is_empty() && sink.since.is_none());
 }

@@ -10,11 +10,11 @@ use tally_domain::passkey::BadAssertion;
 use tally_domain::{Reason, Refusal};
 
 /// The outcome of a call.
-pub type Answer = Result<Value, Fault>;
+pub type ApiResult = Result<Value, ApiError>;
 
 /// The reason a call failed.
 #[derive(Debug)]
-pub enum Fault {
+pub enum ApiError {
     /// The node refuses, as it would over gRPC.
     Refused(Refusal),
     /// Nobody is logged in.
@@ -27,10 +27,10 @@ pub enum Fault {
     NoSuchCall,
 }
 
-impl Fault {
+impl ApiError {
     /// The HTTP status and JSON body.
-    pub fn shown(&self) -> (StatusCode, Value) {
-        let (status, reason, sentence) = match self {
+    pub fn to_http(&self) -> (StatusCode, Value) {
+        let (status, reason, message) = match self {
             Self::Refused(refusal) => {
                 let facts: serde_json::Map<_, _> =
                     refusal.to_metadata().into_iter().map(|(name, value)| (name.to_string(), json!(value))).collect();
@@ -51,7 +51,7 @@ impl Fault {
             Self::Passkey(bad) => (StatusCode::FORBIDDEN, "PASSKEY", bad.to_string()),
             Self::NoSuchCall => (StatusCode::NOT_FOUND, "NO_SUCH_CALL", "reload the page".into()),
         };
-        (status, json!({ "reason": reason, "sentence": sentence, "facts": {} }))
+        (status, json!({ "reason": reason, "sentence": message, "facts": {} }))
     }
 
     /// An error for a value that the user must correct.
@@ -60,25 +60,25 @@ impl Fault {
     }
 }
 
-impl From<Refusal> for Fault {
+impl From<Refusal> for ApiError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<Reason> for Fault {
+impl From<Reason> for ApiError {
     fn from(reason: Reason) -> Self {
         Self::Refused(reason.into())
     }
 }
 
 /// Parses a call's body. The error does not echo the input.
-pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Fault> {
+pub fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|_| Refusal::malformed("body").into())
 }
 
 /// Runs CPU-intensive work on a blocking thread.
-pub async fn aside<T: Send + 'static>(work: impl FnOnce() -> Result<T, Fault> + Send + 'static) -> Result<T, Fault> {
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ApiError> + Send + 'static) -> Result<T, ApiError> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Reason::Bug)?
 }
 
@@ -92,6 +92,6 @@ impl<'de> Deserialize<'de> for Bytes {
 }
 
 /// Encodes bytes for a response.
-pub fn text(bytes: &[u8]) -> String {
+pub fn to_base64(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }

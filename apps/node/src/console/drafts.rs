@@ -1,10 +1,10 @@
 //! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
 //! writes, so admins can mix the console and the CLI.
 
-use super::answer::{Answer, Bytes, Fault, aside, text};
-use super::rules::{Texts, texts};
-use super::sessions::Visitor;
-use super::touch::Touch;
+use super::answer::{ApiResult, Bytes, ApiError, run_blocking, to_base64};
+use super::rules::{FileTexts, texts};
+use super::sessions::ConsoleUser;
+use super::touch::PasskeyResponse;
 use crate::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
 use crate::log::replay::replay_with;
 use crate::node::{Node, now};
@@ -18,7 +18,7 @@ use tally_domain::passkey::PasskeySignature;
 use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
 use tally_policy::{
     Bundle, Case, Direction, Edit, Files, Screen, SignedBundle, Trust, VALIDITY_MAX_MS, Validity, changes,
-    tightens_only,
+    is_restrictive,
 };
 use tokio::sync::Mutex;
 
@@ -28,10 +28,10 @@ const FOLDER: &str = "drafts";
 const DRAFTS_MAX: usize = 32;
 
 /// A draft's validity is backdated by this much, for nodes whose clocks are behind.
-const EARLY_MS: u64 = 5 * 60 * 1_000;
+const BACKDATE_MS: u64 = 5 * 60 * 1_000;
 
 /// How far back a replay goes, and how many of its changes are shown.
-const REPLAYED_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+const REPLAY_WINDOW_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 const CHANGES_SHOWN: usize = 200;
 
 /// Signing is serialised so that no signature is lost. Only one replay runs at a time, because each reads a month of
@@ -44,7 +44,7 @@ static REPLAYING: Mutex<()> = Mutex::const_new(());
 #[serde(rename_all = "snake_case")]
 pub enum Source {
     /// Files from the browser, with an optional edit from a form.
-    Files(Texts, Option<Edit>),
+    Files(FileTexts, Option<Edit>),
     /// From this node's folder, by its digest.
     Kept(String),
     /// A file.
@@ -59,9 +59,9 @@ pub struct Draft {
 
 /// An admin's passkey assertions over a draft.
 #[derive(Deserialize)]
-pub struct Signing {
+pub struct SignParams {
     file: Bytes,
-    touch: Touch,
+    touch: PasskeyResponse,
 }
 
 fn path(node: &Node, digest: Digest) -> PathBuf {
@@ -69,7 +69,7 @@ fn path(node: &Node, digest: Digest) -> PathBuf {
 }
 
 /// The drafts that can still follow the active bundle. The others are removed.
-fn kept(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
+fn stored_drafts(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
     let files = std::fs::read_dir(node.config.data_dir.join(FOLDER)).into_iter().flatten().flatten();
     let live = |file: std::fs::DirEntry| {
         let signed = SignedBundle::from_bytes(&std::fs::read(file.path()).ok()?).ok()?;
@@ -85,42 +85,42 @@ fn kept(node: &Node, active: &Bundle) -> Vec<SignedBundle> {
 }
 
 /// The drafts that still need admin signatures.
-pub fn listed(node: &Node, active: &Bundle) -> Vec<Value> {
-    let shown = |signed: &SignedBundle| {
+pub fn list(node: &Node, active: &Bundle) -> Vec<Value> {
+    let to_json = |signed: &SignedBundle| {
         let by = signed.signers(active.admins()).unwrap_or_default();
         json!({ "digest": signed.digest().to_string(), "version": signed.header().version, "signed_by": by })
     };
     // The final signature may have been added at another node, so skip drafts that are already proposed.
     let proposed = bundle::all(node).unwrap_or_default();
     let is_draft = |signed: &&SignedBundle| proposed.iter().all(|known| known.row.bundle.digest != signed.digest());
-    kept(node, active).iter().filter(is_draft).map(shown).collect()
+    stored_drafts(node, active).iter().filter(is_draft).map(to_json).collect()
 }
 
-fn read(bytes: &[u8]) -> Result<SignedBundle, Fault> {
+fn read(bytes: &[u8]) -> Result<SignedBundle, ApiError> {
     let signed = SignedBundle::from_bytes(bytes).map_err(|error| propose::refusal(&error))?;
     if bytes.len() > BUNDLE_MAX_BYTES { Err(Reason::Oversized.into()) } else { Ok(signed) }
 }
 
 /// Loads a draft, and checks that it follows the active bundle.
-fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, Fault> {
+fn open(signed: &SignedBundle, active: &Bundle) -> Result<Bundle, ApiError> {
     if signed.header().previous != Some(active.digest()) {
         return Err(Refusal::new(Reason::BundleChain)
             .with("detail", "another bundle has become active; start a new draft")
             .into());
     }
-    Ok(signed.open(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
+    Ok(signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|error| propose::refusal(&error))?)
 }
 
 /// Validates a draft and describes its changes. Files that fail to load are returned with the error, so that no edits
 /// are lost.
-pub async fn check(node: &Arc<Node>, visitor: Visitor, source: Source) -> Answer {
-    visitor.opens(Screen::Rules)?;
+pub async fn check(node: &Arc<Node>, user: ConsoleUser, source: Source) -> ApiResult {
+    user.check_access(Screen::Rules)?;
     let node = node.clone();
-    aside(move || {
-        let active = &visitor.bundle;
+    run_blocking(move || {
+        let active = &user.bundle;
         let signed = match source {
             Source::File(Bytes(bytes)) => read(&bytes)?,
-            Source::Kept(digest) => kept(&node, active)
+            Source::Kept(digest) => stored_drafts(&node, active)
                 .into_iter()
                 .find(|one| one.digest().to_string() == digest)
                 .ok_or(Reason::BundleNotFound)?,
@@ -132,7 +132,7 @@ pub async fn check(node: &Arc<Node>, visitor: Visitor, source: Source) -> Answer
                     before.iter().map(|(path, text)| (path.clone(), text.clone().into_bytes())).collect();
                 let files =
                     edit.iter().chain([&Edit::Version { version }]).try_fold(files, |files, edit| edit.apply(files));
-                let not_before = now().minus(EARLY_MS);
+                let not_before = now().minus(BACKDATE_MS);
                 let validity = Validity { not_before, not_after: not_before.plus(VALIDITY_MAX_MS) };
                 match files.map_err(Into::into).and_then(|files| SignedBundle::pack(&files, Some(active), validity)) {
                     Ok(signed) => read(&signed.to_bytes())?,
@@ -140,68 +140,68 @@ pub async fn check(node: &Arc<Node>, visitor: Visitor, source: Source) -> Answer
                 }
             }
         };
-        described(&node, active, &signed)
+        describe(&node, active, &signed)
     })
     .await
 }
 
-fn described(node: &Node, active: &Bundle, signed: &SignedBundle) -> Answer {
-    let (draft, header, files) = (open(signed, active)?, signed.header(), signed.files().map_err(Fault::range)?);
+fn describe(node: &Node, active: &Bundle, signed: &SignedBundle) -> ApiResult {
+    let (draft, header, files) = (open(signed, active)?, signed.header(), signed.files().map_err(ApiError::range)?);
     let all = changes(active, &draft);
     let changes = all.iter().map(
-        |c| json!({ "looser": c.direction == Direction::Looser, "file": c.file, "item": c.item, "words": c.words }),
+        |c| json!({ "looser": c.direction == Direction::Permissive, "file": c.file, "item": c.item, "words": c.description }),
     );
     // A test case sets its own time. So it runs on the bare files, which never expire, as in `tally policy test`.
     let before = SignedBundle::from_bytes(&bundle::bytes(node, &active.digest())?).map_err(|_| Reason::Tampered)?;
-    let before = before.files().map_err(Fault::range)?;
-    let (before, after) = (Bundle::load(&before).map_err(Fault::range)?, Bundle::load(&files).map_err(Fault::range)?);
-    let cases = Case::load_all(&after, &files).map_err(Fault::range)?;
+    let before = before.files().map_err(ApiError::range)?;
+    let (before, after) = (Bundle::load(&before).map_err(ApiError::range)?, Bundle::load(&files).map_err(ApiError::range)?);
+    let cases = Case::load_all(&after, &files).map_err(ApiError::range)?;
     let changed = cases
         .iter()
         .map(|case| (case.run(&before), case.run(&after)))
-        .filter(|(was, is)| was.found != is.found || is.wrong.is_some());
+        .filter(|(was, is)| was.actual != is.actual || is.mismatch.is_some());
     let changed =
-        changed.map(|(was, is)| json!({ "name": is.name, "was": was.found, "is": is.found, "expected": is.wrong }));
-    let too_old = editions::check(node, active, &draft, &bundle::consents::gone(node, active.roster())).err();
+        changed.map(|(was, is)| json!({ "name": is.name, "was": was.actual, "is": is.actual, "expected": is.mismatch }));
+    let too_old = editions::check(node, active, &draft, &bundle::consents::declared_gone(node, active.roster())).err();
     let checked = json!({
-        "file": text(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
+        "file": to_base64(&signed.to_bytes()), "version": header.version, "previous": active.digest().to_string(),
         "not_before": header.validity.map(|valid| valid.not_before.0), "not_after": header.validity.map(|valid| valid.not_after.0),
-        "delay": header.loosening_delay_ms, "wait": (!tightens_only(&all)).then_some(active.header().loosening_delay_ms),
+        "delay": header.time_lock_ms, "wait": (!is_restrictive(&all)).then_some(active.header().time_lock_ms),
         "changes": changes.collect::<Vec<_>>(), "cases": cases.len(), "changed_cases": changed.collect::<Vec<_>>(),
-        "doubts": draft.doubts().iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "too_old": too_old.map(|refusal| Fault::from(refusal).shown().1),
+        "doubts": draft.warnings().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "too_old": too_old.map(|refusal| ApiError::from(refusal).to_http().1),
         "signed_by": signed.signers(active.admins()).map_err(|error| propose::refusal(&error))?,
     });
     Ok(json!({ "files": texts(signed)?, "checked": checked }))
 }
 
 /// Replays the last 30 days of requests under a draft. Lists the changed decisions that the user may see.
-pub async fn replay(node: &Arc<Node>, visitor: Visitor, Draft { file }: Draft) -> Answer {
-    visitor.opens(Screen::Rules)?;
-    let (only, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
-    aside(move || {
-        let (_only, draft, mut shown) = (only, bundle::judge::draft(&node, &file.0)?, Vec::new());
-        let counts = replay_with(&node, &draft, now().minus(REPLAYED_MS), |change| {
+pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) -> ApiResult {
+    user.check_access(Screen::Rules)?;
+    let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
+    run_blocking(move || {
+        let (_only, draft, mut visible) = (guard, bundle::judge::load_draft(&node, &file.0)?, Vec::new());
+        let counts = replay_with(&node, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
             let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
             let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();
-            if shown.len() < CHANGES_SHOWN && row.is_some_and(|row| visitor.sight.views(&row.claim.tenant, &row.claim.key)) {
-                shown.push(json!({ "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now }));
+            if visible.len() < CHANGES_SHOWN && row.is_some_and(|row| user.access.views(&row.reserved_id.tenant, &row.reserved_id.key)) {
+                visible.push(json!({ "time": change.time_ms, "summary": change.summary, "was": change.was, "is": change.now }));
             }
             Ok(true)
         })?;
         let changed = counts.tightened + counts.loosened + counts.otherwise;
-        Ok(json!({ "requests": counts.requests, "changed": changed, "tightened": counts.tightened, "loosened": counts.loosened, "shown": shown }))
+        Ok(json!({ "requests": counts.requests, "changed": changed, "tightened": counts.tightened, "loosened": counts.loosened, "shown": visible }))
     })
     .await
 }
 
 /// Adds an admin's signature and stores the draft. Proposes it once enough admins have signed.
-pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: Signing) -> Answer {
+pub async fn sign(node: &Arc<Node>, user: ConsoleUser, SignParams { file, touch }: SignParams) -> ApiResult {
     node.check_not_fenced()?;
-    let (_one, of) = (SIGNING.lock().await, node.clone());
-    let (signed, mut answer, is_enough) = aside(move || {
-        let (active, mut signed) = (&visitor.bundle, read(&file.0)?);
-        let others = kept(&of, active);
+    let (_one, task_node) = (SIGNING.lock().await, node.clone());
+    let (signed, mut response, is_enough) = run_blocking(move || {
+        let (active, mut signed) = (&user.bundle, read(&file.0)?);
+        let others = stored_drafts(&task_node, active);
         for signature in others
             .iter()
             .filter(|other| other.digest() == signed.digest())
@@ -217,42 +217,42 @@ pub async fn sign(node: &Arc<Node>, visitor: Visitor, Signing { file, touch }: S
                 signed.attach(signature.clone());
             }
         }
-        add(&mut signed, &visitor, &touch)?;
-        let answer = described(&of, active, &signed)?;
-        if others.len() >= DRAFTS_MAX && !path(&of, signed.digest()).exists() {
+        add_signature(&mut signed, &user, &touch)?;
+        let response = describe(&task_node, active, &signed)?;
+        if others.len() >= DRAFTS_MAX && !path(&task_node, signed.digest()).exists() {
             return Err(Reason::Overloaded.into());
         }
-        keep(&of, &signed).map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
+        store_draft(&task_node, &signed).map_err(|error| Refusal::new(Reason::Storage).with("detail", error.to_string()))?;
         let signers = signed.signers(active.admins()).map_or(0, |names| names.len());
-        Ok((signed, answer, active.admins().needed().is_some_and(|needed| signers >= needed)))
+        Ok((signed, response, active.admins().needed().is_some_and(|needed| signers >= needed)))
     })
     .await?;
-    if is_enough && let Value::Object(members) = &mut answer {
+    if is_enough && let Value::Object(members) = &mut response {
         let proposed = propose::propose(node, &signed.to_bytes()).await?;
         members.insert("proposed".into(), json!(proposed.proposal.map(|proposal| proposal.state)));
         if let Err(error) = std::fs::remove_file(path(node, signed.digest())) {
             tracing::warn!(%error, "cannot remove a draft that has been proposed");
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Merges new assertions with those that the same passkey made at other nodes' consoles.
-fn add(signed: &mut SignedBundle, visitor: &Visitor, touch: &Touch) -> Result<(), Fault> {
-    let enrolled = Some(touch.own_passkey(visitor)?).filter(|enrolled| enrolled.admin).ok_or(Fault::UnknownPasskey)?;
+fn add_signature(signed: &mut SignedBundle, user: &ConsoleUser, credential: &PasskeyResponse) -> Result<(), ApiError> {
+    let enrolled = Some(credential.own_passkey(user)?).filter(|enrolled| enrolled.admin).ok_or(ApiError::UnknownPasskey)?;
     let (key_id, digest) = (enrolled.passkey.to_string(), signed.digest());
     let before = signed.signatures().iter().find(|own| own.key_id == key_id);
     let before = before.and_then(|own| PasskeySignature::decode(own.signature.as_slice()).ok()).unwrap_or_default();
-    let mut by_page = std::collections::BTreeMap::new();
-    for assertion in before.assertions.into_iter().chain(touch.assertions(enrolled)) {
-        by_page.insert(enrolled.passkey.check(digest.as_bytes(), &assertion).map_err(Fault::Passkey)?, assertion);
+    let mut by_console = std::collections::BTreeMap::new();
+    for assertion in before.assertions.into_iter().chain(credential.assertions(enrolled)) {
+        by_console.insert(enrolled.passkey.check(digest.as_bytes(), &assertion).map_err(ApiError::Passkey)?, assertion);
     }
-    let assertions = by_page.into_values().take(enrolled.passkey.party.pages_needed).collect();
-    signed.attach(Signature { key_id, signature: PasskeySignature { assertions, list: Vec::new() }.encode_to_vec() });
+    let assertions = by_console.into_values().take(enrolled.passkey.party.consoles_needed).collect();
+    signed.attach(Signature { key_id, signature: PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec() });
     Ok(())
 }
 
-fn keep(node: &Node, signed: &SignedBundle) -> std::io::Result<()> {
+fn store_draft(node: &Node, signed: &SignedBundle) -> std::io::Result<()> {
     let (folder, path) = (node.config.data_dir.join(FOLDER), path(node, signed.digest()));
     std::fs::create_dir_all(&folder)?;
     std::fs::write(folder.join("new"), signed.to_bytes())?;

@@ -34,7 +34,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
 const BUFFER_MAX_BYTES: usize = 32 * 1024;
 
 /// How often the certificate is read again: certificates for browsers are renewed by other programs, every few weeks.
-const REREAD: Duration = Duration::from_secs(60);
+const CERT_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Pause after `accept` has failed, as when descriptors have run out.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ pub async fn serve(node: &Arc<Node>) -> anyhow::Result<()> {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             };
-            if acceptor.1.elapsed() > REREAD {
+            if acceptor.1.elapsed() > CERT_RELOAD_INTERVAL {
                 let new = tls(&config).inspect_err(|error| {
                     tracing::warn!(error = format!("{error:#}"), "cannot reload the console's TLS certificate; the previous one stays in use")
                 });
@@ -91,16 +91,16 @@ fn tls(config: &config::Console) -> anyhow::Result<Option<TlsAcceptor>> {
 }
 
 async fn connection(console: Arc<Console>, stream: TcpStream, tls: Option<TlsAcceptor>) {
-    let Some(tls) = tls else { return speak(console, stream).await };
+    let Some(tls) = tls else { return serve_http(console, stream).await };
     if let Ok(Ok(stream)) = timeout(HEAD_TIMEOUT, tls.accept(stream)).await {
-        speak(console, stream).await;
+        serve_http(console, stream).await;
     }
 }
 
-async fn speak(console: Arc<Console>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
+async fn serve_http(console: Arc<Console>, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) {
     let service = service_fn(|request| {
         let console = console.clone();
-        async move { Ok::<_, Infallible>(http::answer(console, request).await) }
+        async move { Ok::<_, Infallible>(http::handle(console, request).await) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_MAX_BYTES);

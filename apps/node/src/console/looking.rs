@@ -1,7 +1,7 @@
 //! Search, CSV export and reports, limited to what the console user may see.
 
-use super::answer::Answer;
-use super::sessions::Visitor;
+use super::answer::ApiResult;
+use super::sessions::ConsoleUser;
 use crate::activity::{self, Indexed};
 use crate::node::Node;
 use serde::Deserialize;
@@ -16,7 +16,7 @@ const PAYMENTS_LISTED: u32 = 1;
 
 /// A request for one page of a search or of its CSV export.
 #[derive(Deserialize)]
-pub struct Search {
+pub struct SearchParams {
     filter: Filter,
     /// The `next` value of the previous response. Empty for the first page.
     after: String,
@@ -25,32 +25,32 @@ pub struct Search {
 
 /// The parameters of a report.
 #[derive(Deserialize)]
-pub struct Wanted {
+pub struct ReportParams {
     since: u64,
     until: u64,
     language: Language,
 }
 
-pub async fn search(node: &Arc<Node>, visitor: Visitor, Search { filter, after, .. }: Search) -> Answer {
-    let search = activity::ask(node, move |index, _| {
-        index.search(&Scope::Person(visitor.sight), &filter, &after, PAGE, PAYMENTS_LISTED)
+pub async fn search(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, .. }: SearchParams) -> ApiResult {
+    let search = activity::query(node, move |index, _| {
+        index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE, PAYMENTS_LISTED)
     });
     let Indexed { found, behind } = search.await?;
-    let next = found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::token).unwrap_or_default();
+    let next = found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::page_token).unwrap_or_default();
     Ok(json!({ "entries": found, "next": next, "behind": behind }))
 }
 
-pub async fn csv(node: &Arc<Node>, visitor: Visitor, Search { filter, after, language }: Search) -> Answer {
-    let part = activity::ask(node, move |index, behind| {
-        (behind == 0).then(|| index.csv(&Scope::Person(visitor.sight), &filter, &after, language)).transpose()
+pub async fn csv(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, language }: SearchParams) -> ApiResult {
+    let part = activity::query(node, move |index, behind| {
+        (behind == 0).then(|| index.csv(&Scope::ConsoleUser(user.access), &filter, &after, language)).transpose()
     });
     let Indexed { found, behind } = part.await?;
     let (csv, next) = found.unwrap_or_default();
     Ok(json!({ "csv": csv, "next": next, "behind": behind }))
 }
 
-pub async fn report(node: &Arc<Node>, visitor: Visitor, Wanted { since, until, language }: Wanted) -> Answer {
+pub async fn report(node: &Arc<Node>, user: ConsoleUser, ReportParams { since, until, language }: ReportParams) -> ApiResult {
     let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
-    let Indexed { found, behind } = activity::report(node, Scope::Person(visitor.sight), period, language).await?;
+    let Indexed { found, behind } = activity::report(node, Scope::ConsoleUser(user.access), period, language).await?;
     Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))
 }

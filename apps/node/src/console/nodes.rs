@@ -1,9 +1,9 @@
 //! Cluster status as this node sees it, and the two emergency stops: freeze and veto.
 
-use super::answer::Answer;
+use super::answer::ApiResult;
 use super::rules::proposals;
-use super::sessions::Visitor;
-use super::touch::Signed;
+use super::sessions::ConsoleUser;
+use super::touch::SignedPayloads;
 use crate::life::Call;
 use crate::node::Node;
 use crate::request::tenants::owner;
@@ -23,61 +23,61 @@ const MONTH_MS: u64 = 31 * DAY_MS;
 /// A drill is due a year after the last one that passed.
 const DRILL_MS: u64 = 365 * DAY_MS;
 
-pub async fn status(node: &Arc<Node>, visitor: &Visitor) -> Answer {
-    visitor.opens(Screen::Nodes)?;
-    let (status, backups) = (api::whole_status(node).await?, backup::status::of(node, |_| true));
+pub async fn status(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
+    user.check_access(Screen::Nodes)?;
+    let (status, backups) = (api::full_status(node).await?, backup::status::report(node, |_| true));
     let operates = |tenant: &Tenant| {
-        visitor
-            .sight
+        user
+            .access
             .clients
             .iter()
-            .filter_map(|id| visitor.bundle.roster().client(id))
+            .filter_map(|id| user.bundle.roster().client(id))
             .any(|client| client.tenant == *tenant)
     };
     // Returns a key's tenant, if the user may see the key's name.
-    let known = |name: &str| {
+    let visible_tenant = |name: &str| {
         let key = KeyName::parse(name).ok()?;
-        owner(node, &key).filter(|tenant| operates(tenant) || visitor.sight.views(tenant, &key))
+        owner(node, &key).filter(|tenant| operates(tenant) || user.access.views(tenant, &key))
     };
     let keys = status
         .key_uses
         .iter()
         .filter(|key| key.state == "active")
-        .filter_map(|key| Some(json!({ "name": key.name, "tenant": known(&key.name)? })));
-    let freezes = status.freezes.iter().filter(|freeze| freeze.key.is_empty() || known(&freeze.key).is_some());
+        .filter_map(|key| Some(json!({ "name": key.name, "tenant": visible_tenant(&key.name)? })));
+    let freezes = status.freezes.iter().filter(|freeze| freeze.key.is_empty() || visible_tenant(&freeze.key).is_some());
     let freezes = freezes.map(
         |freeze| json!({ "key": freeze.key, "at": freeze.time_ms, "by": freeze.name.as_ref().map(|name| &name.node) }),
     );
     let own = json!({ "name": status.node, "role": status.role, "state": own_state(&status) });
     let peers =
         status.peers.iter().map(|peer| json!({ "name": peer.node, "role": peer.role, "state": state(peer, &status) }));
-    let is_shown = |end: &&v1::CertificateEnd| {
-        end.whose != "client" || visitor.sight.clients.iter().any(|id| id.as_str() == end.name)
+    let is_visible = |end: &&v1::CertificateEnd| {
+        end.whose != "client" || user.access.clients.iter().any(|id| id.as_str() == end.name)
     };
     let certificates = status
         .certificates
         .iter()
-        .filter(is_shown)
+        .filter(is_visible)
         .map(|end| (end.not_after_ms, end.whose.as_str(), end.name.as_str()));
     let drill = (backups.drill_passed_ms > 0).then_some((backups.drill_passed_ms + DRILL_MS, "drill", ""));
-    let mut ends: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
-    ends.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
-    ends.sort_unstable();
+    let mut expiries: Vec<_> = certificates.chain([(status.bundle_not_after_ms, "bundle", "")]).chain(drill).collect();
+    expiries.retain(|(at, ..)| (1..status.time_ms + MONTH_MS).contains(at));
+    expiries.sort_unstable();
     let lacks_share = |signer: &v1::KeySigner| !["", "opens"].contains(&signer.share.as_str());
-    let troubles = [
+    let problems = [
         ("banned", !status.bans.is_empty()),
         ("share", status.key_signers.iter().flat_map(|keys| &keys.signers).any(lacks_share)),
         ("backup", backups.missing_count > 0 || !backups.faults.is_empty() || backups.drill == "failed"),
         ("sink", status.sinks.iter().any(|sink| sink.failing_since_ms > 0)),
-        ("expired", ends.iter().any(|(at, what, _)| *at < status.time_ms && *what != "drill")),
+        ("expired", expiries.iter().any(|(at, kind, _)| *at < status.time_ms && *kind != "drill")),
     ];
     Ok(json!({
         "nodes": std::iter::once(own).chain(peers).collect::<Vec<_>>(), "keys": keys.collect::<Vec<_>>(),
         "freezes": freezes.collect::<Vec<_>>(),
-        "troubles": troubles.iter().filter(|(_, holds)| *holds).map(|(what, _)| what).collect::<Vec<_>>(),
-        "ends": ends.iter().map(|(at, what, name)| json!({ "at": at, "what": what, "name": name })).collect::<Vec<_>>(),
+        "troubles": problems.iter().filter(|(_, holds)| *holds).map(|(kind, _)| kind).collect::<Vec<_>>(),
+        "ends": expiries.iter().map(|(at, kind, name)| json!({ "at": at, "what": kind, "name": name })).collect::<Vec<_>>(),
         // A user who may veto must be able to see the proposals.
-        "proposals": if visitor.sight.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
+        "proposals": if user.access.clients.is_empty() { Vec::<Value>::new() } else { proposals(node)? },
     }))
 }
 
@@ -101,15 +101,15 @@ fn state(peer: &v1::Peer, own: &v1::GetStatusResponse) -> &'static str {
 }
 
 /// Freezes or vetoes on behalf of a client that the user operates, subject to that client's rules.
-pub async fn stop(node: &Arc<Node>, visitor: &Visitor, signed: Signed) -> Answer {
-    let envelope = signed.envelope(visitor, PAYLOAD_TYPE)?;
+pub async fn stop(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
+    let envelope = signed.envelope(user, PAYLOAD_TYPE)?;
     let Intent { client, action, .. } = Intent::read_unverified(&envelope).map_err(Refusal::from)?;
     let call = Call { node: node.clone(), client, envelope };
-    let told = match action {
+    let acks = match action {
         Action::VetoPolicy => {
             bundle::gossip::retry_on_new_bundle(node, || bundle::veto::veto(call.clone())).await?.told
         }
         _ => bundle::gossip::retry_on_new_bundle(node, || freeze::freeze(call.clone())).await?.told,
     };
-    Ok(json!({ "not_told": told.map(|told| told.waiting).unwrap_or_default() }))
+    Ok(json!({ "not_told": acks.map(|acks| acks.waiting).unwrap_or_default() }))
 }

@@ -1,8 +1,8 @@
 //! The console's view of the active bundle and its proposed successors.
 
-use super::answer::{Answer, Fault, text};
+use super::answer::{ApiResult, ApiError, to_base64};
 use super::drafts;
-use super::sessions::Visitor;
+use super::sessions::ConsoleUser;
 use crate::bundle;
 use crate::node::Node;
 use serde_json::{Value, json};
@@ -14,34 +14,34 @@ use tally_policy::{Bundle, Effect, Screen, SignedBundle};
 const PAYEES_SHOWN: usize = 500;
 
 /// Bundle files as the browser handles them: text by path.
-pub type Texts = BTreeMap<String, String>;
+pub type FileTexts = BTreeMap<String, String>;
 
 /// The files of a bundle.
-pub fn texts(signed: &SignedBundle) -> Result<Texts, Fault> {
+pub fn texts(signed: &SignedBundle) -> Result<FileTexts, ApiError> {
     let text = |(path, content): (String, Vec<u8>)| match String::from_utf8(content) {
         Ok(text) => Ok((path, text)),
-        Err(_) => Err(Fault::range(format!("{path} is not UTF-8, so the console cannot show it"))),
+        Err(_) => Err(ApiError::range(format!("{path} is not UTF-8, so the console cannot show it"))),
     };
-    signed.files().map_err(Fault::range)?.into_iter().map(text).collect()
+    signed.files().map_err(ApiError::range)?.into_iter().map(text).collect()
 }
 
-pub fn active(node: &Node, visitor: &Visitor) -> Answer {
-    visitor.opens(Screen::Rules)?;
-    let bundle = &visitor.bundle;
+pub fn active(node: &Node, user: &ConsoleUser) -> ApiResult {
+    user.check_access(Screen::Rules)?;
+    let bundle = &user.bundle;
     let validity = bundle.header().validity;
     // A development bundle loaded from a directory cannot have a successor.
     let bytes = validity.map(|_| bundle::bytes(node, &bundle.digest())).transpose()?;
     let signed = bytes.map(|bytes| SignedBundle::from_bytes(&bytes).map_err(|_| Reason::Tampered)).transpose()?;
     Ok(json!({
         "version": bundle.version(), "digest": bundle.digest().to_string(), "until": validity.map(|valid| valid.not_after.0),
-        "files": signed.map(|signed| texts(&signed)).transpose()?, "words": in_words(bundle),
-        "proposals": proposals(node)?, "drafts": drafts::listed(node, bundle),
+        "files": signed.map(|signed| texts(&signed)).transpose()?, "words": readable_summary(bundle),
+        "proposals": proposals(node)?, "drafts": drafts::list(node, bundle),
     }))
 }
 
 /// The bundles that can still be vetoed.
-pub fn proposals(node: &Node) -> Result<Vec<Value>, Fault> {
-    let shown = |known: &bundle::KnownBundle| {
+pub fn proposals(node: &Node) -> Result<Vec<Value>, ApiError> {
+    let to_json = |known: &bundle::KnownBundle| {
         let proposal = bundle::encode::proposal_out(node, known);
         let changes = proposal
             .changes
@@ -49,11 +49,11 @@ pub fn proposals(node: &Node) -> Result<Vec<Value>, Fault> {
             .map(|c| json!({ "looser": c.direction == "looser", "file": c.file, "item": c.item, "words": c.words }));
         json!({ "version": proposal.version, "digest": hex::encode(&proposal.digest), "due": proposal.due_ms, "changes": changes.collect::<Vec<_>>() })
     };
-    Ok(bundle::all(node)?.iter().filter(|known| known.state.is_open()).map(shown).collect())
+    Ok(bundle::all(node)?.iter().filter(|known| known.state.is_open()).map(to_json).collect())
 }
 
-fn in_words(bundle: &Bundle) -> Value {
-    let rules = bundle.rules_in_full().iter().map(|rule| {
+fn readable_summary(bundle: &Bundle) -> Value {
+    let rules = bundle.full_rules().iter().map(|rule| {
         let approvals: Vec<_> = rule.approvals.iter().map(|q| json!({ "group": q.group, "persons": q.needed })).collect();
         json!({
             "id": rule.id, "forbids": rule.effect == Effect::Forbid, "description": rule.description, "who": rule.names_in("principal"),
@@ -61,29 +61,29 @@ fn in_words(bundle: &Bundle) -> Value {
             "approvals": approvals,
         })
     });
-    let limits = bundle.limits_shown().into_iter().map(|limit| {
+    let limits = bundle.limit_summaries().into_iter().map(|limit| {
         json!({
             "id": limit.id.as_str(), "max": limit.max.to_string(), "decimals": limit.decimals, "window": limit.window_ms,
             "scope": limit.scope, "by": limit.by,
         })
     });
-    let lists = bundle.lists_shown().map(|(name, payees)| {
+    let lists = bundle.payee_lists().map(|(name, payees)| {
         let count = payees.len();
         let payees: Vec<_> =
             payees.take(PAYEES_SHOWN).map(|one| json!({ "address": one.address, "name": one.name })).collect();
         json!({ "name": name, "count": count, "payees": payees })
     });
-    let persons = bundle.persons_shown().into_iter().map(|person| {
+    let approvers = bundle.approver_summaries().into_iter().map(|approver| {
         let own =
-            bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.person == person.name);
+            bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == approver.name);
         let passkeys: Vec<_> =
-            own.map(|one| json!({ "id": text(&one.passkey.id), "label": one.label, "words": one.words() })).collect();
-        json!({ "name": person.name, "groups": person.groups, "clients": person.clients, "passkeys": passkeys })
+            own.map(|one| json!({ "id": to_base64(&one.passkey.id), "label": one.label, "words": one.fingerprint_words() })).collect();
+        json!({ "name": approver.name, "groups": approver.groups, "clients": approver.clients, "passkeys": passkeys })
     });
     let summary = bundle.summary();
     json!({
         "rules": rules.collect::<Vec<_>>(), "limits": limits.collect::<Vec<_>>(), "lists": lists.collect::<Vec<_>>(),
-        "persons": persons.collect::<Vec<_>>(), "groups": summary.groups.keys().collect::<Vec<_>>(), "admins": summary.admins,
+        "persons": approvers.collect::<Vec<_>>(), "groups": summary.groups.keys().collect::<Vec<_>>(), "admins": summary.admins,
         "admins_needed": bundle.admins().needed(),
     })
 }

@@ -1,9 +1,9 @@
 //! Console login sessions. They exist only in memory, and are valid only while their passkey is in the active bundle.
 
 use super::Console;
-use super::answer::{Fault, text};
-use super::http::Place;
-use super::touch::{Touch, trial_key};
+use super::answer::{ApiError, to_base64};
+use super::http::Site;
+use super::touch::{PasskeyResponse, trial_key};
 use crate::node::{fresh_rng, now};
 use aws_lc_rs::hmac;
 use rand::Rng as _;
@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::dsse::pae;
 use tally_domain::passkey::BadAssertion;
-use tally_domain::{Digest, NodeName, PersonName, Reason, UnixMillis};
-use tally_policy::{Bundle, Screen, Sight};
+use tally_domain::{Digest, NodeName, ApproverName, Reason, UnixMillis};
+use tally_policy::{Bundle, Screen, UserAccess};
 use zeroize::Zeroizing;
 
 /// DSSE payload type of a login, whose payload is a challenge from this node. Its signature is valid for no other
@@ -46,22 +46,22 @@ struct State {
     /// Open sessions, keyed by the hash of the session token.
     open: HashMap<Digest, Session>,
     /// Used challenges, each with its user and issue time.
-    answered: HashMap<String, (PersonName, UnixMillis)>,
+    used_challenges: HashMap<String, (ApproverName, UnixMillis)>,
 }
 
 struct Session {
-    person: PersonName,
+    user_name: ApproverName,
     passkey: Digest,
-    began: UnixMillis,
-    active: UnixMillis,
+    started_at: UnixMillis,
+    last_active: UnixMillis,
 }
 
 /// A logged-in console user, with the bundle that was active when the call arrived.
-pub struct Visitor {
+pub struct ConsoleUser {
     /// The user's name.
-    pub person: PersonName,
+    pub user_name: ApproverName,
     /// The user's read permissions.
-    pub sight: Sight,
+    pub access: UserAccess,
     /// The bundle.
     pub bundle: Arc<Bundle>,
     session: Digest,
@@ -72,13 +72,13 @@ pub struct Visitor {
 #[derive(Deserialize)]
 pub struct Login {
     challenge: String,
-    touch: Touch,
+    touch: PasskeyResponse,
 }
 
-impl Visitor {
+impl ConsoleUser {
     /// Fails if the user may not open this screen.
-    pub fn opens(&self, screen: Screen) -> Result<(), Fault> {
-        if self.sight.opens(screen) { Ok(()) } else { Err(Reason::Acl.into()) }
+    pub fn check_access(&self, screen: Screen) -> Result<(), ApiError> {
+        if self.access.can_open(screen) { Ok(()) } else { Err(Reason::Acl.into()) }
     }
 }
 
@@ -90,7 +90,7 @@ fn random() -> Zeroizing<[u8; 32]> {
 
 impl Session {
     fn is_live(&self, at: UnixMillis) -> bool {
-        at < self.began.plus(SESSION_MS) && at < self.active.plus(IDLE_MS)
+        at < self.started_at.plus(SESSION_MS) && at < self.last_active.plus(IDLE_MS)
     }
 }
 
@@ -104,92 +104,92 @@ impl Sessions {
     }
 
     fn challenge(&self, at: UnixMillis) -> String {
-        let body = format!("{}.{}", at.0, text(random().as_slice()));
+        let body = format!("{}.{}", at.0, to_base64(random().as_slice()));
         format!("{body}.{}", hex::encode(hmac::sign(&self.key, body.as_bytes())))
     }
 
     /// Returns a challenge's issue time, if this node issued it since it started.
-    fn made(&self, challenge: &str) -> Option<UnixMillis> {
-        let (body, mark) = challenge.rsplit_once('.')?;
-        let mark = hex::decode(mark).ok().filter(|bytes| hex::encode(bytes) == mark)?;
-        hmac::verify(&self.key, body.as_bytes(), &mark).ok()?;
+    fn issued_at(&self, challenge: &str) -> Option<UnixMillis> {
+        let (body, mac) = challenge.rsplit_once('.')?;
+        let mac = hex::decode(mac).ok().filter(|bytes| hex::encode(bytes) == mac)?;
+        hmac::verify(&self.key, body.as_bytes(), &mac).ok()?;
         body.split('.').next()?.parse().ok().map(UnixMillis)
     }
 
     /// Logs in the holder of a passkey at this node's own console. Returns the session token.
-    pub fn begin(
+    pub fn log_in(
         &self,
         bundle: &Bundle,
         node: &NodeName,
         login: Login,
         at: UnixMillis,
-    ) -> Result<Zeroizing<String>, Fault> {
-        let made = self.made(&login.challenge).filter(|made| at < made.plus(CHALLENGE_MS)).ok_or(Reason::Expired)?;
+    ) -> Result<Zeroizing<String>, ApiError> {
+        let issued_at = self.issued_at(&login.challenge).filter(|issued_at| at < issued_at.plus(CHALLENGE_MS)).ok_or(Reason::Expired)?;
         let enrolled = login.touch.passkey(bundle)?;
-        let assertion = login.touch.assertions(enrolled).pop().ok_or(Fault::Passkey(BadAssertion::Form))?;
+        let assertion = login.touch.assertions(enrolled).pop().ok_or(ApiError::Passkey(BadAssertion::Form))?;
         let signed = Digest::of(&pae(LOGIN_TYPE, login.challenge.as_bytes()));
-        if enrolled.passkey.check(signed.as_bytes(), &assertion).map_err(Fault::Passkey)? != node {
-            return Err(Fault::Passkey(BadAssertion::Origin));
+        if enrolled.passkey.check(signed.as_bytes(), &assertion).map_err(ApiError::Passkey)? != node {
+            return Err(ApiError::Passkey(BadAssertion::Origin));
         }
-        let (person, mut state) = (enrolled.person.clone(), self.state());
-        state.answered.retain(|_, (_, made)| at < made.plus(CHALLENGE_MS));
-        if state.answered.values().filter(|(by, _)| *by == person).count() >= LOGINS_MAX {
+        let (user_name, mut state) = (enrolled.user.clone(), self.state());
+        state.used_challenges.retain(|_, (_, issued_at)| at < issued_at.plus(CHALLENGE_MS));
+        if state.used_challenges.values().filter(|(by, _)| *by == user_name).count() >= LOGINS_MAX {
             return Err(Reason::Overloaded.into());
         }
-        if state.answered.insert(login.challenge, (person.clone(), made)).is_some() {
+        if state.used_challenges.insert(login.challenge, (user_name.clone(), issued_at)).is_some() {
             return Err(Reason::Expired.into());
         }
         state.open.retain(|_, session| session.is_live(at));
         let mut own: Vec<_> =
-            state.open.iter().filter(|(_, s)| s.person == person).map(|(id, s)| (s.began, *id)).collect();
+            state.open.iter().filter(|(_, s)| s.user_name == user_name).map(|(id, s)| (s.started_at, *id)).collect();
         own.sort_unstable();
         own.iter().rev().skip(SESSIONS_MAX - 1).for_each(|(_, id)| drop(state.open.remove(id)));
-        let token = Zeroizing::new(text(random().as_slice()));
-        tracing::info!(%person, "a user logged in to the console");
-        let session = Session { person, passkey: enrolled.passkey.key.fingerprint(), began: at, active: at };
+        let token = Zeroizing::new(to_base64(random().as_slice()));
+        tracing::info!(person = %user_name, "a user logged in to the console");
+        let session = Session { user_name, passkey: enrolled.passkey.key.fingerprint(), started_at: at, last_active: at };
         state.open.insert(Digest::of(token.as_bytes()), session);
         Ok(token)
     }
 
     /// Returns the user of a session token, if the session is live and its passkey is still in the bundle.
-    pub fn visitor(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<Visitor> {
+    pub fn user(&self, token: &str, bundle: Arc<Bundle>, at: UnixMillis, is_active: bool) -> Option<ConsoleUser> {
         let (id, mut state) = (Digest::of(token.as_bytes()), self.state());
         let session = state.open.get_mut(&id).filter(|session| session.is_live(at))?;
-        let mut own = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.person == session.person);
+        let mut own = bundle.console()?.passkeys.iter().filter(|enrolled| enrolled.user == session.user_name);
         own.find(|enrolled| enrolled.passkey.key.fingerprint() == session.passkey)?;
-        session.active = if is_active { at } else { session.active };
-        let (person, passkey) = (session.person.clone(), session.passkey);
-        Some(Visitor { sight: bundle.sight(&person), person, bundle, session: id, passkey })
+        session.last_active = if is_active { at } else { session.last_active };
+        let (user_name, passkey) = (session.user_name.clone(), session.passkey);
+        Some(ConsoleUser { access: bundle.user_access(&user_name), user_name, bundle, session: id, passkey })
     }
 
     /// Logs out.
-    pub fn end(&self, visitor: &Visitor) {
-        self.state().open.remove(&visitor.session);
+    pub fn log_out(&self, user: &ConsoleUser) {
+        self.state().open.remove(&user.session);
     }
 }
 
 /// The console's initial data. An anonymous visitor learns the node's name, but no user names except those with trial
 /// keys.
-pub fn hello(console: &Console, place: &Place, visitor: Option<&Visitor>) -> Value {
+pub fn hello(console: &Console, site: &Site, user: Option<&ConsoleUser>) -> Value {
     let (node, bundle) = (&console.node, console.node.bundle());
     let passkeys = || bundle.console().into_iter().flat_map(|console| &console.passkeys);
     let on_trial = || passkeys().filter(|enrolled| trial_key(node, enrolled).is_some());
-    let me = visitor.map(|Visitor { person, sight, passkey, .. }| {
-        let own = passkeys().filter(|enrolled| enrolled.person == *person);
-        let clients = sight.clients.iter().filter_map(|id| bundle.roster().client(id));
+    let me = user.map(|ConsoleUser { user_name, access, passkey, .. }| {
+        let own = passkeys().filter(|enrolled| enrolled.user == *user_name);
+        let clients = access.clients.iter().filter_map(|id| bundle.roster().client(id));
         let party = bundle.console().map(|console| &console.party);
         json!({
-            "person": person,
-            "passkeys": own.map(|one| json!({ "id": text(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
+            "person": user_name,
+            "passkeys": own.map(|one| json!({ "id": to_base64(&one.passkey.id), "admin": one.admin })).collect::<Vec<_>>(),
             "trial": on_trial().any(|enrolled| enrolled.passkey.key.fingerprint() == *passkey),
             "clients": clients.map(|client| json!({ "id": client.id, "tenant": client.tenant })).collect::<Vec<_>>(),
-            "admin": sight.admin, "rules": sight.opens(Screen::Rules), "nodes": sight.opens(Screen::Nodes),
-            "pages": party.map(|party| &party.pages), "pages_needed": party.map(|party| party.pages_needed),
+            "admin": access.admin, "rules": access.can_open(Screen::Rules), "nodes": access.can_open(Screen::Nodes),
+            "pages": party.map(|party| &party.consoles), "pages_needed": party.map(|party| party.consoles_needed),
         })
     });
     json!({
-        "cluster": node.boot.cluster, "node": node.name(), "rp_id": place.rp_id, "time": now().0,
-        "challenge": console.sessions.challenge(now()), "trial": on_trial().map(|enrolled| &enrolled.person).collect::<Vec<_>>(),
+        "cluster": node.boot.cluster, "node": node.name(), "rp_id": site.rp_id, "time": now().0,
+        "challenge": console.sessions.challenge(now()), "trial": on_trial().map(|enrolled| &enrolled.user).collect::<Vec<_>>(),
         "me": me,
     })
 }
@@ -202,10 +202,10 @@ mod tests {
     fn session_expires_after_30_idle_minutes_or_8_hours_in_total() {
         let minutes = |n: u64| UnixMillis(n * 60_000);
         let session = |active| Session {
-            person: "alice".parse().unwrap(),
+            user_name: "alice".parse().unwrap(),
             passkey: Digest([0; 32]),
-            began: minutes(0),
-            active: minutes(active),
+            started_at: minutes(0),
+            last_active: minutes(active),
         };
         assert!(session(0).is_live(minutes(29)) && !session(0).is_live(minutes(30)));
         assert!(session(470).is_live(minutes(479)) && !session(470).is_live(minutes(480)));
@@ -215,11 +215,11 @@ mod tests {
     fn only_own_challenges_in_canonical_form_are_accepted() {
         let (sessions, at) = (Sessions::new(), UnixMillis(7));
         let challenge = sessions.challenge(at);
-        assert_eq!(sessions.made(&challenge), Some(at));
-        let (body, mark) = challenge.rsplit_once('.').unwrap();
-        for other in [format!("9{challenge}"), format!("{body}.{}", mark.to_uppercase()), Sessions::new().challenge(at)]
+        assert_eq!(sessions.issued_at(&challenge), Some(at));
+        let (body, mac) = challenge.rsplit_once('.').unwrap();
+        for other in [format!("9{challenge}"), format!("{body}.{}", mac.to_uppercase()), Sessions::new().challenge(at)]
         {
-            assert_eq!(sessions.made(&other), None);
+            assert_eq!(sessions.issued_at(&other), None);
         }
     }
 }

@@ -6,7 +6,7 @@ use tally_domain::KekState;
 use tally_domain::ports::store::home_backup::BackupWrite;
 use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
 use tally_domain::ports::store::{
-    ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, HandOverWrite, KekWrite, KeyEndWrite, Step, StoreError, Write,
+    ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, StateSyncWrite, KekWrite, RetirementWrite, WriteBatch, StoreError, Write,
 };
 use tally_recovery::Kind;
 
@@ -33,9 +33,9 @@ impl Failpoint {
     pub fn of_backup(kind: Kind) -> Self {
         Self(match kind {
             Kind::Cards => "backup-page",
-            Kind::Kek | Kind::Domain | Kind::Resident => "backup-key",
-            Kind::Home => "backup-manifest",
-            Kind::Share | Kind::Certificate | Kind::End | Kind::Grant => "",
+            Kind::Kek | Kind::Domain | Kind::HsmSigningKey => "backup-key",
+            Kind::Manifest => "backup-manifest",
+            Kind::Share | Kind::Certificate | Kind::Retirement | Kind::Grant => "",
         })
     }
 
@@ -43,8 +43,8 @@ impl Failpoint {
     /// `destroyed`, `freeze`, `lift`, `await`, `said`, `bundle-seen`, `bundle-vote`, `bundle-veto`, `bundle-active`, `keep`,
     /// `shred`, `page`, `turn`, `turned`, `retire`, `gone`, `promise`, `share`, `ban`, `start`, `key-end`, `erase`,
     /// `erased`, `told`, `adopt`, `learnt`, `restore`, `manifest`, `restore-key`, `restore-page`, or none of them.
-    pub fn of(step: &Step) -> Self {
-        let name = step.writes.iter().find_map(|w| match w {
+    pub fn of(batch: &WriteBatch) -> Self {
+        let name = batch.writes.iter().find_map(|w| match w {
             Write::Kek(write) => kek(write),
             Write::Vault(write) => vault(write),
             Write::Vote { .. } => Some("vote"),
@@ -58,31 +58,31 @@ impl Failpoint {
             Write::Epoch(_, write) => Some(epoch(write)),
             Write::PutHsmKey { .. } => Some("name"),
             Write::ActivateHsmKey { .. } => Some("activate"),
-            Write::KeyEnd(_, KeyEndWrite::Certified { .. }) => Some("key-end"),
-            Write::KeyEnd(_, KeyEndWrite::EraseShare) => Some("erase"),
-            Write::KeyEnd(_, KeyEndWrite::Erased) => Some("erased"),
+            Write::Retirement(_, RetirementWrite::Certified { .. }) => Some("key-end"),
+            Write::Retirement(_, RetirementWrite::EraseShare) => Some("erase"),
+            Write::Retirement(_, RetirementWrite::Erased) => Some("erased"),
             Write::Freeze(FreezeWrite::Put { .. }) => Some("freeze"),
             Write::Freeze(FreezeWrite::Lift { .. }) => Some("lift"),
-            Write::Approval(ApprovalWrite::Await(_)) => Some("await"),
+            Write::Approval(ApprovalWrite::MarkPending(_)) => Some("await"),
             Write::Approval(ApprovalWrite::Put(_)) => Some("said"),
-            Write::HandOver(HandOverWrite::Progress(_)) => Some("told"),
-            Write::HandOver(HandOverWrite::AdoptHsmKey { .. }) => Some("adopt"),
-            Write::HandOver(HandOverWrite::Finish) => Some("learnt"),
+            Write::StateSync(StateSyncWrite::Progress(_)) => Some("told"),
+            Write::StateSync(StateSyncWrite::AdoptHsmKey { .. }) => Some("adopt"),
+            Write::StateSync(StateSyncWrite::Finish) => Some("learnt"),
             Write::Bundle(write) => bundle(write),
             _ => None,
         });
         // A signer's batch has a vote and reservations. A node outside the signer set writes only reservations.
-        let concurs = || step.writes.iter().any(|w| matches!(w, Write::Claim { .. }));
-        Self(name.unwrap_or(if concurs() { "concur" } else { "" }))
+        let has_reservation = || batch.writes.iter().any(|w| matches!(w, Write::ReserveBudget { .. }));
+        Self(name.unwrap_or(if has_reservation() { "concur" } else { "" }))
     }
 
     /// Kills this process if this failpoint and moment, such as `release.before`, is named by `TALLY_FAILPOINT` or
     /// listed in the file at `TALLY_FAILPOINT_FILE`.
     #[cfg(debug_assertions)]
-    pub fn pass(self, moment: Moment) {
-        let here = self.at(moment);
-        if std::env::var("TALLY_FAILPOINT").is_ok_and(|wanted| wanted == here)
-            || words("TALLY_FAILPOINT_FILE").contains(&here)
+    pub fn crash_if_set(self, moment: Moment) {
+        let name = self.name_at(moment);
+        if std::env::var("TALLY_FAILPOINT").is_ok_and(|wanted| wanted == name)
+            || listed_names("TALLY_FAILPOINT_FILE").contains(&name)
         {
             let me = rustix::process::getpid();
             // Nothing runs after this, even if the signal should fail.
@@ -102,9 +102,9 @@ impl Failpoint {
         /// Short enough not to slow down a test that pauses many writes.
         const POLL: std::time::Duration = std::time::Duration::from_millis(5);
         let Some(file) = std::env::var_os("TALLY_HOLD").map(std::path::PathBuf::from) else { return };
-        let here = self.at(moment);
-        while words("TALLY_HOLD").contains(&here) {
-            if let Err(error) = std::fs::write(file.with_file_name(format!("{here}.reached")), "") {
+        let name = self.name_at(moment);
+        while listed_names("TALLY_HOLD").contains(&name) {
+            if let Err(error) = std::fs::write(file.with_file_name(format!("{name}.reached")), "") {
                 tracing::warn!(%error, "cannot report a paused failpoint");
             }
             tokio::time::sleep(POLL).await;
@@ -116,7 +116,7 @@ impl Failpoint {
     pub async fn pause(self, _: Moment) {}
 
     #[cfg(debug_assertions)]
-    fn at(self, moment: Moment) -> String {
+    fn name_at(self, moment: Moment) -> String {
         match moment {
             Moment::Before => format!("{}.before", self.0),
             Moment::After => format!("{}.after", self.0),
@@ -129,8 +129,8 @@ impl Failpoint {
     /// The store's error for a full disk.
     #[cfg(debug_assertions)]
     pub fn check_disk_space(self) -> Result<(), StoreError> {
-        if words("TALLY_DISK_FULL").iter().any(|word| word == "*" || (!self.0.is_empty() && word == self.0)) {
-            return Err(StoreError::Unavailable { what: format!("full: simulated at failpoint {}", self.0) });
+        if listed_names("TALLY_DISK_FULL").iter().any(|name| name == "*" || (!self.0.is_empty() && name == self.0)) {
+            return Err(StoreError::Unavailable { detail: format!("full: simulated at failpoint {}", self.0) });
         }
         Ok(())
     }
@@ -144,8 +144,8 @@ impl Failpoint {
 
 /// Whether the node must send nothing in this session stage. True while the file at `TALLY_SILENT` lists the stage.
 #[cfg(debug_assertions)]
-pub fn falls_silent(stage: &str) -> bool {
-    words("TALLY_SILENT").iter().any(|word| word == stage)
+pub fn is_silenced(stage: &str) -> bool {
+    listed_names("TALLY_SILENT").iter().any(|name| name == stage)
 }
 
 /// Always `false` in release builds.
@@ -157,8 +157,8 @@ pub fn falls_silent(_: &str) -> bool {
 /// Flips the last bit of an outgoing message while the file at `TALLY_CHEAT` lists this session stage. The message
 /// still parses, but is invalid.
 #[cfg(debug_assertions)]
-pub fn cheats(stage: &str, message: &mut [u8]) {
-    if words("TALLY_CHEAT").iter().any(|word| word == stage) {
+pub fn corrupt_if_set(stage: &str, message: &mut [u8]) {
+    if listed_names("TALLY_CHEAT").iter().any(|name| name == stage) {
         message.last_mut().into_iter().for_each(|byte| *byte ^= 1);
     }
 }
@@ -169,7 +169,7 @@ pub fn cheats(_: &str, _: &mut [u8]) {}
 
 /// The words of the file that an environment variable names; none if the variable or the file is missing.
 #[cfg(debug_assertions)]
-fn words(variable: &str) -> Vec<String> {
+fn listed_names(variable: &str) -> Vec<String> {
     let text = std::env::var_os(variable).and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
     text.split_whitespace().map(str::to_owned).collect()
 }
@@ -184,7 +184,7 @@ fn vault(write: &VaultWrite) -> Option<&'static str> {
         }
         VaultWrite::Cursor(CursorWrite::SetRotation { .. }) => Some("turned"),
         VaultWrite::Key(KeyWrite::RetireDataKey { .. } | KeyWrite::RetireKek { .. }) => Some("retire"),
-        VaultWrite::Gone(_) => Some("gone"),
+        VaultWrite::KeyDestroyed(_) => Some("gone"),
         VaultWrite::Backup(BackupWrite::Generation(_)) => Some("manifest"),
         VaultWrite::Backup(BackupWrite::Restore { .. }) => Some("restore-key"),
         VaultWrite::Backup(BackupWrite::RestorePage(..)) => Some("restore-page"),

@@ -3,8 +3,8 @@
 //! The host name is resolved once per connection. Every address is checked, and the connection uses one of the checked
 //! addresses. Redirects and proxies are not used. Only the status and `Retry-After` of a response are interpreted.
 
-use super::publisher::{ANSWER_MAX, Failure};
-use super::reach::Reach;
+use super::publisher::{RESPONSE_TIMEOUT, Failure};
+use super::reach::AddressFilter;
 use super::settings;
 use crate::config::Sink;
 use crate::node::now;
@@ -31,7 +31,7 @@ const BODY_MAX_BYTES: usize = 4 * 1024;
 const BODY_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The connect timeout per address, which leaves time to try the next one.
-const CONNECT_MAX: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The interval between chat messages. Slack accepts one per second, and Teams four.
 const CHAT_PAUSE: Duration = Duration::from_secs(1);
@@ -51,12 +51,12 @@ pub(super) struct HttpSink {
     /// The path and query. For a chat sink, this is the credential.
     path: Zeroizing<String>,
     tls: Option<TlsConnector>,
-    reach: Reach,
+    address_filter: AddressFilter,
     format: Format,
 }
 
 /// A connection to an endpoint, opened on demand.
-pub(super) struct HttpLink<'a> {
+pub(super) struct HttpConnection<'a> {
     sink: &'a HttpSink,
     open: Option<SendRequest<Full<Bytes>>>,
     not_before: Instant,
@@ -79,8 +79,8 @@ impl HttpSink {
             has_port == authority.port_u16().is_some(),
             "the port in the URL must be a number no greater than 65535"
         );
-        let reach = Reach::new(&sink.allow, has_tls)?;
-        host.parse::<IpAddr>().map_or(Ok(()), |address| reach.check(address))?;
+        let address_filter = AddressFilter::new(&sink.allow, has_tls)?;
+        host.parse::<IpAddr>().map_or(Ok(()), |address| address_filter.check(address))?;
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         Ok(Self {
             host,
@@ -88,13 +88,13 @@ impl HttpSink {
             authority: authority.to_string(),
             path: Zeroizing::new(format!("{}{query}", uri.path())),
             tls: has_tls.then(|| settings::tls(sink)).transpose()?.map(|tls| Arc::new(tls).into()),
-            reach,
+            address_filter,
             format,
         })
     }
 
-    pub(super) fn link(&self) -> HttpLink<'_> {
-        HttpLink { sink: self, open: None, not_before: Instant::now() }
+    pub(super) fn connection(&self) -> HttpConnection<'_> {
+        HttpConnection { sink: self, open: None, not_before: Instant::now() }
     }
 
     async fn connect(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
@@ -102,12 +102,12 @@ impl HttpSink {
         let found =
             tokio::net::lookup_host((host, self.port)).await.with_context(|| format!("cannot resolve {host}"))?;
         let addresses: Vec<_> = found.collect();
-        addresses.iter().try_for_each(|address| self.reach.check(address.ip()))?;
-        let tcp = first_that_answers(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
+        addresses.iter().try_for_each(|address| self.address_filter.check(address.ip()))?;
+        let tcp = connect_any(&addresses).await.with_context(|| format!("cannot reach {}", self.authority))?;
         tcp.set_nodelay(true).context("cannot set up the connection")?;
-        let Some(tls) = &self.tls else { return speak(tcp).await };
+        let Some(tls) = &self.tls else { return start_http(tcp).await };
         let name = ServerName::try_from(host.to_owned()).with_context(|| format!("{host} is not a valid TLS server name"))?;
-        speak(tls.connect(name, tcp).await.with_context(|| format!("the TLS handshake with {} failed", self.authority))?).await
+        start_http(tls.connect(name, tcp).await.with_context(|| format!("the TLS handshake with {} failed", self.authority))?).await
     }
 
     fn request(&self, event: &CloudEvent) -> anyhow::Result<Request<Full<Bytes>>> {
@@ -129,10 +129,10 @@ impl HttpSink {
     }
 }
 
-async fn first_that_answers(addresses: &[SocketAddr]) -> std::io::Result<TcpStream> {
+async fn connect_any(addresses: &[SocketAddr]) -> std::io::Result<TcpStream> {
     let mut outcome = Err(std::io::ErrorKind::NotFound.into());
     for address in addresses {
-        outcome = timeout(CONNECT_MAX, TcpStream::connect(address)).await.unwrap_or_else(|late| Err(late.into()));
+        outcome = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.unwrap_or_else(|timed_out| Err(timed_out.into()));
         if outcome.is_ok() {
             break;
         }
@@ -140,7 +140,7 @@ async fn first_that_answers(addresses: &[SocketAddr]) -> std::io::Result<TcpStre
     outcome
 }
 
-async fn speak(
+async fn start_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> anyhow::Result<SendRequest<Full<Bytes>>> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.context("the HTTP handshake failed")?;
@@ -149,14 +149,14 @@ async fn speak(
     Ok(sender)
 }
 
-impl HttpLink<'_> {
+impl HttpConnection<'_> {
     /// Delivers one event.
     pub(super) async fn send(&mut self, event: &CloudEvent) -> Result<(), Failure> {
         if !matches!(self.sink.format, Format::Webhook(_)) {
             tokio::time::sleep_until(self.not_before).await;
         }
-        let late = |_| anyhow!("no answer within {} s", ANSWER_MAX.as_secs());
-        let (status, headers) = timeout(ANSWER_MAX, self.post(event)).await.map_err(late)??;
+        let timed_out = |_| anyhow!("no answer within {} s", RESPONSE_TIMEOUT.as_secs());
+        let (status, headers) = timeout(RESPONSE_TIMEOUT, self.post(event)).await.map_err(timed_out)??;
         self.not_before = Instant::now() + CHAT_PAUSE;
         let fault = match status {
             _ if status.is_success() => return Ok(()),
@@ -165,15 +165,15 @@ impl HttpLink<'_> {
             }
             _ => format!("the endpoint returned {status}"),
         };
-        Err(Failure { fault, wait: retry_after(&headers).unwrap_or_default(), is_gone: status == StatusCode::GONE })
+        Err(Failure { fault, wait: retry_after(&headers).unwrap_or_default(), is_permanent: status == StatusCode::GONE })
     }
 
     async fn post(&mut self, event: &CloudEvent) -> anyhow::Result<(StatusCode, HeaderMap)> {
         // A server may close an idle connection at any time, so retry on a new one.
         if let Some(open) = self.open.take()
-            && let Ok(answer) = self.exchange(open, event).await
+            && let Ok(response) = self.exchange(open, event).await
         {
-            return Ok(answer);
+            return Ok(response);
         }
         self.exchange(self.sink.connect().await?, event).await
     }

@@ -1,7 +1,7 @@
 //! Gives the event reader access to this node's audit log, keys and bundles.
 
 use crate::bundle;
-use crate::bundle::judge::judged;
+use crate::bundle::judge::evaluation;
 use crate::log::history::first_since;
 use crate::node::Node;
 use crate::request::{content, tenants};
@@ -13,13 +13,13 @@ use tally_domain::{
     Digest, Edition, FreezeName, Intent, KeyName, Reason, Refusal, RequestId, Scope, Tenant, UnixMillis,
 };
 use tally_events::{Filter, Log, Position, Reader, Since};
-use tally_policy::{Bundle, Decision, Need};
+use tally_policy::{Bundle, Decision, ApprovalRequirement};
 use tally_signer::judge::{self, ApprovalInput};
 use tally_signer::result::SignResult;
 
 /// The number of former bundles that a reader caches, such as that of a pending request and its successor. Loading one
 /// takes tens of milliseconds.
-const BUNDLES_KEPT: usize = 4;
+const BUNDLES_CACHED: usize = 4;
 
 /// The log of one node.
 pub struct NodeLog {
@@ -43,8 +43,8 @@ pub fn reader(node: &Arc<Node>, filter: Filter) -> Reader<NodeLog> {
 pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
     let (name, size) = (node.name(), node.sinks.outbox.log_end()?);
     let detail = match since {
-        Since::Moment(time) => return first_since(node, *time).map(Position::at),
-        Since::Cursor(of, _) if of != name => format!("the cursor belongs to {of}, but this node is {name}"),
+        Since::Time(time) => return first_since(node, *time).map(Position::at),
+        Since::Cursor(issuer, _) if issuer != name => format!("the cursor belongs to {issuer}, but this node is {name}"),
         Since::Cursor(_, at) if *at <= Position::at(size) => return Ok(*at),
         Since::Cursor(..) => {
             format!("the log of {name} has only {size} entries; after a restore or on a new machine, start from a timestamp")
@@ -58,7 +58,7 @@ pub fn position(node: &Node, since: &Since) -> Result<Position, Refusal> {
 /// # Errors
 /// `PARAMETER_RANGE`, `STORAGE`.
 pub fn check_tenants(node: &Node, filter: &Filter) -> Result<(), Refusal> {
-    let present = tenants::of(node.bundle().roster());
+    let present = tenants::in_roster(node.bundle().roster());
     for tenant in filter.tenants().filter(|tenant| !present.contains(tenant)) {
         if node.store.requests(tenant, None, 1)?.is_empty() {
             let detail = format!("the tenant `{tenant}` has no client in the roster and no request on this node");
@@ -84,7 +84,7 @@ impl NodeLog {
 }
 
 /// Propagates store errors. Any other error means there is nothing to report, and becomes `None`.
-fn unless_broken<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
+fn only_store_errors<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
     match outcome {
         Err(refusal) if matches!(refusal.reason, Reason::Storage | Reason::Tampered) => Err(refusal),
         outcome => Ok(outcome.ok()),
@@ -92,7 +92,7 @@ fn unless_broken<T>(outcome: Result<T, Refusal>) -> Result<Option<T>, Refusal> {
 }
 
 impl Log for NodeLog {
-    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal> {
+    fn entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, Refusal> {
         Ok(self.node.sinks.outbox.log_page(from, limit)?)
     }
 
@@ -110,25 +110,25 @@ impl Log for NodeLog {
         if digest == active.digest() {
             return Ok(Some(active));
         }
-        if let Some((_, kept)) = self.bundles.iter().find(|(kept, _)| *kept == digest) {
-            return Ok(kept.clone());
+        if let Some((_, cached)) = self.bundles.iter().find(|(cached, _)| *cached == digest) {
+            return Ok(cached.clone());
         }
-        let opened = unless_broken(bundle::reopened(&self.node, &digest))?;
-        self.bundles.truncate(BUNDLES_KEPT - 1);
+        let opened = only_store_errors(bundle::load_stored(&self.node, &digest))?;
+        self.bundles.truncate(BUNDLES_CACHED - 1);
         self.bundles.insert(0, (digest, opened.clone()));
         Ok(opened)
     }
 
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
-        let facts = content::attached(&self.node, intent, &intent.client).and_then(|whole| {
-            let intent = whole.as_ref().unwrap_or(intent);
-            self.node.with_key(&intent.key, |key| judge::decoded(edition, intent, key))
+        let facts = content::attached(&self.node, intent, &intent.client).and_then(|with_content| {
+            let intent = with_content.as_ref().unwrap_or(intent);
+            self.node.with_key(&intent.key, |key| judge::decode_payload(edition, intent, key))
         });
-        Ok(unless_broken(facts)?.map(|decoded| decoded.facts))
+        Ok(only_store_errors(facts)?.map(|decoded| decoded.facts))
     }
 
-    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<Need>, Refusal> {
-        let judged = unless_broken(judged(&self.node, intent, ApprovalInput::Silent, bundle, at))?.flatten();
+    fn needs(&self, intent: &Intent, bundle: &Bundle, at: UnixMillis) -> Result<Vec<ApprovalRequirement>, Refusal> {
+        let judged = only_store_errors(evaluation(&self.node, intent, ApprovalInput::None, bundle, at))?.flatten();
         Ok(match judged.map(|judged| judged.decision) {
             Some(Decision::NeedsApproval(needs)) => needs,
             _ => Vec::new(),

@@ -1,7 +1,7 @@
 //! NATS JetStream: an event counts as delivered when the stream has acknowledged that it is stored.
 
-use super::publisher::{ANSWER_MAX, Failure};
-use super::settings::{self, secret};
+use super::publisher::{RESPONSE_TIMEOUT, Failure};
+use super::settings::{self, read_secret};
 use crate::config::Sink;
 use anyhow::{Context as _, anyhow, ensure};
 use async_nats::connection::State;
@@ -36,7 +36,7 @@ enum Login {
 }
 
 /// One connection to the NATS cluster.
-pub(super) struct NatsLink<'a> {
+pub(super) struct NatsConnection<'a> {
     sink: &'a NatsSink,
     client: Client,
     stream: Context,
@@ -62,8 +62,8 @@ impl NatsSink {
             |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
         ensure!(subject.split('.').all(is_word), "`subject` must consist of words separated by `.`, such as {SUBJECT}");
         let login = match (&sink.credentials_file, sink.user.clone().zip(sink.password_file.as_ref())) {
-            (Some(file), _) => Login::Credentials(secret(file, "credentials_file")?),
-            (None, Some((user, file))) => Login::Password(user, secret(file, "password_file")?),
+            (Some(file), _) => Login::Credentials(read_secret(file, "credentials_file")?),
+            (None, Some((user, file))) => Login::Password(user, read_secret(file, "password_file")?),
             (None, None) => Login::None,
         };
         let this = Self { servers, subject, tls: has_tls.then(|| settings::tls(sink)).transpose()?, login };
@@ -87,30 +87,30 @@ impl NatsSink {
 
     /// Connects with automatic reconnection disabled. If the library reconnected and kept sending, later events would
     /// overtake those lost with the connection. Instead, the publisher restarts at the first unacknowledged event.
-    pub(super) async fn link(&self) -> Result<NatsLink<'_>, Failure> {
+    pub(super) async fn connect(&self) -> Result<NatsConnection<'_>, Failure> {
         let was_connected = Arc::new(AtomicBool::new(false));
         let flag = was_connected.clone();
         let options = self.options()?.reconnect_to_server_callback(move |_, _| {
-            let is_again = flag.load(Ordering::Relaxed);
-            async move { if is_again { std::future::pending().await } else { None } }
+            let is_reconnect = flag.load(Ordering::Relaxed);
+            async move { if is_reconnect { std::future::pending().await } else { None } }
         });
-        let connected = timeout(ANSWER_MAX, options.connect(self.servers.clone())).await;
-        let connected = connected.map_err(|_| anyhow!("NATS does not answer within {} s", ANSWER_MAX.as_secs()))?;
+        let connected = timeout(RESPONSE_TIMEOUT, options.connect(self.servers.clone())).await;
+        let connected = connected.map_err(|_| anyhow!("NATS does not answer within {} s", RESPONSE_TIMEOUT.as_secs()))?;
         let client =
             connected.map_err(|error| anyhow!("cannot connect to NATS: {}", error.to_string().escape_debug()))?;
         was_connected.store(true, Ordering::Relaxed);
-        Ok(NatsLink { sink: self, stream: ContextBuilder::new().timeout(ANSWER_MAX).build(client.clone()), client })
+        Ok(NatsConnection { sink: self, stream: ContextBuilder::new().timeout(RESPONSE_TIMEOUT).build(client.clone()), client })
     }
 
     /// `tally.events.acme.request.signed.v1`
     fn subject_of(&self, event: &CloudEvent) -> String {
-        format!("{}.{}.{}", self.subject, token(&event.audience), event.kind.type_name().trim_start_matches("tally."))
+        format!("{}.{}.{}", self.subject, subject_segment(&event.audience), event.kind.type_name().trim_start_matches("tally."))
     }
 }
 
 /// The tenant's segment of a subject. NATS grants permissions by subject, so it must be unique per tenant. The escaping
 /// is unambiguous because no tenant name contains `%`.
-fn token(audience: &Audience) -> String {
+fn subject_segment(audience: &Audience) -> String {
     match audience {
         Audience::Tenant(tenant) if tenant.as_str() == NO_TENANT => "%5F".into(),
         Audience::Tenant(tenant) => tenant.as_str().replace('.', "%2E"),
@@ -118,13 +118,13 @@ fn token(audience: &Audience) -> String {
     }
 }
 
-impl NatsLink<'_> {
-    pub(super) fn is_lost(&self) -> bool {
+impl NatsConnection<'_> {
+    pub(super) fn is_disconnected(&self) -> bool {
         self.client.connection_state() == State::Disconnected
     }
 
-    /// Sends all, and then passes each to `stored` as the stream acknowledges it. A duplicate is a success.
-    pub(super) async fn send(&self, events: &[CloudEvent], mut stored: impl FnMut(&CloudEvent)) -> Result<(), Failure> {
+    /// Sends all, and then passes each to `on_stored` as the stream acknowledges it. A duplicate is a success.
+    pub(super) async fn send(&self, events: &[CloudEvent], mut on_stored: impl FnMut(&CloudEvent)) -> Result<(), Failure> {
         let mut sent = Vec::with_capacity(events.len());
         for event in events {
             let message = PublishMessage::build().message_id(&event.id).header("Content-Type", CONTENT_TYPE);
@@ -134,7 +134,7 @@ impl NatsLink<'_> {
         }
         for (event, ack) in events.iter().zip(sent) {
             ack.await.map_err(|error| self.fault(event, &error))?;
-            stored(event);
+            on_stored(event);
         }
         Ok(())
     }
@@ -163,8 +163,8 @@ mod tests {
 
     #[test]
     fn each_tenant_has_a_distinct_subject_token() {
-        let of = |name| token(&Audience::Tenant(Tenant::parse(name).unwrap()));
+        let of = |name| subject_segment(&Audience::Tenant(Tenant::parse(name).unwrap()));
         assert_eq!(["a.b", "a_b", "_", "."].map(of), ["a%2Eb", "a_b", "%5F", "%2E"]);
-        assert_eq!(token(&Audience::Everyone), "_");
+        assert_eq!(subject_segment(&Audience::Everyone), "_");
     }
 }

@@ -2,28 +2,28 @@
 //!
 //! The position moves only on acknowledgements and reaches the disk later, so a crash repeats events and loses none.
 
-use super::http::HttpLink;
-use super::nats::NatsLink;
+use super::http::HttpConnection;
+use super::nats::NatsConnection;
 use super::settings::{Settings, Target};
-use super::{NodeLog, Place, reader};
-use crate::approval::{find_waiting, stored_approvals};
+use super::{NodeLog, StartPosition, reader};
+use crate::approval::{find_pending, stored_approvals};
 use crate::disk::commit;
-use crate::node::sinks::{Progress, Running, Trouble};
+use crate::node::sinks::{SinkProgress, RunningSink, SinkFailure};
 use crate::node::{Node, fresh_rng, now};
 use crate::watch::metrics::names::{SINK_EVENTS, SINK_FAILURES};
 use anyhow::Context as _;
 use rand::Rng as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::ports::store::{SinkRow, Step, Write};
+use tally_domain::ports::store::{SinkRow, WriteBatch, Write};
 use tally_domain::{Reason, Refusal, UnixMillis};
-use tally_events::{CloudEvent, PAGE_LEAVES, Position, Reader, retry};
+use tally_events::{CloudEvent, PAGE_ENTRIES, Position, Reader, retry};
 use tally_signer::approval::check_not_rejected;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// Timeout for a sink's response: the minimum that Standard Webhooks recommends.
-pub(super) const ANSWER_MAX: Duration = Duration::from_secs(15);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The polling interval for new log entries. The delay is unnoticeable, and lets a busy node send events in batches.
 const POLL: Duration = Duration::from_millis(100);
@@ -33,15 +33,15 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 
 /// A yielding sink reads its next page after one second, or once the log has grown by two thirds of a page. So it
 /// catches up even on a node that is never idle.
-const GROWTH_MAX: u64 = PAGE_LEAVES as u64 * 2 / 3;
-const GIVE_WAY_MAX: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(10);
+const GROWTH_MAX: u64 = PAGE_ENTRIES as u64 * 2 / 3;
+const YIELD_MAX: Duration = Duration::from_secs(1);
+const YIELD_POLL: Duration = Duration::from_millis(10);
 
 /// An idle connection is closed before a firewall can silently drop it.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Added to the thread's niceness. Competing with a signing thread, it gets a tenth of a core (sched(7)).
-const NICER: i32 = 10;
+const NICE_INCREMENT: i32 = 10;
 
 /// Why an event was not delivered.
 pub(super) struct Failure {
@@ -50,12 +50,12 @@ pub(super) struct Failure {
     /// How long the receiver has asked to wait.
     pub(super) wait: Duration,
     /// Whether the failure is permanent.
-    pub(super) is_gone: bool,
+    pub(super) is_permanent: bool,
 }
 
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
-        Self { fault: format!("{error:#}"), wait: Duration::ZERO, is_gone: false }
+        Self { fault: format!("{error:#}"), wait: Duration::ZERO, is_permanent: false }
     }
 }
 
@@ -65,9 +65,9 @@ impl From<Refusal> for Failure {
     }
 }
 
-enum Link<'a> {
-    Http(HttpLink<'a>),
-    Nats(Box<NatsLink<'a>>),
+enum Connection<'a> {
+    Http(HttpConnection<'a>),
+    Nats(Box<NatsConnection<'a>>),
 }
 
 pub(super) struct Publisher {
@@ -76,47 +76,47 @@ pub(super) struct Publisher {
     row: SinkRow,
     /// The last stored row, and the time of the last attempt to store one.
     saved: (SinkRow, Instant),
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<SinkProgress>,
 }
 
 impl Publisher {
     /// Starts the thread. First stores the position of a new sink, or of one whose `since` has changed.
-    pub(super) async fn start(node: Arc<Node>, settings: Settings, place: Place) -> anyhow::Result<Running> {
+    pub(super) async fn start(node: Arc<Node>, settings: Settings, start_position: StartPosition) -> anyhow::Result<RunningSink> {
         let Settings { name, kind, filter, since_text, target, .. } = settings;
         let outbox = &node.sinks.outbox;
         let stored = outbox.sink(&name)?;
         let begin = |at: Position, since| SinkRow {
             name: name.clone(),
-            leaf: at.leaf,
+            entry_index: at.entry,
             slot: at.slot,
             since,
             failing_since: None,
         };
-        let usual =
+        let default_row =
             stored.clone().map_or_else(|| outbox.log_end().map(|end| begin(Position::at(end), String::new())), Ok)?;
-        let (row, unfit) = match place {
+        let (row, mismatch) = match start_position {
             Ok(Some(at)) => (begin(at, since_text), None),
-            Ok(None) => (SinkRow { since: since_text, ..usual }, None),
-            Err(fault) => (usual, Some(Failure { fault, wait: Duration::ZERO, is_gone: true })),
+            Ok(None) => (SinkRow { since: since_text, ..default_row }, None),
+            Err(fault) => (default_row, Some(Failure { fault, wait: Duration::ZERO, is_permanent: true })),
         };
-        let next = Position { leaf: row.leaf, slot: row.slot };
+        let next = Position { entry: row.entry_index, slot: row.slot };
         if stored.as_ref() != Some(&row) {
             write(&node, &row).await.map_err(|refusal| anyhow::anyhow!("{refusal}"))?;
         }
         tracing::info!(sink = %name, kind = kind.as_str(), from = next.cursor(node.name()), "the sink has started");
         [&SINK_EVENTS, &SINK_FAILURES].into_iter().for_each(|metric| node.metrics.add(metric, &[name.as_str()], 0));
-        let (progress, told) = watch::channel(Progress { name, kind, next, oldest: None, trouble: None });
+        let (progress, progress_rx) = watch::channel(SinkProgress { name, kind, next, oldest: None, failure: None });
         let (stop, stopped) = watch::channel(false);
         let this = Self { reader: reader(&node, filter), node, saved: (row.clone(), Instant::now()), row, progress };
-        let thread = std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, unfit, stopped));
-        Ok(Running { progress: told, stop, thread: thread.context("cannot start a thread")? })
+        let thread = std::thread::Builder::new().name("sink".into()).spawn(move || this.run(&target, mismatch, stopped));
+        Ok(RunningSink { progress: progress_rx, stop, thread: thread.context("cannot start a thread")? })
     }
 
     /// Runs the sink. Each connection has its own runtime, so that none of its tasks keeps sending after it is
     /// abandoned.
     fn run(mut self, target: &Target, mut failure: Option<Failure>, mut stopped: watch::Receiver<bool>) {
         // If this is not permitted, the sink runs at normal priority.
-        let _ = rustix::process::nice(NICER);
+        let _ = rustix::process::nice(NICE_INCREMENT);
         while !*stopped.borrow() && stopped.has_changed().is_ok() {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
                 tracing::error!(sink = %self.row.name, "cannot create the sink's runtime; check the file descriptor limit");
@@ -128,7 +128,7 @@ impl Publisher {
                     match failure.take() {
                         None => self.deliver(target).await.err(),
                         Some(failure) => {
-                            self.rest(failure).await;
+                            self.back_off(failure).await;
                             None
                         }
                     }
@@ -146,30 +146,30 @@ impl Publisher {
 
     /// Delivers over one connection, until that is idle or lost.
     async fn deliver(&mut self, target: &Target) -> Result<(), Failure> {
-        let (mut link, mut used) = (None, Instant::now());
+        let (mut connection, mut used) = (None, Instant::now());
         loop {
             let from = self.position();
             let page = self.reader.page(from, u64::MAX)?;
             if let Some(first) = page.events.first() {
                 self.progress.send_modify(|progress| progress.oldest = Some(first.time));
-                let open = match (link.take(), target) {
-                    (Some(Link::Nats(open)), _) if open.is_lost() => return Ok(()),
+                let open = match (connection.take(), target) {
+                    (Some(Connection::Nats(open)), _) if open.is_disconnected() => return Ok(()),
                     (Some(open), _) => open,
-                    (None, Target::Http(sink)) => Link::Http(sink.link()),
-                    (None, Target::Nats(sink)) => Link::Nats(Box::new(sink.link().await?)),
+                    (None, Target::Http(sink)) => Connection::Http(sink.connection()),
+                    (None, Target::Nats(sink)) => Connection::Nats(Box::new(sink.connect().await?)),
                 };
-                self.send(link.insert(open), &page.events).await?;
+                self.send(connection.insert(open), &page.events).await?;
                 used = Instant::now();
             }
             self.move_to(page.next);
             self.save_if_due().await;
-            if page.next.leaf - from.leaf < u64::from(PAGE_LEAVES) {
-                self.is_well(None);
+            if page.next.entry - from.entry < u64::from(PAGE_ENTRIES) {
+                self.mark_healthy(None);
                 sleep(POLL).await;
             } else {
-                self.give_way().await?;
+                self.yield_to_requests().await?;
             }
-            if link.is_some() && used.elapsed() > IDLE_MAX {
+            if connection.is_some() && used.elapsed() > IDLE_MAX {
                 return Ok(());
             }
         }
@@ -177,27 +177,27 @@ impl Publisher {
 
     /// Yields to in-flight requests between two pages of a backlog. A low thread priority is not enough, because it
     /// does not apply to the kernel's part of a delivery or to a receiver on the same machine.
-    async fn give_way(&self) -> Result<(), Refusal> {
+    async fn yield_to_requests(&self) -> Result<(), Refusal> {
         tokio::task::yield_now().await;
-        let (end, until) = (|| self.node.sinks.outbox.log_end(), Instant::now() + GIVE_WAY_MAX);
+        let (end, until) = (|| self.node.sinks.outbox.log_end(), Instant::now() + YIELD_MAX);
         let enough = end()? + GROWTH_MAX;
         while self.node.inflight.count() > 0 && Instant::now() < until && end()? < enough {
-            sleep(LOOK).await;
+            sleep(YIELD_POLL).await;
         }
         Ok(())
     }
 
-    async fn send(&mut self, link: &mut Link<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
-        match link {
-            Link::Nats(link) => link.send(events, |event| self.delivered(event)).await,
-            Link::Http(link) => {
+    async fn send(&mut self, connection: &mut Connection<'_>, events: &[CloudEvent]) -> Result<(), Failure> {
+        match connection {
+            Connection::Nats(connection) => connection.send(events, |event| self.delivered(event)).await,
+            Connection::Http(connection) => {
                 for event in events {
                     self.progress.send_modify(|progress| progress.oldest = Some(event.time));
-                    if self.progress.borrow().kind.is_chat() && !self.is_news(event) {
+                    if self.progress.borrow().kind.is_chat() && !self.is_relevant(event) {
                         self.move_to(event.position.after());
                         continue;
                     }
-                    link.send(event).await?;
+                    connection.send(event).await?;
                     self.delivered(event);
                     self.save_if_due().await;
                 }
@@ -208,32 +208,32 @@ impl Publisher {
 
     /// Whether an event is still relevant to a chat. After an outage or in a replay, approvers are not notified of
     /// requests that are no longer pending.
-    fn is_news(&self, event: &CloudEvent) -> bool {
-        let Some((tenant, request)) = event.waiting_request() else { return true };
-        let waits =
-            find_waiting(&self.node, tenant, request).and_then(|_| stored_approvals(&self.node, tenant, request));
-        waits.and_then(|said| check_not_rejected(&said)).err().is_none_or(|why| why.reason == Reason::Storage)
+    fn is_relevant(&self, event: &CloudEvent) -> bool {
+        let Some((tenant, request)) = event.pending_request() else { return true };
+        let pending =
+            find_pending(&self.node, tenant, request).and_then(|_| stored_approvals(&self.node, tenant, request));
+        pending.and_then(|decisions| check_not_rejected(&decisions)).err().is_none_or(|refusal| refusal.reason == Reason::Storage)
     }
 
     fn delivered(&mut self, event: &CloudEvent) {
         self.node.metrics.count(&SINK_EVENTS, &[self.row.name.as_str()]);
         self.move_to(event.position.after());
-        self.is_well(Some(event.time));
+        self.mark_healthy(Some(event.time));
     }
 
-    fn is_well(&mut self, oldest: Option<UnixMillis>) {
+    fn mark_healthy(&mut self, oldest: Option<UnixMillis>) {
         if self.row.failing_since.take().is_some() {
             tracing::info!(sink = %self.row.name, "the sink has recovered");
         }
-        self.progress.send_modify(|progress| (progress.trouble, progress.oldest) = (None, oldest));
+        self.progress.send_modify(|progress| (progress.failure, progress.oldest) = (None, oldest));
     }
 
     /// Waits until the next attempt, or indefinitely if the sink has failed permanently.
-    async fn rest(&mut self, Failure { fault, wait, is_gone }: Failure) {
+    async fn back_off(&mut self, Failure { fault, wait, is_permanent }: Failure) {
         let (at, sink) = (now(), self.row.name.clone());
         let since = *self.row.failing_since.get_or_insert(at);
-        let asked_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-        let next_try = retry::next_try(since, at, asked_ms, fresh_rng().next_u64()).filter(|_| !is_gone);
+        let retry_after_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+        let next_try = retry::next_try(since, at, retry_after_ms, fresh_rng().next_u64()).filter(|_| !is_permanent);
         match next_try {
             Some(again) => tracing::warn!(%sink, fault, %again, "delivery to the sink failed and will be retried"),
             None => tracing::error!(%sink, fault, "the sink is paused; no events are lost; send SIGHUP to resume it"),
@@ -243,7 +243,7 @@ impl Publisher {
         self.progress.send_modify(|progress| {
             // If the log cannot be read, no event shows the sink's lag, so use the time of the first failure.
             progress.oldest.get_or_insert(since);
-            progress.trouble = Some(Trouble { since, fault, next_try });
+            progress.failure = Some(SinkFailure { since, fault, next_try });
         });
         match next_try {
             Some(again) => sleep(Duration::from_millis(again.0.saturating_sub(at.0))).await,
@@ -252,11 +252,11 @@ impl Publisher {
     }
 
     fn position(&self) -> Position {
-        Position { leaf: self.row.leaf, slot: self.row.slot }
+        Position { entry: self.row.entry_index, slot: self.row.slot }
     }
 
     fn move_to(&mut self, next: Position) {
-        (self.row.leaf, self.row.slot) = (next.leaf, next.slot);
+        (self.row.entry_index, self.row.slot) = (next.entry, next.slot);
         self.progress.send_modify(|progress| progress.next = next);
     }
 
@@ -278,5 +278,5 @@ impl Publisher {
 }
 
 async fn write(node: &Node, row: &SinkRow) -> Result<(), Refusal> {
-    commit(node, Step { writes: vec![Write::Sink(row.clone())], leaves: Vec::new() }).await
+    commit(node, WriteBatch { writes: vec![Write::Sink(row.clone())], log_entries: Vec::new() }).await
 }

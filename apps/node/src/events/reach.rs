@@ -43,13 +43,13 @@ const GLOBAL: IpNet = v6(0x2000, 0, 3);
 const NAT64: IpNet = v6(0x64, 0xff9b, 96);
 
 /// The addresses that one sink may connect to.
-pub(super) struct Reach {
+pub(super) struct AddressFilter {
     allowed: Vec<IpNet>,
     /// Without TLS, only the networks that the operator has named are safe.
     has_tls: bool,
 }
 
-impl Reach {
+impl AddressFilter {
     pub(super) fn new(allow: &[String], has_tls: bool) -> anyhow::Result<Self> {
         let network = |text: &String| {
             let read = text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from));
@@ -64,7 +64,7 @@ impl Reach {
 
     /// Rejects a forbidden address, naming the setting that would allow it.
     pub(super) fn check(&self, address: IpAddr) -> anyhow::Result<()> {
-        let address = unwrapped(address);
+        let address = canonical(address);
         if self.allowed.iter().any(|network| network.contains(&address)) {
             return Ok(());
         }
@@ -81,10 +81,10 @@ impl Reach {
 }
 
 /// Extracts the IPv4 address from a NAT64 or IPv4-mapped IPv6 address.
-fn unwrapped(address: IpAddr) -> IpAddr {
+fn canonical(address: IpAddr) -> IpAddr {
     match address {
-        IpAddr::V6(whole) if NAT64.contains(&address) => {
-            let [.., a, b, c, d] = whole.octets();
+        IpAddr::V6(ipv6) if NAT64.contains(&address) => {
+            let [.., a, b, c, d] = ipv6.octets();
             IpAddr::from([a, b, c, d])
         }
         other => other.to_canonical(),
@@ -97,17 +97,17 @@ mod tests {
 
     #[test]
     fn only_public_and_allowed_addresses_pass_however_they_are_written() {
-        let passes = |reach: &Reach, address: &str| reach.check(address.parse().unwrap()).is_ok();
-        let usual = Reach::new(&[], true).unwrap();
+        let passes = |filter: &AddressFilter, address: &str| filter.check(address.parse().unwrap()).is_ok();
+        let public_only = AddressFilter::new(&[], true).unwrap();
         let private = "0.0.0.0 10.0.0.1 100.127.255.255 127.0.0.2 169.254.1.1 172.31.0.1 192.168.1.1 198.19.0.1 224.0.0.1 \
                        255.255.255.255 :: ::1 fe80::1 fd00::1 ff02::1 ::ffff:10.0.0.1 ::10.0.0.1 64:ff9b::7f00:1 \
                        64:ff9b:1::1 2002:a00:1:: 2001::1 2001:db8::1";
-        private.split(' ').for_each(|address| assert!(!passes(&usual, address), "{address}"));
+        private.split(' ').for_each(|address| assert!(!passes(&public_only, address), "{address}"));
         let public = "9.255.255.255 100.128.0.0 172.32.0.0 2001:200::1 2a00::1 ::ffff:11.0.0.1 64:ff9b::b00:1";
-        public.split(' ').for_each(|address| assert!(passes(&usual, address), "{address}"));
-        let plain = Reach::new(&["10.1.2.0/24".into(), "::1".into()], false).unwrap();
+        public.split(' ').for_each(|address| assert!(passes(&public_only, address), "{address}"));
+        let plain = AddressFilter::new(&["10.1.2.0/24".into(), "::1".into()], false).unwrap();
         assert!(passes(&plain, "10.1.2.9") && passes(&plain, "::ffff:10.1.2.9") && passes(&plain, "::1"));
         assert!(!passes(&plain, "10.1.3.9") && !passes(&plain, "11.0.0.1"));
-        assert!(Reach::new(&[], false).is_err() && Reach::new(&["intranet".into()], true).is_err());
+        assert!(AddressFilter::new(&[], false).is_err() && AddressFilter::new(&["intranet".into()], true).is_err());
     }
 }

@@ -47,16 +47,16 @@ pub fn check(sink: &Sink, node: &NodeName) -> anyhow::Result<()> {
 impl Settings {
     pub(super) fn read(sink: &Sink, node: &NodeName) -> anyhow::Result<Self> {
         let read = || {
-            let usual = if sink.kind.is_chat() { vec![Kind::Waiting.word().to_owned()] } else { Vec::new() };
-            let filter = Filter::new(sink.events.as_ref().unwrap_or(&usual), &sink.tenants)?;
+            let default_events = if sink.kind.is_chat() { vec![Kind::PendingApproval.word().to_owned()] } else { Vec::new() };
+            let filter = Filter::new(sink.events.as_ref().unwrap_or(&default_events), &sink.tenants)?;
             let since = sink.since.as_deref().map(str::parse).transpose().context("`since`")?;
-            if let Some(Since::Cursor(of, _)) = &since {
-                ensure!(of == node, "`since`: the cursor belongs to {of}, but this node is {node}; a timestamp works on every node");
+            if let Some(Since::Cursor(issuer, _)) = &since {
+                ensure!(issuer == node, "`since`: the cursor belongs to {issuer}, but this node is {node}; a timestamp works on every node");
             }
             anyhow::Ok(Self {
                 name: sink.name.clone(),
                 kind: sink.kind,
-                filter: filter.only_asked_here(sink.only_asked_here),
+                filter: filter.only_direct(sink.only_asked_here),
                 since,
                 since_text: sink.since.clone().unwrap_or_default(),
                 target: target(sink)?,
@@ -68,7 +68,7 @@ impl Settings {
 
 fn target(sink: &Sink) -> anyhow::Result<Target> {
     let url = match &sink.url_file {
-        Some(file) => secret(file, "url_file")?,
+        Some(file) => read_secret(file, "url_file")?,
         None => Zeroizing::new(sink.url.clone().unwrap_or_default()),
     };
     let format = match sink.kind {
@@ -79,7 +79,7 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
             let missing =
                 || anyhow!(tally_events::EventsError::Secret).context("a webhook sink requires `secret_file`");
             let file = sink.secret_file.as_ref().ok_or_else(missing)?;
-            let secrets = Secrets::parse(&secret(file, "secret_file")?);
+            let secrets = Secrets::parse(&read_secret(file, "secret_file")?);
             Format::Webhook(secrets.with_context(|| format!("`secret_file` {}", file.display()))?)
         }
     };
@@ -88,30 +88,30 @@ fn target(sink: &Sink) -> anyhow::Result<Target> {
 
 /// Reads a secret from a file that only its owner may read. Accepts text as editors save it, and trims surrounding
 /// whitespace.
-pub fn secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
-    let shown = file.display();
-    let unreadable = || format!("`{field}`: cannot read {shown}");
+pub fn read_secret(file: &Path, field: &str) -> anyhow::Result<Zeroizing<String>> {
+    let display_path = file.display();
+    let unreadable = || format!("`{field}`: cannot read {display_path}");
     let opened = std::fs::File::open(file).with_context(unreadable)?;
     let is_private = opened.metadata().map(|file| crate::net::tls::is_private(file.mode(), file.uid()));
     let is_private = is_private.with_context(unreadable)?;
-    ensure!(is_private, "`{field}`: {shown} holds a secret but others can read it; run: chmod 0400 {shown}");
+    ensure!(is_private, "`{field}`: {display_path} holds a secret but others can read it; run: chmod 0400 {display_path}");
     let mut bytes = Zeroizing::new(Vec::with_capacity(SECRET_MAX_BYTES + 1));
     opened.take(SECRET_MAX_BYTES as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
-    ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {shown} is too large for a secret; correct the path");
+    ensure!(bytes.len() <= SECRET_MAX_BYTES, "`{field}`: {display_path} is too large for a secret; correct the path");
     // The original error would quote a byte of the secret.
     let text =
-        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {shown} is not valid text; save it as UTF-8"))?;
-    ensure!(!text.trim().is_empty(), "`{field}`: {shown} is empty");
+        tally_domain::text::read(&bytes).map_err(|_| anyhow!("`{field}`: {display_path} is not valid text; save it as UTF-8"))?;
+    ensure!(!text.trim().is_empty(), "`{field}`: {display_path} is empty");
     Ok(Zeroizing::new(text.trim().to_owned()))
 }
 
 /// TLS that trusts the authorities in the sink's `ca`, or else those of the system.
 pub(super) fn tls(sink: &Sink) -> anyhow::Result<ClientConfig> {
-    trusting(sink.ca.as_deref())
+    tls_with_ca(sink.ca.as_deref())
 }
 
 /// TLS that trusts the authorities in the file `ca`, or else those of the system.
-pub fn trusting(ca: Option<&Path>) -> anyhow::Result<ClientConfig> {
+pub fn tls_with_ca(ca: Option<&Path>) -> anyhow::Result<ClientConfig> {
     let authorities: Vec<_> = match ca {
         Some(file) => CertificateDer::pem_file_iter(file)
             .and_then(Iterator::collect)

@@ -3,25 +3,25 @@
 
 use super::record;
 use crate::disk::commit;
-use crate::node::backups::Stored;
+use crate::node::backups::StoredBackup;
 use crate::node::{Node, now};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use prost::Message as _;
 use std::collections::{BTreeMap, HashMap};
-use tally_audit::event::{HomeRestored, What};
+use tally_audit::event::{HsmKeyRestored, EventBody};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::{HomeKey, KekId, KeyCheckValue};
 use tally_domain::ports::store::home_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
-use tally_domain::ports::store::{HandOverWrite, HsmKeyRow, Step, Write};
+use tally_domain::ports::store::{StateSyncWrite, HsmKeyRow, WriteBatch, Write};
 use tally_domain::{Digest, HsmKeyRecord, KeyName, SecretBytes, UnixMillis};
-use tally_medium::Medium;
+use tally_medium::BackupDir;
 use tally_recovery::home::{self, KeyFile, Machine, Manifest, Reader};
-use tally_recovery::{Kind, Opener, RecoveryError};
+use tally_recovery::{Kind, Decryptor, RecoveryError};
 
 /// Pages between two progress messages: a few seconds of work.
 const PROGRESS_PAGES: usize = 100;
 
-const OLDER: &str =
+const OLDER_BACKUP_ADVICE: &str =
     "restoring it may bring back data that has since been deleted. Use the newest backup directory; if there is none, add --restore-older";
 
 /// Test message, signed with a restored key. No client message has this prefix.
@@ -32,9 +32,9 @@ const PROBE: &[u8] = b"tally/v1/backup-probe";
 struct Former {
     file: Digest,
     /// When that manifest was signed.
-    made: UnixMillis,
+    signed_at: UnixMillis,
     /// [`newest_manifest`] of the backup directory.
-    seen: UnixMillis,
+    newest_at: UnixMillis,
 }
 
 /// Where the newest backup of a key is.
@@ -61,47 +61,47 @@ pub fn check_finished(node: &Node) -> anyhow::Result<()> {
     }
 }
 
-/// Restores each key that former machines backed up, and returns the outcome for each. `older` permits a backup that
+/// Restores each key that former machines backed up, and returns the outcome for each. `allow_older` permits a backup that
 /// may not be the newest.
 ///
 /// # Errors
 /// When a manifest is forged or outdated; nothing is restored then.
-pub async fn all(
+pub async fn restore_all(
     node: &Node,
-    medium: &Medium,
-    files: &[Stored],
-    opener: &dyn Opener,
-    older: bool,
+    backup_dir: &BackupDir,
+    files: &[StoredBackup],
+    opener: &dyn Decryptor,
+    allow_older: bool,
 ) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
     let this = Machine::new(node.boot.cluster.clone(), node.name().clone(), node.hsm.identity());
-    let seen = newest_manifest(&this, files);
-    if let Some(own) = node.backups.target().map(|target| &target.medium).filter(|_| !older) {
-        let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Home.as_str()));
-        let there: Vec<_> = names.filter_map(|file| Some(Stored::of(file.clone(), &own.read(&file).ok()?))).collect();
+    let newest_at = newest_manifest(&this, files);
+    if let Some(own) = node.backups.target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
+        let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Manifest.as_str()));
+        let own_manifests: Vec<_> = names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
         ensure!(
-            newest_manifest(&this, &there) <= seen,
-            "{} has a newer backup than this one: {OLDER}",
+            newest_manifest(&this, &own_manifests) <= newest_at,
+            "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
             own.dir().display()
         );
     }
     let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
-    let find = |digest| medium.read(by_digest.get(&digest)?).ok();
-    let (reader, mut outcomes) = (Reader { find: &find, opener }, Vec::new());
-    let begun: HashMap<_, _> = node.vaults.store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
-    for (name, source) in sources(node, medium, files, seen)? {
-        let outcome = match (source, begun.get(&name)) {
-            (_, Some(row)) if row.done && row.seen < seen => Err(anyhow!(
+    let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
+    let (reader, mut outcomes) = (Reader { find: &find, decryptor: opener }, Vec::new());
+    let started: HashMap<_, _> = node.vaults.store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
+    for (name, source) in sources(node, backup_dir, files, newest_at)? {
+        let outcome = match (source, started.get(&name)) {
+            (_, Some(row)) if row.done && row.newest_manifest_at < newest_at => Err(anyhow!(
                 "the key was already restored from an older backup, and two backups cannot be merged: restore this \
                  backup on another new machine, from a copy that excludes this machine's files"
             )),
             (_, Some(row)) if row.done => rekey(node, opener, &name, "restored before").await,
             (Source::Own, _) => rekey(node, opener, &name, "its newest backup is this machine's own").await,
             (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
-            (Source::Skipping(_), None) if !older => Err(anyhow!(
-                "this backup may be outdated, because a later machine of this node left no backup: {OLDER}"
+            (Source::Skipping(_), None) if !allow_older => Err(anyhow!(
+                "this backup may be outdated, because a later machine of this node left no backup: {OLDER_BACKUP_ADVICE}"
             )),
             (Source::Former(from) | Source::Skipping(from), row) => {
-                one(node, &reader, &name, from, row.map(|row| row.file)).await
+                restore_key(node, &reader, &name, from, row.map(|row| row.file)).await
             }
         };
         outcomes.push((name, outcome));
@@ -110,34 +110,34 @@ pub async fn all(
 }
 
 /// The time of the newest manifest from a machine other than `this`, or 0 if there is none.
-pub(super) fn newest_manifest(this: &Machine, files: &[Stored]) -> UnixMillis {
-    let manifests = files.iter().filter(|stored| stored.label.kind == Kind::Home && !this.claims(&stored.label));
-    manifests.map(|stored| stored.made).max().unwrap_or(UnixMillis(0))
+pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMillis {
+    let manifests = files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
+    manifests.map(|stored| stored.created_at).max().unwrap_or(UnixMillis(0))
 }
 
 /// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
 /// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
-async fn rekey(node: &Node, opener: &dyn Opener, name: &KeyName, said: &str) -> anyhow::Result<String> {
+async fn rekey(node: &Node, opener: &dyn Decryptor, name: &KeyName, prefix: &str) -> anyhow::Result<String> {
     let image = node.vaults.store.key_image(name)?;
     let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
     let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live };
     let (image, _) = install(node, opener, &key, |copy| opener.decrypt(&copy.carrier).is_ok()).await?;
     let mut writes: Vec<Write> = image.copies.iter().map(|copy| BackupWrite::PutCopy(copy.clone()).into()).collect();
     writes.push(BackupWrite::Lost { name: name.clone(), pages: Vec::new() }.into());
-    commit(node, Step { writes, leaves: Vec::new() }).await?;
-    node.backups.key_id().map_or(Ok(()), |present| home::check_all_under(&image, present))?;
-    Ok(format!("{said}; its copies are under the present recovery key"))
+    commit(node, WriteBatch { writes, log_entries: Vec::new() }).await?;
+    node.backups.key_id().map_or(Ok(()), |present| home::check_recovery_key(&image, present))?;
+    Ok(format!("{prefix}; its copies are under the present recovery key"))
 }
 
 fn sources(
     node: &Node,
-    medium: &Medium,
-    files: &[Stored],
-    seen: UnixMillis,
+    backup_dir: &BackupDir,
+    files: &[StoredBackup],
+    newest_at: UnixMillis,
 ) -> anyhow::Result<BTreeMap<KeyName, Source>> {
     let (machines, mut manifests) = (Machine::all(node.bundle().roster(), node.name()), Vec::new());
-    for Stored { file, .. } in files.iter().filter(|stored| stored.label.kind == Kind::Home) {
-        let (machine, manifest) = Manifest::open(&medium.read(file)?).with_context(|| file.clone())?;
+    for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == Kind::Manifest) {
+        let (machine, manifest) = Manifest::verify(&backup_dir.read(file)?).with_context(|| file.clone())?;
         ensure!(
             machines.contains(&machine),
             "{file} is signed by {}, which was never {} in the roster: it is forged, or the roster lacks its history",
@@ -152,7 +152,7 @@ fn sources(
         // A machine has one manifest for each recovery key that it has had.
         let own = manifests.iter().filter(|(by, _)| by == machine).map(|(_, manifest)| manifest);
         let Some(manifest) = own.max_by_key(|manifest| manifest.generation) else {
-            let left = files.iter().filter(|stored| machine.claims(&stored.label));
+            let left = files.iter().filter(|stored| machine.matches_label(&stored.label));
             for name in left.filter_map(|stored| KeyName::parse(&stored.label.name).ok()) {
                 sources.entry(name).or_insert(Source::Unsigned);
             }
@@ -160,7 +160,7 @@ fn sources(
             continue;
         };
         for (name, file) in &manifest.keys {
-            let from = Former { file: *file, made: manifest.made, seen };
+            let from = Former { file: *file, signed_at: manifest.created_at, newest_at };
             sources.entry(name.clone()).or_insert(match (is_own, skipped) {
                 (true, _) => Source::Own,
                 (false, true) => Source::Skipping(from),
@@ -171,30 +171,30 @@ fn sources(
     Ok(sources)
 }
 
-/// Restores one key. `begun` is the file from which an earlier run started to restore it.
-async fn one(
+/// Restores one key. `started` is the file from which an earlier run started to restore it.
+async fn restore_key(
     node: &Node,
     reader: &Reader<'_>,
     name: &KeyName,
     from: Former,
-    begun: Option<Digest>,
+    started: Option<Digest>,
 ) -> anyhow::Result<String> {
-    let Former { file, made, .. } = from;
+    let Former { file, signed_at, .. } = from;
     ensure!(
-        begun.is_none_or(|begun| begun == file),
+        started.is_none_or(|started| started == file),
         "the restore of this key was started from another backup: use that backup to finish it"
     );
     let key = reader.key(name, file)?;
-    if begun.is_none() {
-        if key.image.ended || node.key_ends.get(name).is_some() {
+    if started.is_none() {
+        if key.image.retired || node.retirements.get(name).is_some() {
             return Ok("not restored: it is retired".into());
         }
-        let step = name_step(node, &key)?.context(
+        let batch = name_batch(node, &key)?.context(
             "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
              once and restore again; otherwise, nothing depends on the key",
         )?;
         reader.pages(&key).try_for_each(|page| page.map(drop))?;
-        begin(node, reader.opener, &key, from, step).await?;
+        begin(node, reader.decryptor, &key, from, batch).await?;
     }
     for (done, page) in (1..).zip(reader.pages(&key)) {
         record(node, BackupWrite::RestorePage(name.clone(), page?)).await?;
@@ -203,44 +203,44 @@ async fn one(
         }
     }
     record(node, BackupWrite::Restored(name.clone())).await?;
-    home::check_all_under(&key.image, reader.opener.id())?;
-    let lost = home::without_copy(&key.image);
+    home::check_recovery_key(&key.image, reader.decryptor.id())?;
+    let lost = home::keys_without_backup(&key.image);
     let lost = if lost.is_empty() { String::new() } else { format!("; LOST, without a copy: {}", lost.join(", ")) };
-    Ok(format!("{} as of {made}{lost}", if key.live.is_empty() { "stays destroyed" } else { "restored" }))
+    Ok(format!("{} as of {signed_at}{lost}", if key.live.is_empty() { "stays destroyed" } else { "restored" }))
 }
 
 /// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
 /// `None` if no quorum certificate assigns the name to this key.
-fn name_step(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<Step>> {
+fn name_batch(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
     ensure!(record.home == *node.name(), "the key's home node is {}, not this node", record.home);
     let known = node.hsm_keys.get(&record.name);
     if known.as_ref().is_some_and(|held| *held.record == *record && held.certificate.is_some()) {
-        return Ok(Some(Step::default()));
+        return Ok(Some(WriteBatch::default()));
     }
     let Some(signed) = &image.certificate else { return Ok(None) };
     let is_free = known.is_none_or(|held| *held.record == *record) && node.keys.get(&record.name).is_none();
     ensure!(is_free, "the name of this key is another key's name on this node");
     let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
-    let certified = node.bundle().roster().open_past(|then| certificate.open(then));
+    let certified = node.bundle().roster().verify_with_history(|then| certificate.verify(then));
     ensure!(
         certified.as_ref() == Ok(record),
         "the key's quorum certificate does not verify against the current roster or its history"
     );
     let row =
         HsmKeyRow { record: image.record.clone(), intent: image.intent.clone(), certificate: Some(signed.clone()) };
-    let writes = vec![Write::HandOver(HandOverWrite::AdoptHsmKey { name: record.name.clone(), row, at: now() })];
-    Ok(Some(Step { writes, leaves: vec![node.leaf(What::HsmKeyActive { certificate })] }))
+    let writes = vec![Write::StateSync(StateSyncWrite::AdoptHsmKey { name: record.name.clone(), row, at: now() })];
+    Ok(Some(WriteBatch { writes, log_entries: vec![node.log_entry(EventBody::HsmKeyActive { certificate })] }))
 }
 
 /// Installs in the HSMs each `wanted` copy that is encrypted to the grant's recovery key. Returns the image with those
 /// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
 async fn install(
     node: &Node,
-    opener: &dyn Opener,
+    opener: &dyn Decryptor,
     key: &KeyFile,
     wanted: impl Fn(&KeyCopy) -> bool,
 ) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
-    let to = &node
+    let recovery_key = &node
         .backups
         .target()
         .context("the node needs a [recovery] section in its configuration to restore this key")?
@@ -253,57 +253,57 @@ async fn install(
             .find(|live| copy.object == live.object())
             .context("the backup file contains a copy that matches none of its live keys")?;
         let opened = opener.decrypt(&copy.carrier)?;
-        if to.id() != opener.id() {
-            (copy.recovery_key, copy.carrier) = (to.id().0.to_vec(), to.encrypt(opened.expose())?);
+        if recovery_key.id() != opener.id() {
+            (copy.recovery_key, copy.carrier) = (recovery_key.id().0.to_vec(), recovery_key.encrypt(opened.expose())?);
         }
-        transfers.extend(on_tokens(node, key, *live, opened, copy).await?);
+        transfers.extend(install_in_hsms(node, key, *live, opened, copy).await?);
     }
     Ok((image, transfers))
 }
 
 /// Installs the keys in the HSMs, then stores everything except the cards.
-async fn begin(node: &Node, opener: &dyn Opener, key: &KeyFile, from: Former, mut step: Step) -> anyhow::Result<()> {
-    let Former { file, seen, .. } = from;
+async fn begin(node: &Node, opener: &dyn Decryptor, key: &KeyFile, from: Former, mut batch: WriteBatch) -> anyhow::Result<()> {
+    let Former { file, newest_at, .. } = from;
     let (image, transfers) = install(node, opener, key, |_| true).await?;
     let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
-    step.leaves.push(node.leaf(What::HomeRestored(HomeRestored { key: name.clone(), file, versions })));
-    step.writes.push(BackupWrite::Restore { name, file, seen, image, transfers }.into());
-    Ok(commit(node, step).await?)
+    batch.log_entries.push(node.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored { key: name.clone(), file, versions })));
+    batch.writes.push(BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, transfers }.into());
+    Ok(commit(node, batch).await?)
 }
 
 /// Installs one key in the primary and standby HSMs, and checks it against the record. For a KEK with a standby,
 /// returns it wrapped under the transfer key.
-async fn on_tokens(
+async fn install_in_hsms(
     node: &Node,
     file: &KeyFile,
     key: HomeKey,
     carrier: SecretBytes,
     copy: &KeyCopy,
 ) -> anyhow::Result<Option<(KekId, Vec<u8>)>> {
-    const STANDBY: &str = "the standby HSM did not accept the key";
+    const STANDBY_REJECTED: &str = "the standby HSM did not accept the key";
     let installed = node.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
     let recorded =
         file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
     // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
-    let known = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
-    let both = known(recorded.map(|version| version.check_value)).zip(known(installed.check_value));
+    let nonzero = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
+    let both = nonzero(recorded.map(|version| version.check_value)).zip(nonzero(installed.check_value));
     ensure!(
         both.is_none_or(|(recorded, here)| recorded == here),
         "the key restored to the HSM has another check value than the one recorded in the backup"
     );
     match (key, installed.transfer) {
         (HomeKey::Kek(id), Some(transfer)) => {
-            let theirs = node.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY)?;
-            ensure!(Some(theirs) == installed.check_value, STANDBY);
+            let standby_value = node.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
+            ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
             return Ok(Some((id, transfer)));
         }
-        (HomeKey::Vault(key), Some(transfer)) => node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY)?,
+        (HomeKey::Vault(key), Some(transfer)) => node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?,
         (HomeKey::Signing(id, scheme), _) => {
             let probe = Digest::of(PROBE).0;
             let signature = node.hsm.sign(id, scheme, probe.to_vec()).await?;
-            let fits = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
+            let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
             ensure!(
-                fits,
+                verifies,
                 "a test signature by the key restored to the HSM does not match the recorded public key"
             );
         }

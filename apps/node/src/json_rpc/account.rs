@@ -10,29 +10,29 @@ pub struct Account {
     /// The address with its checksum.
     pub address: String,
     /// The account's entry in the configuration.
-    pub named: config::Account,
+    pub configured: config::Account,
 }
 
 /// The configured accounts that exist and have an address, in the order of the configuration.
-pub fn all(node: &Node, named: &[config::Account]) -> Vec<Account> {
-    let account = |named: &config::Account| Some(Account { address: address(node, named)?, named: named.clone() });
-    named.iter().filter_map(account).collect()
+pub fn all(node: &Node, configured: &[config::Account]) -> Vec<Account> {
+    let account = |configured: &config::Account| Some(Account { address: address(node, configured)?, configured: configured.clone() });
+    configured.iter().filter_map(account).collect()
 }
 
-fn address(node: &Node, named: &config::Account) -> Option<String> {
-    let point = match node.keys.get(&named.key) {
+fn address(node: &Node, configured: &config::Account) -> Option<String> {
+    let point = match node.keys.get(&configured.key) {
         Some(held) if held.record.scheme == Scheme::EcdsaSecp256k1 => {
             let record = &held.record;
-            let point = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &named.path.0);
+            let point = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &configured.path.0);
             point.ok()?.public_key
         }
         Some(_) => return None,
-        None => resident(node, &named.key).filter(|_| named.path.0.is_root())?,
+        None => hsm_public_key(node, &configured.key).filter(|_| configured.path.0.is_root())?,
     };
     tally_chains::evm_address(&point).ok()
 }
 
-fn resident(node: &Node, key: &KeyName) -> Option<Vec<u8>> {
+fn hsm_public_key(node: &Node, key: &KeyName) -> Option<Vec<u8>> {
     let held = node.hsm_keys.get(key)?;
     held.record.public_key().and_then(PublicKey::secp256k1_compressed).map(|point| point.to_vec())
 }

@@ -1,6 +1,6 @@
 //! The JSON-RPC methods of the endpoint, and their parameters.
 
-use super::fault::Fault;
+use super::fault::RpcError;
 use crate::net::calls::UNKNOWN;
 use serde_json::Value;
 use tally_chains::{TransactionRequest, chain_of, parse_evm_address_on};
@@ -37,17 +37,17 @@ pub enum Call {
         request: Box<TransactionRequest>,
     },
     /// `eth_signTypedData`, `eth_signTypedData_v4`, `eth_sign`, `personal_sign`
-    Words {
+    Message {
         /// The account that signs.
-        by: [u8; 20],
+        signer: [u8; 20],
         /// The message.
-        words: Words,
+        message: OffChainMessage,
     },
 }
 
 /// An off-chain message to sign.
 #[derive(Debug, PartialEq)]
-pub enum Words {
+pub enum OffChainMessage {
     /// Typed data as JSON, and the chain of its domain; empty if that names none.
     Typed {
         /// JSON.
@@ -59,7 +59,7 @@ pub enum Words {
     Personal(Vec<u8>),
 }
 
-impl Words {
+impl OffChainMessage {
     /// The message's intent fields: kind, key purpose, chain and content.
     pub fn content(self) -> (ContentKind, Purpose, String, Vec<u8>) {
         match self {
@@ -73,112 +73,112 @@ impl Call {
     /// Reads a call; `chains` has the ids of the endpoint's chains.
     ///
     /// # Errors
-    /// A [`Fault`] that describes the expected input.
-    pub fn read(method: &str, params: Vec<Value>, chains: &[u64]) -> Result<Self, Fault> {
+    /// A [`RpcError`] that describes the expected input.
+    pub fn read(method: &str, params: Vec<Value>, chains: &[u64]) -> Result<Self, RpcError> {
         match method {
-            "eth_accounts" => none(params).map(|()| Self::Accounts),
-            "eth_chainId" => none(params).map(|()| Self::ChainId),
+            "eth_accounts" => no_params(params).map(|()| Self::Accounts),
+            "eth_chainId" => no_params(params).map(|()| Self::ChainId),
             "eth_signTransaction" => transaction(params, chains),
             // `eth_signTypedData` is the name in EIP-712, which web3.py and web3signer use.
             "eth_signTypedData" | "eth_signTypedData_v4" => typed(params, chains),
             "personal_sign" => personal(params, chains),
             "eth_sign" => prefixed(params, chains),
-            other => Err(Fault::no_method(other)),
+            other => Err(RpcError::method_not_found(other)),
         }
     }
 }
 
-fn none(params: Vec<Value>) -> Result<(), Fault> {
-    if params.is_empty() { Ok(()) } else { Err(Fault::params("This method takes no parameters.")) }
+fn no_params(params: Vec<Value>) -> Result<(), RpcError> {
+    if params.is_empty() { Ok(()) } else { Err(RpcError::invalid_params("This method takes no parameters.")) }
 }
 
-fn transaction(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
+fn transaction(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     let Ok([tx]) = <[Value; 1]>::try_from(params) else {
-        return Err(Fault::params("This method takes one parameter: the transaction."));
+        return Err(RpcError::invalid_params("This method takes one parameter: the transaction."));
     };
     let only = match chains {
         [only] => Some(*only),
         _ => None,
     };
-    let request = TransactionRequest::from_value(tx, only).map_err(|e| Fault::params(format!("Transaction: {e}.")))?;
+    let request = TransactionRequest::from_value(tx, only).map_err(|e| RpcError::invalid_params(format!("Transaction: {e}.")))?;
     let chain = request.fields.chain_id;
-    let from = request.from.ok_or_else(|| Fault::params("Transaction: `from` is missing: name the account."))?;
-    for_chain(&format!("eip155:{chain}"), chains)?;
+    let from = request.from.ok_or_else(|| RpcError::invalid_params("Transaction: `from` is missing: name the account."))?;
+    check_chain(&format!("eip155:{chain}"), chains)?;
     Ok(Call::Transaction { from, request: Box::new(request) })
 }
 
-fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
-    let Ok([by, data]) = <[Value; 2]>::try_from(params) else {
-        return Err(Fault::params("This method takes two parameters: the account and the typed data."));
+fn typed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
+    let Ok([signer, data]) = <[Value; 2]>::try_from(params) else {
+        return Err(RpcError::invalid_params("This method takes two parameters: the account and the typed data."));
     };
-    if by.is_array() {
+    if signer.is_array() {
         // MetaMask's `eth_signTypedData` of 2017 reverses the parameters and has no domain.
-        let what = "The legacy form of typed data (a list before the account) is not supported, because its signature is valid for every contract. Pass the \
+        let advice = "The legacy form of typed data (a list before the account) is not supported, because its signature is valid for every contract. Pass the \
                     account, and typed data with a domain (EIP-712).";
-        return Err(Fault::params(what));
+        return Err(RpcError::invalid_params(advice));
     }
-    let by = account(&by, chains)?;
+    let signer = account(&signer, chains)?;
     let json = match data {
         Value::String(text) => text.into_bytes(),
         Value::Object(_) if is_exact(&data) => data.to_string().into_bytes(),
         Value::Object(_) => {
-            let what = "Typed data: no type has numbers with a fraction or an exponent; write whole numbers.";
-            return Err(Fault::params(what));
+            let advice = "Typed data: no type has numbers with a fraction or an exponent; write whole numbers.";
+            return Err(RpcError::invalid_params(advice));
         }
-        _ => return Err(Fault::params("Typed data must be a JSON object, or a string that contains one.")),
+        _ => return Err(RpcError::invalid_params("Typed data must be a JSON object, or a string that contains one.")),
     };
-    let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| Fault::params(format!("Typed data: {e}.")))?;
+    let chain = chain_of(PayloadKind::TypedData, &json).map_err(|e| RpcError::invalid_params(format!("Typed data: {e}.")))?;
     if !chain.is_empty() {
-        for_chain(&chain, chains)?;
+        check_chain(&chain, chains)?;
     }
-    Ok(Call::Words { by, words: Words::Typed { json, chain } })
+    Ok(Call::Message { signer, message: OffChainMessage::Typed { json, chain } })
 }
 
-fn personal(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
+fn personal(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     let bad = "This method takes the message in hex and the account. A password has no meaning here: leave it out.";
     let mut params = params.into_iter();
-    let (Some(Value::String(message)), Some(by)) = (params.next(), params.next()) else {
-        return Err(Fault::params(bad));
+    let (Some(Value::String(message)), Some(signer)) = (params.next(), params.next()) else {
+        return Err(RpcError::invalid_params(bad));
     };
     if params.any(|more| !matches!(more, Value::Null) && more != "") {
-        return Err(Fault::params(bad));
+        return Err(RpcError::invalid_params(bad));
     }
-    if account(&by, chains).is_err() && parse_evm_address_on(chains, &message).is_ok() {
-        return Err(Fault::params(
+    if account(&signer, chains).is_err() && parse_evm_address_on(chains, &message).is_ok() {
+        return Err(RpcError::invalid_params(
             "This method takes the message first, and then the account; `eth_sign` the other way round.",
         ));
     }
-    words(&by, &message, chains)
+    personal_message(&signer, &message, chains)
 }
 
 /// Parses `eth_sign` as execution-apis and EIP-1474 define it, with the EIP-191 prefix. The older form is not
 /// supported, because it signed any digest, including that of a transaction.
-fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, Fault> {
+fn prefixed(params: Vec<Value>, chains: &[u64]) -> Result<Call, RpcError> {
     match params.as_slice() {
-        [by, Value::String(message)] => words(by, message, chains),
-        _ => Err(Fault::params("This method takes the account and the message in hex.")),
+        [signer, Value::String(message)] => personal_message(signer, message, chains),
+        _ => Err(RpcError::invalid_params("This method takes the account and the message in hex.")),
     }
 }
 
-fn words(by: &Value, message: &str, chains: &[u64]) -> Result<Call, Fault> {
-    let by = account(by, chains)?;
+fn personal_message(signer: &Value, message: &str, chains: &[u64]) -> Result<Call, RpcError> {
+    let signer = account(signer, chains)?;
     let message = message.strip_prefix("0x").and_then(|digits| hex::decode(digits).ok());
-    let message = message.ok_or_else(|| Fault::params("The message must be `0x` followed by hex digits, two for each byte."))?;
-    Ok(Call::Words { by, words: Words::Personal(message) })
+    let message = message.ok_or_else(|| RpcError::invalid_params("The message must be `0x` followed by hex digits, two for each byte."))?;
+    Ok(Call::Message { signer, message: OffChainMessage::Personal(message) })
 }
 
-fn account(value: &Value, chains: &[u64]) -> Result<[u8; 20], Fault> {
-    let text = value.as_str().ok_or_else(|| Fault::params("The account must be an address, given as a string."))?;
-    parse_evm_address_on(chains, text).map_err(|e| Fault::params(format!("The account: {e}.")))
+fn account(value: &Value, chains: &[u64]) -> Result<[u8; 20], RpcError> {
+    let text = value.as_str().ok_or_else(|| RpcError::invalid_params("The account must be an address, given as a string."))?;
+    parse_evm_address_on(chains, text).map_err(|e| RpcError::invalid_params(format!("The account: {e}.")))
 }
 
-fn for_chain(chain: &str, chains: &[u64]) -> Result<(), Fault> {
+fn check_chain(chain: &str, chains: &[u64]) -> Result<(), RpcError> {
     if chains.iter().any(|id| format!("eip155:{id}") == *chain) {
         return Ok(());
     }
     let ids: Vec<_> = chains.iter().map(u64::to_string).collect();
-    let what = format!("The request is for chain {chain}, but this endpoint signs only for chain ids {}.", ids.join(", "));
-    Err(Fault::params(what))
+    let advice = format!("The request is for chain {chain}, but this endpoint signs only for chain ids {}.", ids.join(", "));
+    Err(RpcError::invalid_params(advice))
 }
 
 /// Whether every number is still what the caller wrote: the JSON reader rounds those with a fraction.
@@ -207,7 +207,7 @@ mod tests {
         tx
     }
 
-    fn said(method: &str, params: Value) -> String {
+    fn error_message(method: &str, params: Value) -> String {
         let Value::Array(params) = params else { panic!() };
         let fault = Call::read(method, params, &[1, 5]).expect_err(method).to_json();
         assert!([-32602, -32601].contains(&fault["code"].as_i64().unwrap()));
@@ -250,26 +250,26 @@ mod tests {
             ("eth_accounts", json!([1]), "no parameters"),
             ("eth_sendTransaction", json!([tx("value", "0x2".into())]), "only signs"),
         ] {
-            let said = said(method, params);
-            assert!(said.contains(part), "{method}: {said}");
+            let error_message = error_message(method, params);
+            assert!(error_message.contains(part), "{method}: {error_message}");
         }
     }
 
     #[test]
     fn calls_from_client_libraries_are_parsed() {
         let read = |method: &str, params: Value| Call::read(method, params.as_array().unwrap().clone(), &[1]);
-        let by = parse_evm_address(A).unwrap();
+        let signer = parse_evm_address(A).unwrap();
         let Ok(Call::Transaction { from, request }) = read("eth_signTransaction", json!([tx("chainId", Value::Null)]))
         else {
             panic!()
         };
-        assert_eq!((from, request.fields.chain_id), (by, 1), "an endpoint for one chain means that one");
+        assert_eq!((from, request.fields.chain_id), (signer, 1), "an endpoint for one chain means that one");
         for password in [json!(["0x6869", A]), json!(["0x6869", A.to_lowercase(), ""]), json!(["0x6869", A, null])] {
-            let words = Words::Personal(b"hi".to_vec());
-            assert_eq!(read("personal_sign", password).unwrap(), Call::Words { by, words });
+            let personal_message = OffChainMessage::Personal(b"hi".to_vec());
+            assert_eq!(read("personal_sign", password).unwrap(), Call::Message { signer, message: personal_message });
         }
-        let words = Words::Personal(b"hi".to_vec());
-        assert_eq!(read("eth_sign", json!([A, "0x6869"])).unwrap(), Call::Words { by, words });
+        let personal_message = OffChainMessage::Personal(b"hi".to_vec());
+        assert_eq!(read("eth_sign", json!([A, "0x6869"])).unwrap(), Call::Message { signer, message: personal_message });
         let data = json!({
             "types": { "EIP712Domain": [{ "name": "name", "type": "string" }], "Berth": [{ "name": "number", "type": "uint8" }] },
             "primaryType": "Berth", "domain": { "name": "Kade" }, "message": { "number": 4 },

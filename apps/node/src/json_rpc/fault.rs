@@ -29,31 +29,31 @@ const UNAUTHORIZED: i32 = 4100;
 
 /// The reason a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fault {
+pub struct RpcError {
     reason: Reason,
     code: i32,
     message: String,
     data: Value,
 }
 
-impl Fault {
+impl RpcError {
     /// The body is not JSON, for this reason.
-    pub fn not_json(why: impl Display) -> Self {
-        Self::malformed(PARSE_ERROR, &format!("The body is not JSON: {why}."))
+    pub fn not_json(cause: impl Display) -> Self {
+        Self::malformed(PARSE_ERROR, &format!("The body is not JSON: {cause}."))
     }
 
     /// The JSON is not a valid call.
-    pub fn no_call(what: &str) -> Self {
-        Self::malformed(INVALID_REQUEST, what)
+    pub fn invalid_request(message: &str) -> Self {
+        Self::malformed(INVALID_REQUEST, message)
     }
 
     /// There is no method of that name.
-    pub fn no_method(method: &str) -> Self {
-        let shown: String = method.chars().filter(|c| !c.is_control()).take(64).collect();
+    pub fn method_not_found(method: &str) -> Self {
+        let name: String = method.chars().filter(|c| !c.is_control()).take(64).collect();
         Self::malformed(
             METHOD_NOT_FOUND,
             &format!(
-                "There is no method `{shown}`: this endpoint only signs. It supports {}; use a blockchain node for anything \
+                "There is no method `{name}`: this endpoint only signs. It supports {}; use a blockchain node for anything \
                  else.",
                 METHODS.join(", ")
             ),
@@ -61,8 +61,8 @@ impl Fault {
     }
 
     /// The parameters are not what the method takes.
-    pub fn params(what: impl Into<String>) -> Self {
-        Self::malformed(INVALID_PARAMS, &what.into())
+    pub fn invalid_params(message: impl Into<String>) -> Self {
+        Self::malformed(INVALID_PARAMS, &message.into())
     }
 
     fn malformed(code: i32, message: &str) -> Self {
@@ -76,13 +76,13 @@ impl Fault {
     pub fn refusal(refusal: &Refusal, request: Option<RequestId>) -> Self {
         let status = reply::status(refusal);
         let info = status.get_details_error_info();
-        let (code, word) = of(status.code());
+        let (code, grpc_code) = map_code(status.code());
         // Libraries repeat a call after -32005, each time as a new request: only a short overload gets this code.
         let code = if code == LIMIT_EXCEEDED && refusal.reason != Reason::Overloaded { REJECTED } else { code };
         let data = json!({
             "domain": ERROR_DOMAIN,
             "reason": refusal.reason.as_str(),
-            "code": word,
+            "code": grpc_code,
             "requestId": request.map(|id| id.to_string()),
             "metadata": info.map(|info| info.metadata).unwrap_or_default(),
             "retryAfterMs": reply::retry_after_ms(&status),
@@ -102,7 +102,7 @@ impl Fault {
 }
 
 /// The JSON-RPC code for a gRPC status, and gRPC's name of that status.
-fn of(code: Code) -> (i32, &'static str) {
+fn map_code(code: Code) -> (i32, &'static str) {
     match code {
         Code::InvalidArgument => (INVALID_PARAMS, "INVALID_ARGUMENT"),
         Code::Unauthenticated => (UNAUTHORIZED, "UNAUTHENTICATED"),
@@ -127,18 +127,18 @@ mod tests {
     fn s_7_1_every_reason_maps_to_a_json_rpc_error_that_names_it() {
         for reason in Reason::ALL {
             let id = RequestId([7; 16]);
-            let shown = Fault::refusal(&Refusal::new(*reason).with("rule", "night"), Some(id)).to_json();
-            assert_eq!(shown["message"], reason.sentence());
-            assert_eq!(shown["data"]["reason"], reason.as_str());
-            assert_eq!(shown["data"]["requestId"], "07".repeat(16));
-            assert_eq!(shown["data"]["metadata"]["rule"], "night");
-            assert_eq!(shown["data"]["code"] == "INTERNAL", *reason == Reason::Bug, "{reason:?}");
+            let error = RpcError::refusal(&Refusal::new(*reason).with("rule", "night"), Some(id)).to_json();
+            assert_eq!(error["message"], reason.sentence());
+            assert_eq!(error["data"]["reason"], reason.as_str());
+            assert_eq!(error["data"]["requestId"], "07".repeat(16));
+            assert_eq!(error["data"]["metadata"]["rule"], "night");
+            assert_eq!(error["data"]["code"] == "INTERNAL", *reason == Reason::Bug, "{reason:?}");
         }
-        let shed = Fault::refusal(&Reason::Overloaded.into(), None).to_json();
+        let shed = RpcError::refusal(&Reason::Overloaded.into(), None).to_json();
         assert_eq!((shed["code"].as_i64(), shed["data"]["retryAfterMs"].as_u64()), (Some(-32005), Some(1_000)));
-        let spent = Fault::refusal(&Reason::VelocityLimit.into(), None).to_json();
+        let spent = RpcError::refusal(&Reason::VelocityLimit.into(), None).to_json();
         assert_eq!((&spent["code"], &spent["data"]["code"]), (&json!(-32003), &json!("RESOURCE_EXHAUSTED")));
-        let denied = Fault::refusal(&Reason::PolicyDenied.into(), None).to_json();
+        let denied = RpcError::refusal(&Reason::PolicyDenied.into(), None).to_json();
         assert_eq!((denied["code"].as_i64(), denied["data"]["requestId"].is_null()), (Some(-32003), true));
         assert!(denied["data"]["retryAfterMs"].is_null());
     }

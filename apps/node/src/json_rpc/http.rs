@@ -1,9 +1,9 @@
 //! The HTTP layer of JSON-RPC: one POST with one body, limited in size and time.
 
-use super::ask::{Form, Who, outcome};
+use super::ask::{TransactionFormat, CallContext, execute};
 use super::call::label;
-use super::fault::Fault;
-use super::message::{Body, Item, answer as answer_to};
+use super::fault::RpcError;
+use super::message::{Body, Item, response as answer_to};
 use super::{Caller, Endpoint};
 use crate::watch::metrics::names;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -28,13 +28,13 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for all calls of one body. Calls that have not started by then never do. A running session continues, and
 /// the caller gets its request ID.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Answers one request.
-pub async fn answer(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
+pub async fn handle(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let form = match request.uri().path() {
-        "/" => Form::Raw,
-        "/geth" => Form::Geth,
+        "/" => TransactionFormat::Raw,
+        "/geth" => TransactionFormat::Geth,
         _ => return plain(StatusCode::NOT_FOUND, "JSON-RPC is at `/`, and in geth's form at `/geth`"),
     };
     if request.method() != Method::POST {
@@ -68,11 +68,11 @@ pub async fn answer(endpoint: &Arc<Endpoint>, caller: &Caller, request: Request<
         Ok(Err(_)) => return plain(StatusCode::BAD_REQUEST, "the body could not be read"),
         Err(_) => return plain(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
     };
-    let who = Who { caller, client: &client, until: Instant::now() + ANSWER_TIMEOUT };
-    match answers(endpoint, who, form, &body).await {
-        Some(answers) => json(&answers),
+    let context = CallContext { caller, client: &client, until: Instant::now() + RESPONSE_TIMEOUT };
+    match responses(endpoint, context, form, &body).await {
+        Some(responses) => json(&responses),
         // The body had only notifications.
-        None => bare(StatusCode::NO_CONTENT),
+        None => empty(StatusCode::NO_CONTENT),
     }
 }
 
@@ -85,44 +85,44 @@ async fn discard(mut body: Incoming) {
 /// Looks up the caller in the current roster. Only the endpoint's own client is accepted.
 fn client(endpoint: &Endpoint, caller: &Caller) -> Result<RosterClient, Refusal> {
     let bundle = endpoint.node.bundle();
-    let client = caller.client(bundle.roster()).ok_or_else(|| caller.stranger(Reason::UnknownClient))?;
+    let client = caller.client(bundle.roster()).ok_or_else(|| caller.unknown_caller_error(Reason::UnknownClient))?;
     if client.id == endpoint.config.client { Ok(client.clone()) } else { Err(Reason::Acl.into()) }
 }
 
-async fn answers(endpoint: &Arc<Endpoint>, who: Who<'_>, form: Form, body: &[u8]) -> Option<Value> {
+async fn responses(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: TransactionFormat, body: &[u8]) -> Option<Value> {
     match Body::read(body) {
-        Body::One(item) => one(endpoint, who, form, item).await,
-        Body::Several(items) => {
-            let mut answers = Vec::with_capacity(items.len());
+        Body::One(item) => handle_item(endpoint, context, form, item).await,
+        Body::Batch(items) => {
+            let mut responses = Vec::with_capacity(items.len());
             for item in items {
-                answers.extend(one(endpoint, who, form, item).await);
+                responses.extend(handle_item(endpoint, context, form, item).await);
             }
-            (!answers.is_empty()).then(|| answers.into())
+            (!responses.is_empty()).then(|| responses.into())
         }
     }
 }
 
-async fn one(endpoint: &Arc<Endpoint>, who: Who<'_>, form: Form, item: Item) -> Option<Value> {
+async fn handle_item(endpoint: &Arc<Endpoint>, context: CallContext<'_>, form: TransactionFormat, item: Item) -> Option<Value> {
     let begin = Instant::now();
-    let (method, outcome_word, answer) = match item {
+    let (method, outcome_label, response) = match item {
         Item::Notification => return None,
-        Item::Not(invalid) => (label(""), Reason::Malformed.as_str(), invalid.answer()),
+        Item::Not(invalid) => (label(""), Reason::Malformed.as_str(), invalid.response()),
         Item::Call(mut call) => {
-            let outcome = outcome(endpoint, who, form, &mut call).await;
-            let word = outcome.as_ref().err().map_or("ok", Fault::reason);
-            (label(&call.method), word, answer_to(&call.id, outcome))
+            let outcome = execute(endpoint, context, form, &mut call).await;
+            let reason = outcome.as_ref().err().map_or("ok", RpcError::reason);
+            (label(&call.method), reason, answer_to(&call.id, outcome))
         }
     };
     let metrics = &endpoint.node.metrics;
-    metrics.count(&names::CALLS, &[method, outcome_word]);
-    metrics.took(&names::CALL_SECONDS, &[method], begin.elapsed());
-    Some(answer)
+    metrics.count(&names::CALLS, &[method, outcome_label]);
+    metrics.observe(&names::CALL_SECONDS, &[method], begin.elapsed());
+    Some(response)
 }
 
 /// The answer to a body that is refused before any call is read.
 fn refused(endpoint: &Endpoint, refusal: &Refusal) -> Value {
     endpoint.node.metrics.count(&names::CALLS, &[label(""), refusal.reason.as_str()]);
-    answer_to(&Value::Null, Err(Fault::refusal(refusal, None)))
+    answer_to(&Value::Null, Err(RpcError::refusal(refusal, None)))
 }
 
 /// The response when no slot is free. It uses an HTTP error status, because the call IDs are unknown without reading
@@ -141,15 +141,15 @@ fn json(value: &Value) -> Response<Full<Bytes>> {
     response
 }
 
-fn bare(status: StatusCode) -> Response<Full<Bytes>> {
+fn empty(status: StatusCode) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::default());
     *response.status_mut() = status;
     response
 }
 
-fn plain(status: StatusCode, what: &'static str) -> Response<Full<Bytes>> {
-    let mut response = bare(status);
-    *response.body_mut() = Full::from(what);
+fn plain(status: StatusCode, text: &'static str) -> Response<Full<Bytes>> {
+    let mut response = empty(status);
+    *response.body_mut() = Full::from(text);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response
 }

@@ -15,13 +15,13 @@ const FILE_MAX_BYTES: u64 = 128;
 /// An error message for the operator.
 pub fn read(path: &Path) -> anyhow::Result<SigningKey> {
     check_private(path)?;
-    let shown = path.display();
-    if path.metadata().with_context(|| format!("cannot read {shown}"))?.len() > FILE_MAX_BYTES {
-        bail!("{shown} is too large for an intent key");
+    let display_path = path.display();
+    if path.metadata().with_context(|| format!("cannot read {display_path}"))?.len() > FILE_MAX_BYTES {
+        bail!("{display_path} is too large for an intent key");
     }
-    let text = Zeroizing::new(std::fs::read(path).with_context(|| format!("cannot read the intent key {shown}"))?);
+    let text = Zeroizing::new(std::fs::read(path).with_context(|| format!("cannot read the intent key {display_path}"))?);
     SigningKey::from_line(&text)
-        .with_context(|| format!("{shown} must hold one line: `ed25519:` or `p256:` and 64 hex digits"))
+        .with_context(|| format!("{display_path} must hold one line: `ed25519:` or `p256:` and 64 hex digits"))
 }
 
 #[cfg(test)]

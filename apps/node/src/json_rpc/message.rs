@@ -1,6 +1,6 @@
 //! Reads JSON-RPC 2.0: one call, or a batch that is answered in its order.
 
-use super::fault::Fault;
+use super::fault::RpcError;
 use serde_json::{Map, Value, json};
 use tally_chains::read_json;
 use tally_domain::text;
@@ -28,7 +28,7 @@ pub enum Body {
     /// One item. The answer is an object, or there is none.
     One(Item),
     /// A batch. The answer is an array with the answers to those items that get one.
-    Several(Vec<Item>),
+    Batch(Vec<Item>),
 }
 
 /// One item of a body.
@@ -47,49 +47,49 @@ pub enum Item {
 #[derive(Debug, PartialEq)]
 pub struct InvalidItem {
     id: Value,
-    fault: Box<Fault>,
+    error: Box<RpcError>,
 }
 
 impl Body {
     /// Reads a body.
     pub fn read(bytes: &[u8]) -> Self {
-        let not_one = |fault| Self::One(Item::not(Value::Null, fault));
+        let invalid_body = |error| Self::One(Item::invalid(Value::Null, error));
         let text = match text::read(bytes) {
             Ok(text) => text,
-            Err(why) => return not_one(Fault::not_json(why)),
+            Err(cause) => return invalid_body(RpcError::not_json(cause)),
         };
         // The nesting depth of call IDs, which must stay numbers. A batch adds one level.
         let calls_at = if text.trim_start().starts_with('[') { 2 } else { 1 };
         match read_json(&text, calls_at) {
-            Err(why) => not_one(Fault::not_json(why)),
+            Err(cause) => invalid_body(RpcError::not_json(cause)),
             Ok(Value::Array(calls)) if calls.is_empty() || calls.len() > BATCH_MAX => {
-                not_one(Fault::no_call(&format!("A batch must have 1 to {BATCH_MAX} calls; split a larger one into several batches.")))
+                invalid_body(RpcError::invalid_request(&format!("A batch must have 1 to {BATCH_MAX} calls; split a larger one into several batches.")))
             }
-            Ok(Value::Array(calls)) => Self::Several(calls.into_iter().map(Item::read).collect()),
+            Ok(Value::Array(calls)) => Self::Batch(calls.into_iter().map(Item::read).collect()),
             Ok(call) => Self::One(Item::read(call)),
         }
     }
 }
 
 impl Item {
-    fn not(id: Value, fault: Fault) -> Self {
-        Self::Not(InvalidItem { id, fault: Box::new(fault) })
+    fn invalid(id: Value, error: RpcError) -> Self {
+        Self::Not(InvalidItem { id, error: Box::new(error) })
     }
 
     fn read(call: Value) -> Self {
         let Value::Object(mut call) = call else {
-            return Self::not(Value::Null, Fault::no_call("A call must be a JSON object."));
+            return Self::invalid(Value::Null, RpcError::invalid_request("A call must be a JSON object."));
         };
         let id = match id(&mut call) {
             Ok(id) => id,
-            Err(fault) => return Self::not(Value::Null, fault),
+            Err(error) => return Self::invalid(Value::Null, error),
         };
         match (method(&mut call), id) {
-            (Err(fault), id) => Self::not(id.unwrap_or_default(), fault),
+            (Err(error), id) => Self::invalid(id.unwrap_or_default(), error),
             (Ok(_), None) => Self::Notification,
             (Ok(method), Some(id)) => match params(&mut call) {
                 Ok(params) => Self::Call(RpcCall { id, method, params }),
-                Err(fault) => Self::not(id, fault),
+                Err(error) => Self::invalid(id, error),
             },
         }
     }
@@ -97,51 +97,51 @@ impl Item {
 
 impl InvalidItem {
     /// The error as an answer.
-    pub fn answer(self) -> Value {
-        answer(&self.id, Err(*self.fault))
+    pub fn response(self) -> Value {
+        response(&self.id, Err(*self.error))
     }
 }
 
 /// The answer to the call with this id.
-pub fn answer(id: &Value, outcome: Result<Value, Fault>) -> Value {
+pub fn response(id: &Value, outcome: Result<Value, RpcError>) -> Value {
     match outcome {
         Ok(result) => json!({ "jsonrpc": "2.0", "id": id, "result": result }),
-        Err(fault) => json!({ "jsonrpc": "2.0", "id": id, "error": fault.to_json() }),
+        Err(error) => json!({ "jsonrpc": "2.0", "id": id, "error": error.to_json() }),
     }
 }
 
 /// Reads a call's id. Numbers must be whole: the JSON reader rounds others, and could not repeat them as sent.
-fn id(call: &mut Map<String, Value>) -> Result<Option<Value>, Fault> {
+fn id(call: &mut Map<String, Value>) -> Result<Option<Value>, RpcError> {
     match call.remove("id") {
         None => Ok(None),
         Some(Value::Number(id)) if id.is_i64() || id.is_u64() => Ok(Some(Value::Number(id))),
         Some(Value::String(id)) if id.len() <= ID_MAX_BYTES => Ok(Some(Value::String(id))),
         // Null is discouraged (JSON-RPC 2.0, 4), but does not make the call a notification.
         Some(Value::Null) => Ok(Some(Value::Null)),
-        Some(_) => Err(Fault::no_call(&format!(
+        Some(_) => Err(RpcError::invalid_request(&format!(
             "The `id` of a call must be a whole number below 2^64, or a string of at most {ID_MAX_BYTES} bytes."
         ))),
     }
 }
 
-fn method(call: &mut Map<String, Value>) -> Result<String, Fault> {
+fn method(call: &mut Map<String, Value>) -> Result<String, RpcError> {
     if call.remove("jsonrpc") != Some("2.0".into()) {
-        return Err(Fault::no_call("A call needs \"jsonrpc\": \"2.0\"."));
+        return Err(RpcError::invalid_request("A call needs \"jsonrpc\": \"2.0\"."));
     }
     match call.remove("method") {
         Some(Value::String(method)) => Ok(method),
-        _ => Err(Fault::no_call("A call needs a `method`, which is a string.")),
+        _ => Err(RpcError::invalid_request("A call needs a `method`, which is a string.")),
     }
 }
 
-fn params(call: &mut Map<String, Value>) -> Result<Vec<Value>, Fault> {
+fn params(call: &mut Map<String, Value>) -> Result<Vec<Value>, RpcError> {
     match call.remove("params") {
         None => Ok(Vec::new()),
         Some(Value::Array(params)) => Ok(params),
         Some(Value::Object(_)) => {
-            Err(Fault::params("`params` must be an array: these methods take their parameters by position."))
+            Err(RpcError::invalid_params("`params` must be an array: these methods take their parameters by position."))
         }
-        Some(_) => Err(Fault::no_call("`params` must be an array, or be omitted.")),
+        Some(_) => Err(RpcError::invalid_request("`params` must be an array, or be omitted.")),
     }
 }
 
@@ -154,15 +154,15 @@ mod tests {
         item
     }
 
-    fn told(item: Item) -> (Value, i64) {
+    fn id_and_code(item: Item) -> (Value, i64) {
         let Item::Not(invalid) = item else { panic!("{item:?}") };
-        let answer = invalid.answer();
-        assert_eq!((&answer["jsonrpc"], answer.get("result")), (&json!("2.0"), None));
-        (answer["id"].clone(), answer["error"]["code"].as_i64().unwrap())
+        let response = invalid.response();
+        assert_eq!((&response["jsonrpc"], response.get("result")), (&json!("2.0"), None));
+        (response["id"].clone(), response["error"]["code"].as_i64().unwrap())
     }
 
     fn code(body: &str) -> (Value, i64) {
-        told(one(body))
+        id_and_code(one(body))
     }
 
     /// Bodies and codes of the examples of JSON-RPC 2.0, section 7.
@@ -175,8 +175,8 @@ mod tests {
         assert_eq!(code(broken), (Value::Null, -32700));
         assert_eq!(code("[]"), (Value::Null, -32600));
         for (body, several) in [("[1]", 1), ("[1,2,3]", 3)] {
-            let Body::Several(items) = Body::read(body.as_bytes()) else { panic!() };
-            let codes: Vec<_> = items.into_iter().map(told).collect();
+            let Body::Batch(items) = Body::read(body.as_bytes()) else { panic!() };
+            let codes: Vec<_> = items.into_iter().map(id_and_code).collect();
             assert_eq!(codes, vec![(Value::Null, -32600); several]);
         }
         for notification in [
@@ -192,13 +192,13 @@ mod tests {
             {"foo": "boo"},
             {"jsonrpc": "2.0", "method": "foo.get", "params": {"name": "myself"}, "id": "5"},
             {"jsonrpc": "2.0", "method": "get_data", "id": "9"} ]"#;
-        let Body::Several(items) = Body::read(batch.as_bytes()) else { panic!() };
+        let Body::Batch(items) = Body::read(batch.as_bytes()) else { panic!() };
         let kinds: Vec<_> = items
             .into_iter()
             .map(|item| match item {
-                Item::Call(asked) => json!(asked.id),
+                Item::Call(call) => json!(call.id),
                 Item::Notification => json!("-"),
-                not => json!(told(not)),
+                invalid => json!(id_and_code(invalid)),
             })
             .collect();
         // Here no method takes its parameters by name.
@@ -214,8 +214,8 @@ mod tests {
         assert_eq!(code(r#"{"jsonrpc":"2.0","id":"a","method":"m","params":"bar"}"#), ("a".into(), -32600));
         assert_eq!(code(r#"{"jsonrpc":"2.0","id":-3}"#), ((-3).into(), -32600));
         for id in ["1.5", "18446744073709551616", "1e400", "true", "[1]", "{}", &format!("{:?}", "i".repeat(129))] {
-            let (shown, number) = code(&format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"m"}}"#));
-            assert!(shown.is_null() && [-32600, -32700].contains(&number), "{id}: {number}");
+            let (echoed_id, number) = code(&format!(r#"{{"jsonrpc":"2.0","id":{id},"method":"m"}}"#));
+            assert!(echoed_id.is_null() && [-32600, -32700].contains(&number), "{id}: {number}");
         }
         assert_eq!(code(&format!("[{}]", vec!["1"; 101].join(","))).1, -32600);
         assert_eq!(code(&format!("{}{}", "[".repeat(10_000), "]".repeat(10_000))).1, -32700);
@@ -224,15 +224,15 @@ mod tests {
     #[test]
     fn body_is_read_in_common_formats_and_parse_errors_name_the_cause() {
         let body = r#"{"jsonrpc":"2.0","id":1,"method":"m","params":[20000000000000000000]}"#;
-        let Item::Call(asked) = one(body) else { panic!() };
-        assert_eq!(asked.params, [json!("20000000000000000000")], "amounts are exact");
+        let Item::Call(call) = one(body) else { panic!() };
+        assert_eq!(call.params, [json!("20000000000000000000")], "amounts are exact");
         for marked in [format!("\u{feff}{body}"), format!("\u{feff}[{body}]")] {
             assert!(!format!("{:?}", Body::read(marked.as_bytes())).contains("Not("), "{marked}");
         }
         let curly = "{\"jsonrpc\": \"2.0\", \"id\": 7, \"method\": \u{201c}eth_accounts\", \"params\": []}";
         let Item::Not(invalid) = one(curly) else { panic!() };
-        let said = invalid.answer()["error"]["message"].as_str().unwrap().to_owned();
-        assert!(said.starts_with("The body is not JSON: line 1, column 39: \u{201c} is a curly quote"), "{said}");
+        let message = invalid.response()["error"]["message"].as_str().unwrap().to_owned();
+        assert!(message.starts_with("The body is not JSON: line 1, column 39: \u{201c} is a curly quote"), "{message}");
     }
 
     #[test]
@@ -242,7 +242,7 @@ mod tests {
             let body = json!({ "jsonrpc": "2.0", "id": id, "method": "eth_accounts" });
             assert_eq!(one(&body.to_string()), called(id));
         }
-        let Body::Several(items) = Body::read(br#"[{"jsonrpc":"2.0","id":1,"method":"m","params":[1]},2]"#) else {
+        let Body::Batch(items) = Body::read(br#"[{"jsonrpc":"2.0","id":1,"method":"m","params":[1]},2]"#) else {
             panic!()
         };
         assert!(matches!(items.as_slice(), [Item::Call(_), Item::Not(_)]));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tally_domain::ports::hsm::HsmError;
 use tally_domain::{KekEvent, KekState, KekVersion, KeyName, Refusal};
-use tally_signer::kek::end_step;
+use tally_signer::kek::destroy_batch;
 
 /// Maximum keys copied in one round. Each copy takes a few milliseconds and must not delay the rest of the round.
 const TRANSFERS_MAX: usize = 32;
@@ -17,53 +17,53 @@ const TRANSFERS_MAX: usize = 32;
 /// The KEK maintenance task, with the backoff state that it carries between rounds.
 #[derive(Default)]
 pub struct KekMaintenance {
-    ends: Backoff,
+    destructions: Backoff,
     transfers: Backoff,
 }
 
 impl KekMaintenance {
     /// Runs one round. Failed work is retried in later rounds, with backoff.
     pub async fn round(&mut self, node: &Arc<Node>) {
-        if self.ends.is_due(Instant::now()) {
-            self.end_due(node).await;
+        if self.destructions.is_due(Instant::now()) {
+            self.destroy_due(node).await;
         }
         if self.transfers.is_due(Instant::now()) {
             self.transfer(node).await;
         }
     }
 
-    async fn end_due(&mut self, node: &Arc<Node>) {
+    async fn destroy_due(&mut self, node: &Arc<Node>) {
         for (kek, version) in node.keks.all() {
             let due = match version.state {
                 KekState::PendingDestruction { at } => at <= now(),
                 KekState::Destroying => true,
                 KekState::Enabled | KekState::Disabled | KekState::Destroyed => false,
             };
-            if !due || node.freezes.known().check(&kek).is_err() {
+            if !due || node.freezes.ledger().check(&kek).is_err() {
                 continue;
             }
-            if let Err(error) = end(node, &kek, version).await {
-                if self.ends.failed(&error, Instant::now()) {
+            if let Err(error) = destroy_version(node, &kek, version).await {
+                if self.destructions.record_failure(&error, Instant::now()) {
                     tracing::error!(kek = %kek, version = %version.number, error, "cannot destroy a KEK version yet; retrying");
                 }
                 return;
             }
         }
-        if self.ends.worked() {
+        if self.destructions.record_success() {
             tracing::info!("all KEK versions due for destruction have been destroyed");
         }
     }
 
     async fn transfer(&mut self, node: &Arc<Node>) {
         for _ in 0..TRANSFERS_MAX {
-            let unfrozen = |kek: &KeyName| node.freezes.known().check(kek).is_ok();
+            let unfrozen = |kek: &KeyName| node.freezes.ledger().check(kek).is_ok();
             let Some(transfer) = node.keks.untransferred(unfrozen) else { break };
             let (kek, version) = (transfer.kek.clone(), transfer.version.number);
-            match transferred(node, transfer).await {
-                Ok(()) if self.transfers.worked() => tracing::info!("the standby HSM accepts KEK versions again"),
+            match copy_to_standby(node, transfer).await {
+                Ok(()) if self.transfers.record_success() => tracing::info!("the standby HSM accepts KEK versions again"),
                 Ok(()) => {}
                 Err(error) => {
-                    if self.transfers.failed(&error.to_string(), Instant::now()) {
+                    if self.transfers.record_failure(&error.to_string(), Instant::now()) {
                         tracing::warn!(kek = %kek, version = %version, %error, "cannot copy the KEK version to the standby HSM yet; retrying");
                     }
                     break;
@@ -75,35 +75,35 @@ impl KekMaintenance {
 
 /// Destroys a version. Records that the destruction is irreversible, destroys the key in every HSM, and records
 /// completion. The sequence is repeated after a crash, which is safe because destroying a missing key succeeds.
-async fn end(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
-    let _changing = node.keks.change().await;
+async fn destroy_version(node: &Arc<Node>, kek: &KeyName, version: KekVersion) -> Result<(), String> {
+    let _changing = node.keks.change_lock().await;
     // The destruction may have been cancelled while this task waited for the lock.
     let current = node.keks.versions(kek).iter().find(|v| v.number == version.number).copied();
     let Some(version) = current.filter(|v| v.state == version.state) else { return Ok(()) };
-    let told = |refusal: Refusal| refusal.reason.as_str().to_owned();
-    let version = moved(node, kek, version, KekEvent::Destroying).await.map_err(told)?;
+    let reason_of = |refusal: Refusal| refusal.reason.as_str().to_owned();
+    let version = apply_event(node, kek, version, KekEvent::Destroying).await.map_err(reason_of)?;
     if version.state != KekState::Destroying {
         return Ok(());
     }
     // The freeze may have come after the write above; it still stops the destruction.
-    node.freezes.known().check(kek).map_err(told)?;
+    node.freezes.ledger().check(kek).map_err(reason_of)?;
     node.hsm.destroy_kek(version.id).await.map_err(|e| e.to_string())?;
-    node.keks.note_transferred(version.id);
-    moved(node, kek, version, KekEvent::Destroyed).await.map_err(told)?;
+    node.keks.mark_transferred(version.id);
+    apply_event(node, kek, version, KekEvent::Destroyed).await.map_err(reason_of)?;
     tracing::info!(kek = %kek, version = %version.number, "the KEK version was destroyed");
     Ok(())
 }
 
 /// Stores an event of a version and returns the new version, or the old one if the event does not apply to it.
-async fn moved(node: &Arc<Node>, kek: &KeyName, version: KekVersion, event: KekEvent) -> Result<KekVersion, Refusal> {
-    let Some((step, next)) = end_step(kek, &version, event, &node.boot, now()) else { return Ok(version) };
-    commit(node, step).await?;
+async fn apply_event(node: &Arc<Node>, kek: &KeyName, version: KekVersion, event: KekEvent) -> Result<KekVersion, Refusal> {
+    let Some((batch, next)) = destroy_batch(kek, &version, event, &node.boot, now()) else { return Ok(version) };
+    commit(node, batch).await?;
     node.keks.put(kek, next, None);
     Ok(next)
 }
 
 /// Copies a key to the standby HSM and compares the check values.
-async fn transferred(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmError> {
+async fn copy_to_standby(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmError> {
     let Transfer { kek, version, wrapped } = transfer;
     match node.hsm.replicate_kek(version.id, wrapped).await {
         Ok(check_value) if check_value == version.check_value => {
@@ -118,6 +118,6 @@ async fn transferred(node: &Arc<Node>, transfer: Transfer) -> Result<(), HsmErro
         }
         Err(error) => return Err(error),
     }
-    node.keks.note_transferred(version.id);
+    node.keks.mark_transferred(version.id);
     Ok(())
 }

@@ -4,20 +4,20 @@
 use crate::disk::commit;
 use crate::home_backup;
 use crate::kek::with_kek;
-use crate::life::{self, Admitted, Call, LogPermit, Reply, Running, Work};
+use crate::life::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::node::{Node, now};
 use crate::wire::reply;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::hsm::HsmError;
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::freeze::unless_frozen;
-use tally_signer::request::Started;
-use tally_signer::wrap::{AttachedData, Job, Wrapping, admit_wrap, shows_plaintext};
+use tally_signer::request::ClearedPermit;
+use tally_signer::wrap::{AttachedData, Job, WrapOperation, admit_wrap, returns_plaintext};
 
 /// Wraps, unwraps, rewraps or generates a data key for a client, as `action` says.
 ///
@@ -26,59 +26,59 @@ use tally_signer::wrap::{AttachedData, Job, Wrapping, admit_wrap, shows_plaintex
 pub async fn call(call: Call, action: Action, attached: AttachedData) -> Result<Reply, Refusal> {
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
-    let request = call.open(action).await?;
-    life::run(request, |node, opened, before| admit(node, opened, before, attached.take().ok_or(Reason::Bug)?)).await
+    let request = call.verify(action).await?;
+    life::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?)).await
 }
 
-fn admit(node: &Node, opened: Opened, before: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
+fn admit(node: &Node, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
     with_kek(node, opened, |opened, kek| {
         // The answers to all four calls have these fields in common.
-        let before = before.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
-        let before = before.as_ref().map(|b| b.wrapped.as_slice());
-        Ok((admit_wrap(opened, kek, attached, before, node.name(), &node.bundle(), now())?, Wrap))
+        let previous = previous.map(v1::WrapResponse::decode).transpose().map_err(|_| Reason::Tampered)?;
+        let previous = previous.as_ref().map(|b| b.wrapped.as_slice());
+        Ok((admit_wrap(opened, kek, attached, previous, node.name(), &node.bundle(), now())?, Wrap))
     })
 }
 
 struct Wrap;
 
 impl Work for Wrap {
-    type Ask = Wrapping;
-    type Answer = Reply;
+    type Operation = WrapOperation;
+    type Response = Reply;
 
     /// Covers the votes, if a limit applies, and then the HSM call, which starts its own shorter deadline. The
     /// remainder allows for a slow disk.
     const TIME_MAX: Duration = Duration::from_secs(20);
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
-        Ok((!shows_plaintext(intent)).then(|| Reply { message: result.to_vec(), secret: None }))
+    fn repeat(_: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        Ok((!returns_plaintext(intent)).then(|| Reply { message: result.to_vec(), secret: None }))
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<Self::Ask>,
-        running: &Running,
-    ) -> Result<Self::Answer, Refusal> {
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
         let kek = started.intent().key.clone();
         let (job, in_progress) = started.into_job();
-        if let Job::Draw { under, .. } | Job::Seal { under, .. } | Job::Reseal { to: under, .. } = &job {
-            home_backup::proven(node, &kek, under.kek).await?;
+        if let Job::Generate { params: under, .. } | Job::Encrypt { params: under, .. } | Job::Reencrypt { to: under, .. } = &job {
+            home_backup::wait_until_verified(node, &kek, under.kek).await?;
         }
-        let Output { sealed, plaintext } = ask_token(node, job).await?;
-        let done = match (&running.before, sealed, &plaintext) {
+        let Output { sealed, plaintext } = call_hsm(node, job).await?;
+        let done = match (&running.previous_result, sealed, &plaintext) {
             (Some(result), _, Some(again)) => {
                 in_progress.check(again)?;
                 // There is nothing to write, but an empty write batch still fails if the KEK was frozen during the HSM
                 // call.
-                commit(node, unless_frozen(Step::default(), &kek)).await?;
+                commit(node, unless_frozen(WriteBatch::default(), &kek)).await?;
                 return Ok(Reply { message: result.clone(), secret: plaintext });
             }
-            (_, Some(sealed), _) => in_progress.sealed(sealed),
-            (_, None, Some(opened)) => in_progress.opened(opened)?,
+            (_, Some(sealed), _) => in_progress.with_ciphertext(sealed),
+            (_, None, Some(opened)) => in_progress.verified(opened)?,
             (_, None, None) => return Err(Reason::Bug.into()),
         };
-        running.record(done.step(&node.boot, now())).await?;
+        running.record(done.batch(&node.boot, now())).await?;
         Ok(Reply { message: done.to_bytes(), secret: plaintext })
     }
 
@@ -93,24 +93,24 @@ struct Output {
     plaintext: Option<SecretBytes>,
 }
 
-async fn ask_token(node: &Node, job: Job) -> Result<Output, Refusal> {
+async fn call_hsm(node: &Node, job: Job) -> Result<Output, Refusal> {
     let outcome = match job {
-        Job::Draw { bytes, under, plaintext } => node
+        Job::Generate { bytes, params: under, plaintext } => node
             .hsm
             .generate_data_key(bytes, under)
             .await
             .map(|key| Output { sealed: Some(key.sealed), plaintext: plaintext.then_some(key.plaintext) }),
-        Job::Seal { plaintext, under } => sealed(node.hsm.wrap(under, plaintext).await),
-        Job::Open { sealed, under } => {
+        Job::Encrypt { plaintext, params: under } => sealed(node.hsm.wrap(under, plaintext).await),
+        Job::Decrypt { sealed, params: under } => {
             let plaintext = node.hsm.unwrap(under, sealed).await;
             plaintext.map(|plaintext| Output { sealed: None, plaintext: Some(plaintext) })
         }
-        Job::Reseal { sealed: bytes, from, to } => sealed(node.hsm.rewrap(from, bytes, to).await),
+        Job::Reencrypt { sealed: bytes, from, to } => sealed(node.hsm.rewrap(from, bytes, to).await),
     };
     outcome.map_err(|error| match error {
         // The caller's bytes are at fault, not the HSM.
         HsmError::Integrity => Reason::BlobTampered.into(),
-        error => reply::of_hsm(&error),
+        error => reply::from_hsm_error(&error),
     })
 }
 

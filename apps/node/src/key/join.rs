@@ -29,15 +29,15 @@ pub async fn propose_key(
     }
     let permit = life::join(&request, key::admit).await?;
     let members = key::members(node)?;
-    let theirs: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
-    if members.names().iter().map(NodeName::as_str).ne(theirs) {
+    let proposed: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
+    if members.names().iter().map(NodeName::as_str).ne(proposed) {
         return Err(Refusal::new(Reason::ParameterRange).with("field", "participants"));
     }
     deadline::check()?;
-    let seat = node.sessions.open(wire::session(&proposal.session)?, &members)?;
+    let slot = node.sessions.open(wire::session(&proposal.session)?, &members)?;
     let node = node.clone();
     let work = async move {
-        let outcome = key::take_part(&node, seat, members, permit).await;
+        let outcome = key::participate(&node, slot, members, permit).await;
         if let Err(failed) = outcome {
             tracing::warn!(reason = failed.refusal.reason.as_str(), "key generation failed");
         }
@@ -54,9 +54,9 @@ pub async fn propose_key(
 pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::FetchKeyResponse, Refusal> {
     let name = tally_domain::KeyName::parse(&request.name).map_err(|_| Reason::KeyNotFound)?;
     // A home node that has lost the record of a retired or destroyed key needs it to find the key in its HSM.
-    if let Some(certificate) = node.key_ends.get(&name).and_then(|_| node.hsm_keys.get(&name)?.certificate) {
+    if let Some(certificate) = node.retirements.get(&name).and_then(|_| node.hsm_keys.get(&name)?.certificate) {
         return Ok(v1::FetchKeyResponse {
-            certificate: certificate.statements.iter().map(wire::statement_out).collect(),
+            certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect(),
         });
     }
     let row = node.store.key(&name)?.ok_or(Reason::KeyNotFound)?;
@@ -64,5 +64,5 @@ pub fn fetch_key(node: &Node, request: &v1::FetchKeyRequest) -> Result<v1::Fetch
     let bytes = row.certificate.filter(|_| active).ok_or(Reason::KeyNotActive)?;
     let certificate =
         tally_domain::key::KeyCertificate::decode(bytes.as_slice()).map_err(|_| Refusal::from(Reason::Tampered))?;
-    Ok(v1::FetchKeyResponse { certificate: certificate.statements.iter().map(wire::statement_out).collect() })
+    Ok(v1::FetchKeyResponse { certificate: certificate.signed_records.iter().map(wire::signed_message_out).collect() })
 }

@@ -2,7 +2,7 @@
 //! name to only one key, permanently. Once a majority has signed, the home node distributes the quorum certificate.
 
 use crate::disk::commit;
-use crate::node::hsm_keys::HsmHeld;
+use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
 use crate::request;
 use crate::request::decisions;
@@ -10,23 +10,23 @@ use crate::wire;
 use prost::Message as _;
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyState;
 use tally_domain::{Digest, HsmKeyRecord, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::hsm_key::{activate_step, name_step};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::hsm_key::{activate_batch, register_name_batch};
 
 /// Maximum announcements in one housekeeping round. Each takes a few milliseconds and must not delay the other work.
-const SPREAD_MAX: usize = 64;
+const ANNOUNCEMENTS_MAX: usize = 64;
 
 /// Builds an announcement.
-pub fn request(intent: &Envelope, statements: &[Statement]) -> v1::AnnounceKeyRequest {
+pub fn request(intent: &Envelope, statements: &[SignedMessage]) -> v1::AnnounceKeyRequest {
     v1::AnnounceKeyRequest {
         intent: Some(wire::envelope_out(intent)),
-        statements: statements.iter().map(wire::statement_out).collect(),
+        statements: statements.iter().map(wire::signed_message_out).collect(),
     }
 }
 
@@ -43,81 +43,81 @@ pub async fn on_announcement(
     let roster = bundle.roster();
     let bad = || Refusal::new(Reason::ProtocolViolation).with("round", "announce");
     let origin = Origin::Peer(from.clone());
-    if request.statements.len() > roster.most_nodes() {
+    if request.statements.len() > roster.max_nodes() {
         return Err(bad());
     }
-    let opened = request::open(node, request.intent, &origin).await?;
+    let opened = request::verify_forwarded(node, request.intent, &origin).await?;
     tracing::Span::current().record("request", opened.intent().request_id.to_string());
-    let statements: Vec<Statement> = request.statements.into_iter().map(wire::statement_in).collect();
+    let statements: Vec<SignedMessage> = request.statements.into_iter().map(wire::signed_message_in).collect();
     let first = statements.first().ok_or_else(bad)?;
     let record = tally_signer::hsm_key::check_announcement(&opened, first, &from, roster)?;
     let certificate = match statements.len() {
         1 => None,
-        _ => Some(HsmKeyCertificate { statements }),
+        _ => Some(HsmKeyCertificate { signed_records: statements }),
     };
-    if certificate.as_ref().is_some_and(|c| roster.open_past(|then| c.open(then)).ok().as_ref() != Some(&record)) {
+    if certificate.as_ref().is_some_and(|c| roster.verify_with_history(|then| c.verify(then)).ok().as_ref() != Some(&record)) {
         return Err(bad());
     }
-    let held = give_name(node, &opened, &record, origin).await?;
+    let held = assign_name(node, &opened, &record, origin).await?;
     if let Some(certificate) = certificate.filter(|_| held.state() == KeyState::Pending) {
-        commit(node, activate_step(&record, &certificate, &node.boot, now())).await?;
+        commit(node, activate_batch(&record, &certificate, &node.boot, now())).await?;
         node.hsm_keys.put(record.clone(), Some(certificate));
     }
     let statement = record.sign(node.boot.key(), node.boot.cert());
-    Ok(v1::AnnounceKeyResponse { statement: Some(wire::statement_out(&statement)) })
+    Ok(v1::AnnounceKeyResponse { statement: Some(wire::signed_message_out(&statement)) })
 }
 
 /// Durably assigns the name to the key, unless the key already has it.
-async fn give_name(
+async fn assign_name(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     record: &HsmKeyRecord,
     origin: Origin,
-) -> Result<HsmHeld, Refusal> {
+) -> Result<HsmKeyEntry, Refusal> {
     request::look_up_key(node, &record.name).await;
-    let other_ended = node.key_ends.is_of_other(&record.name, Digest::of(&record.to_bytes()));
+    let other_retired = node.retirements.is_other_key(&record.name, Digest::of(&record.to_bytes()));
     match node.hsm_keys.get(&record.name) {
         Some(held) if *held.record == *record => return Ok(held),
-        None if node.keys.get(&record.name).is_none() && !other_ended => {}
+        None if node.keys.get(&record.name).is_none() && !other_retired => {}
         _ => {
             tracing::warn!(key = %record.name, home = %record.home, "the announced key's name belongs to another key on this node");
             return Err(Reason::KeyExists.into());
         }
     }
-    let mut step = name_step(opened, record, &node.boot, now());
-    step.leaves.insert(0, decisions::received(node, opened, origin));
-    commit(node, step).await?;
+    let mut batch = register_name_batch(opened, record, &node.boot, now());
+    batch.log_entries.insert(0, decisions::received(node, opened, origin));
+    commit(node, batch).await?;
     Ok(node.hsm_keys.put(record.clone(), None))
 }
 
 /// Announces this node's active keys to reachable peers that have not acknowledged them since this start.
-pub async fn spread(node: &Arc<Node>) {
+pub async fn gossip_names(node: &Arc<Node>) {
     let own = node.hsm_keys.all().into_iter().filter(|held| held.record.home == *node.name());
-    let untold = |held: &HsmHeld| {
-        held.certificate.is_some() && reachable(node).any(|peer| !node.hsm_keys.has_answered(&held.record.name, &peer))
+    let unacknowledged = |held: &HsmKeyEntry| {
+        held.certificate.is_some() && reachable(node).any(|peer| !node.hsm_keys.has_acknowledged(&held.record.name, &peer))
     };
-    for held in own.filter(untold).take(SPREAD_MAX) {
-        spread_one(node, &held).await;
+    for held in own.filter(unacknowledged).take(ANNOUNCEMENTS_MAX) {
+        announce(node, &held).await;
     }
 }
 
 /// Announces one active key to the reachable peers that have not acknowledged it.
-pub async fn spread_one(node: &Arc<Node>, held: &HsmHeld) {
+pub async fn announce(node: &Arc<Node>, held: &HsmKeyEntry) {
     let (Some(certificate), name) = (&held.certificate, &held.record.name) else { return };
     let request = match stored_intent(node, held) {
         Ok(intent) => request(&intent, &home_first(node, held, certificate)),
         Err(refusal) => return tracing::error!(key = %name, %refusal, "the key cannot be announced"),
     };
-    let untold: Vec<NodeName> = reachable(node).filter(|peer| !node.hsm_keys.has_answered(name, peer)).collect();
-    for peer in untold {
+    let unacknowledged: Vec<NodeName> = reachable(node).filter(|peer| !node.hsm_keys.has_acknowledged(name, peer)).collect();
+    for peer in unacknowledged {
         let request = request.clone();
         match node.peers.call(&peer, |mut p| async move { p.announce_key(request).await }).await {
-            Ok(_) => node.hsm_keys.note_answered(name, &peer),
+            Ok(_) => node.hsm_keys.record_ack(name, &peer),
             Err(refusal) => {
                 // A peer that has assigned the name to another key always refuses. It is asked again only after a
                 // restart.
                 if refusal.reason == Reason::KeyExists {
-                    node.hsm_keys.note_answered(name, &peer);
+                    node.hsm_keys.record_ack(name, &peer);
                 }
                 tracing::warn!(key = %name, peer = %peer, reason = refusal.reason.as_str(), "the peer did not accept the key's announcement");
             }
@@ -130,19 +130,19 @@ fn reachable(node: &Node) -> impl Iterator<Item = NodeName> {
 }
 
 /// Returns the quorum certificate's signed messages with the home node's first, as an announcement requires.
-fn home_first(node: &Node, held: &HsmHeld, certificate: &HsmKeyCertificate) -> Vec<Statement> {
-    let by_home = |statement: &Statement| {
+fn home_first(node: &Node, held: &HsmKeyEntry, certificate: &HsmKeyCertificate) -> Vec<SignedMessage> {
+    let by_home = |statement: &SignedMessage| {
         node.bundle()
             .roster()
-            .open_past(|then| HsmKeyRecord::open(statement, then))
+            .verify_with_history(|then| HsmKeyRecord::verify(statement, then))
             .is_ok_and(|(by, _)| by == held.record.home)
     };
-    let (mut statements, others): (Vec<_>, Vec<_>) = certificate.statements.iter().cloned().partition(by_home);
+    let (mut statements, others): (Vec<_>, Vec<_>) = certificate.signed_records.iter().cloned().partition(by_home);
     statements.extend(others);
     statements
 }
 
-fn stored_intent(node: &Node, held: &HsmHeld) -> Result<Envelope, Refusal> {
+fn stored_intent(node: &Node, held: &HsmKeyEntry) -> Result<Envelope, Refusal> {
     let row = node.store.hsm_key(&held.record.name)?.ok_or(Reason::Tampered)?;
     Envelope::decode(row.intent.as_slice()).map_err(|_| Reason::Tampered.into())
 }

@@ -7,16 +7,16 @@ pub mod member;
 pub mod repair;
 
 use super::sync_key;
-use crate::life::{self, Admitted, Call, Running, Turn, Work};
+use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
 use crate::request::stored_result;
-use crate::sign::drive::{Failed, deliver};
+use crate::sign::drive::{FailedSession, deliver};
 use crate::wire;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use member::Joined;
+use member::JoinedSession;
 use prost::Message as _;
 use rand::RngExt as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,41 +24,41 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::listed;
+use tally_domain::key::change::join_names;
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 use tally_domain::{Intent, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::request::Started;
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::ClearedPermit;
 use tally_signer::session::SessionError;
-use tally_signer::shares::plan::{Next, Proposal, Report};
-use tally_signer::shares::switch::{Assent, Certified};
-use tally_signer::shares::{ChangeShares, admit_change, check_epoch, check_stands};
+use tally_signer::shares::plan::{NextAction, Proposal, Report};
+use tally_signer::shares::switch::{SignedEpochVote, CertifiedEpoch};
+use tally_signer::shares::{ChangeShares, admit_change, check_epoch, check_in_effect};
 
 /// Maximum attempts in one call. Two leaders that block each other both retry after a random pause, which is long
 /// compared with a proposal's round trip.
 const TRIES_MAX: usize = 4;
 const PAUSE_MS: Range<u64> = 50..600;
 
-type Permit = Arc<Started<ChangeShares>>;
+type Permit = Arc<ClearedPermit<ChangeShares>>;
 
 /// Makes new shares for a client and, unless `prepare_only`, switches to them.
 ///
 /// # Errors
 /// A [`Refusal`].
 pub async fn change(call: Call, prepare_only: bool) -> Result<v1::ChangeSharesResponse, Refusal> {
-    let request = call.open_any().await?;
+    let request = call.verify_any().await?;
     let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
-    let mut answer = life::run(request, |node, opened, _| admit(node, opened, prepare_only)).await?;
-    if answer.switched {
+    let mut response = life::run(request, |node, opened, _| admit(node, opened, prepare_only)).await?;
+    if response.switched {
         let certificate = Report::own(&*node.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
-        answer.behind = announce(node, &certificate).await;
+        response.behind = announce(node, &certificate).await;
     }
-    Ok(answer)
+    Ok(response)
 }
 
-fn admit(node: &Node, opened: Opened, prepare_only: bool) -> Admitted<Change> {
-    let (name, freezes) = (opened.intent().key.clone(), node.freezes.known());
+fn admit(node: &Node, opened: VerifiedIntent, prepare_only: bool) -> Admitted<Change> {
+    let (name, freezes) = (opened.intent().key.clone(), node.freezes.ledger());
     let permit = node.with_key(&name, |key| admit_change(opened, key, &freezes, node.name(), &node.bundle(), now()))?;
     let is_active = node.store.key(&name)?.is_some_and(|row| row.certificate.is_some());
     if is_active { Ok((permit, Change { prepare_only })) } else { Err(Reason::KeyNotActive.into()) }
@@ -69,45 +69,45 @@ struct Change {
 }
 
 impl Work for Change {
-    type Ask = ChangeShares;
-    type Answer = v1::ChangeSharesResponse;
+    type Operation = ChangeShares;
+    type Response = v1::ChangeSharesResponse;
 
     const TIME_MAX: Duration = life::UNLIMITED;
 
     /// Fetches the key's active epoch. This node may have been unreachable, or may never have held a share.
-    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> Turn<'a> {
+    async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
         sync_key(node, &intent.key).await;
         epochs::catch_up(node, node.peers.by_reachability(), &intent.key).await;
         None
     }
 
-    fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
-        switched(node, result).map(Some)
+    fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
+        switched_response(node, result).map(Some)
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<ChangeShares>,
-        _: &Running,
-    ) -> Result<Self::Answer, Refusal> {
+        started: ClearedPermit<ChangeShares>,
+        _: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
         let (permit, mut tries) = (&Arc::new(started), 1..TRIES_MAX);
-        let from = permit.ask().from();
-        let mut shunned: BTreeSet<_> =
-            from.participants.iter().filter(|peer| node.bans.has(&from.name, peer)).cloned().collect();
+        let from = permit.operation().from();
+        let mut excluded: BTreeSet<_> =
+            from.participants.iter().filter(|peer| node.bans.is_banned(&from.name, peer)).cloned().collect();
         loop {
-            let Failed { refusal, left_out, .. } = match self.try_once(node, permit, &shunned).await {
-                Ok(answer) => return Ok(answer),
+            let FailedSession { refusal, excluded: left_out, .. } = match self.try_once(node, permit, &excluded).await {
+                Ok(response) => return Ok(response),
                 Err(failed) => failed,
             };
             // A dealer that is being removed from the key's holders must not be able to block the change.
-            let leaving: Vec<_> = left_out.into_iter().filter(|peer| !permit.ask().holders().contains(peer)).collect();
-            let may_pass =
+            let leaving: Vec<_> = left_out.into_iter().filter(|peer| !permit.operation().holders().contains(peer)).collect();
+            let is_retryable =
                 matches!(refusal.reason, Reason::KeyChanging | Reason::SessionAborted) || !leaving.is_empty();
-            if !may_pass || tries.next().is_none() {
+            if !is_retryable || tries.next().is_none() {
                 return Err(refusal);
             }
-            shunned.extend(leaving);
+            excluded.extend(leaving);
             let pause = Duration::from_millis(fresh_rng().random_range(PAUSE_MS));
             tokio::time::sleep(pause).await;
         }
@@ -123,16 +123,16 @@ impl Change {
         &self,
         node: &Arc<Node>,
         permit: &Permit,
-        shunned: &BTreeSet<NodeName>,
-    ) -> Result<v1::ChangeSharesResponse, Failed> {
+        excluded: &BTreeSet<NodeName>,
+    ) -> Result<v1::ChangeSharesResponse, FailedSession> {
         let (key, request) = (&permit.intent().key, Some(permit.intent().request_id));
         let mut reports = epochs::reports(node, node.peers.by_reachability(), key, request).await;
-        check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, permit.ask().from().epoch)?;
+        check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, permit.operation().from().epoch)?;
         let voters = reports.keys().cloned().collect();
         reports.insert(node.name().clone(), Report::own(&*node.store, key, request)?);
-        let record = match permit.ask().next(node.name(), &reports, shunned, node.bundle().roster(), now())? {
-            Next::Deal(proposal) => deal(node, permit, proposal).await?,
-            Next::Vote(record) => *record,
+        let record = match permit.operation().next(node.name(), &reports, excluded, node.bundle().roster(), now())? {
+            NextAction::Deal(proposal) => deal(node, permit, proposal).await?,
+            NextAction::Vote(record) => *record,
         };
         let rule = permit.rule().into();
         if self.prepare_only {
@@ -141,42 +141,42 @@ impl Change {
         let _leading = node.epochs.lead(key, permit.intent().request_id);
         epochs::switch(node, certify(node, permit, &record, voters).await?).await?;
         // The switch completes the request, unless another change has meanwhile moved this node to a later epoch.
-        let Some(result) = stored_result(node, permit.opened())? else {
+        let Some(result) = stored_result(node, permit.verified())? else {
             check_epoch(&node.keys.get(key).ok_or(Refusal::new(Reason::KeyNotFound))?.record, record.epoch)?;
             return Err(Refusal::new(Reason::StaleEpoch).into());
         };
-        Ok(v1::ChangeSharesResponse { rule, ..switched(node, &result)? })
+        Ok(v1::ChangeSharesResponse { rule, ..switched_response(node, &result)? })
     }
 }
 
 /// Builds the response from a change's stored result. Fails if a later change has undone it.
-fn switched(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
-    let made = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
-    if let Some(later) = node.keys.get(&made.name).filter(|held| held.record.epoch > made.epoch) {
-        check_stands(&made, &later.record)?;
+fn switched_response(node: &Node, result: &[u8]) -> Result<v1::ChangeSharesResponse, Refusal> {
+    let created = EpochVote::from_bytes(result).map_err(|_| Refusal::malformed("action"))?.record;
+    if let Some(later) = node.keys.get(&created.name).filter(|held| held.record.epoch > created.epoch) {
+        check_in_effect(&created, &later.record)?;
     }
-    Ok(v1::ChangeSharesResponse { epoch: made.epoch.0, switched: true, ..Default::default() })
+    Ok(v1::ChangeSharesResponse { epoch: created.epoch.0, switched: true, ..Default::default() })
 }
 
 /// Runs the session with all members, or with none. All are asked even if this node refuses, so that the client learns of
 /// every operator whose consent is missing.
-async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, Failed> {
-    let (members, session) = (permit.ask().members(&proposal, node.name(), now())?, fresh_rng().random::<[u8; 16]>());
+async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<KeyRecord, FailedSession> {
+    let (members, session) = (permit.operation().members(&proposal, node.name(), now())?, fresh_rng().random::<[u8; 16]>());
     let request = &v1::ProposeSharesRequest {
-        order: Some(order_out(permit)),
+        order: Some(forwarded_request(permit)),
         session: session.to_vec(),
         epoch: proposal.epoch.0,
         dealers: proposal.dealers.iter().map(ToString::to_string).collect(),
     };
-    let own = match Joined::new(node, permit.clone(), proposal, session).await {
+    let own = match JoinedSession::new(node, permit.clone(), proposal, session).await {
         Err(refusal) if refusal.reason == Reason::KeyChanging => return Err(refusal.into()),
         own => own,
     };
     let peers: Vec<_> = members.others().map(|(_, peer)| peer.clone()).collect();
-    let ask = |peer| node.peers.call(peer, |mut p| async move { p.propose_shares(request.clone()).await });
-    let answers = join_all(peers.iter().map(ask)).await;
+    let call_peer = |peer| node.peers.call(peer, |mut p| async move { p.propose_shares(request.clone()).await });
+    let responses = join_all(peers.iter().map(call_peer)).await;
     let mut refused: BTreeMap<_, _> =
-        peers.iter().zip(answers).filter_map(|(peer, said)| Some((peer, said.err()?))).collect();
+        peers.iter().zip(responses).filter_map(|(peer, response)| Some((peer, response.err()?))).collect();
     match own {
         Ok(own) if refused.is_empty() => return Ok(own.run(node).await?.ok_or(Refusal::new(Reason::Bug))?),
         Ok(_) => {}
@@ -186,9 +186,9 @@ async fn deal(node: &Arc<Node>, permit: &Permit, proposal: Proposal) -> Result<K
         |peer| deliver(node, &permit.intent().key, peer, session, members.me().get(), SessionError::dismissal());
     join_all(peers.iter().filter(|peer| !refused.contains_key(peer)).map(dismiss)).await;
     let first = refused.values().next().ok_or(Refusal::new(Reason::Bug))?;
-    let alike = listed(refused.iter().filter(|(_, other)| other.reason == first.reason).map(|(peer, _)| *peer));
-    let left_out = refused.iter().filter(|(_, why)| why.reason != Reason::KeyChanging).map(|(peer, _)| (*peer).clone());
-    Err(Failed { left_out: left_out.collect(), ..first.clone().with("node", alike).into() })
+    let same_reason = join_names(refused.iter().filter(|(_, other)| other.reason == first.reason).map(|(peer, _)| *peer));
+    let left_out = refused.iter().filter(|(_, refusal)| refusal.reason != Reason::KeyChanging).map(|(peer, _)| (*peer).clone());
+    Err(FailedSession { excluded: left_out.collect(), ..first.clone().with("node", same_reason).into() })
 }
 
 /// Collects the votes for prepared shares. Returns as soon as it has enough, because competing changes are blocked
@@ -198,25 +198,25 @@ async fn certify(
     permit: &Permit,
     record: &KeyRecord,
     peers: Vec<NodeName>,
-) -> Result<Certified, Refusal> {
+) -> Result<CertifiedEpoch, Refusal> {
     let (me, bundle) = (node.name(), node.bundle());
-    let mut answers = BTreeMap::from([(me.clone(), member::assent(node, me, permit, record).await?)]);
-    let request = &v1::ProposeEpochRequest { order: Some(order_out(permit)), record: record.to_bytes() };
-    let ask = |peer: NodeName| async move {
-        let said = node.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;
-        (peer, said)
+    let mut responses = BTreeMap::from([(me.clone(), member::assent(node, me, permit, record).await?)]);
+    let request = &v1::ProposeEpochRequest { order: Some(forwarded_request(permit)), record: record.to_bytes() };
+    let call_peer = |peer: NodeName| async move {
+        let response = node.peers.call(&peer, |mut p| async move { p.propose_epoch(request.clone()).await }).await;
+        (peer, response)
     };
-    let (mut asking, mut refused) = (peers.into_iter().map(ask).collect::<FuturesUnordered<_>>(), None);
+    let (mut calls, mut refused) = (peers.into_iter().map(call_peer).collect::<FuturesUnordered<_>>(), None);
     loop {
-        let too_few = match permit.certify(record, answers.clone(), bundle.roster()) {
+        let too_few = match permit.certify(record, responses.clone(), bundle.roster()) {
             Ok(certified) => return Ok(certified),
             Err(too_few) => too_few,
         };
-        let Some((peer, said)) = asking.next().await else { return Err(refused.unwrap_or(too_few)) };
-        match said {
+        let Some((peer, response)) = calls.next().await else { return Err(refused.unwrap_or(too_few)) };
+        match response {
             Ok(v1::ProposeEpochResponse { vote, holder }) => {
-                let (vote, holder) = (wire::statement_in(vote.unwrap_or_default()), holder.map(wire::statement_in));
-                answers.insert(peer, Assent { vote, holder });
+                let (vote, holder) = (wire::signed_message_in(vote.unwrap_or_default()), holder.map(wire::signed_message_in));
+                responses.insert(peer, SignedEpochVote { vote, holder });
             }
             Err(refusal) if refusal.reason == Reason::Signers => {}
             Err(refusal) => refused = Some(refusal),
@@ -227,20 +227,20 @@ async fn certify(
 /// Asks every node to switch epochs and erase its old share. Returns the nodes that have not confirmed.
 async fn announce(node: &Arc<Node>, certificate: &EpochCertificate) -> Vec<String> {
     let (bundle, request) = (node.bundle(), &v1::AnnounceEpochRequest { certificate: certificate.encode_to_vec() });
-    let telling = bundle.roster().nodes.iter().map(|to| async move {
-        let told = if to.name == *node.name() {
+    let calls = bundle.roster().nodes.iter().map(|to| async move {
+        let outcome = if to.name == *node.name() {
             member::on_certificate(node, request.clone()).await
         } else {
-            node.peers.ask(&to.name, |mut p| async move { p.announce_epoch(request.clone()).await }).await
+            node.peers.call_with_probe(&to.name, |mut p| async move { p.announce_epoch(request.clone()).await }).await
         };
-        told.is_err().then(|| to.name.to_string())
+        outcome.is_err().then(|| to.name.to_string())
     });
-    join_all(telling).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
-fn order_out(permit: &Permit) -> v1::PassedOrder {
+fn forwarded_request(permit: &Permit) -> v1::PassedOrder {
     v1::PassedOrder {
-        intent: Some(wire::envelope_out(permit.opened().envelope())),
+        intent: Some(wire::envelope_out(permit.verified().envelope())),
         bundle_digest: permit.bundle().0.to_vec(),
         approvals: permit.approvals().iter().map(wire::envelope_out).collect(),
     }

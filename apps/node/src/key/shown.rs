@@ -1,8 +1,8 @@
 //! Converts keys and KEKs to the wire types that clients see.
 
-use crate::node::hsm_keys::HsmHeld;
-use crate::node::keys::Held;
-use crate::wire::statement_out;
+use crate::node::hsm_keys::HsmKeyEntry;
+use crate::node::keys::KeyEntry;
+use crate::wire::signed_message_out;
 use tally_chains::bitcoin::{self, AddressType};
 use tally_chains::{Wallet, solana};
 use tally_domain::key::KeyCertificate;
@@ -14,7 +14,7 @@ use tally_policy::Bundle;
 use tally_proto::v1;
 
 /// A threshold key as clients see it.
-pub fn key_out(held: &Held, certificate: Option<&KeyCertificate>) -> v1::Key {
+pub fn key_out(held: &KeyEntry, certificate: Option<&KeyCertificate>) -> v1::Key {
     let record = &held.record;
     let (scheme, root, chain_code) = (record.scheme, &record.public_key, &record.chain_code);
     let (xpub, evm_address) = match scheme {
@@ -36,7 +36,7 @@ pub fn key_out(held: &Held, certificate: Option<&KeyCertificate>) -> v1::Key {
         public_key: own.map(|own| own.public_key).unwrap_or_default(),
         xpub: xpub.unwrap_or_default(),
         evm_address: evm_address.unwrap_or_default(),
-        certificate: certificate.map(|c| c.statements.iter().map(statement_out).collect()).unwrap_or_default(),
+        certificate: certificate.map(|c| c.signed_records.iter().map(signed_message_out).collect()).unwrap_or_default(),
         backing: Backing::Threshold.as_str().into(),
         home: String::new(),
         pem: String::new(),
@@ -49,7 +49,7 @@ pub fn key_out(held: &Held, certificate: Option<&KeyCertificate>) -> v1::Key {
 }
 
 /// A key in an HSM as clients see it.
-pub fn hsm_key_out(held: &HsmHeld) -> v1::Key {
+pub fn hsm_key_out(held: &HsmKeyEntry) -> v1::Key {
     let record = &held.record;
     let (public_key, pem, check_value) = match &record.material {
         Material::Signing(key) => (key.to_spki(), key.to_pem(), String::new()),
@@ -82,7 +82,7 @@ pub fn hsm_key_out(held: &HsmHeld) -> v1::Key {
 }
 
 /// A KEK as clients see it. Only its home node knows the versions.
-pub fn kek_out(held: &HsmHeld, versions: &[KekVersionRow]) -> v1::Kek {
+pub fn kek_out(held: &HsmKeyEntry, versions: &[KekVersionRow]) -> v1::Kek {
     v1::Kek {
         name: held.record.name.to_string(),
         home: held.record.home.to_string(),
@@ -99,7 +99,7 @@ fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
         state: version.state.as_str().into(),
         id: version.id.0.to_vec(),
         check_value: version.check_value.to_string(),
-        made_at_ms: version.made_at.0,
+        made_at_ms: version.created_at.0,
         destroy_at_ms: match version.state {
             KekState::PendingDestruction { at } => at.0,
             _ => 0,
@@ -109,8 +109,8 @@ fn kek_version_out(row: &KekVersionRow) -> v1::KekVersion {
     }
 }
 
-fn certificate_statements(held: &HsmHeld) -> Vec<v1::Statement> {
-    held.certificate.iter().flat_map(|c| &c.statements).map(statement_out).collect()
+fn certificate_statements(held: &HsmKeyEntry) -> Vec<v1::Statement> {
+    held.certificate.iter().flat_map(|c| &c.signed_records).map(signed_message_out).collect()
 }
 
 /// The Ethereum address of a key that signs transactions. Other keys have none: nobody should pay to them.

@@ -3,14 +3,14 @@
 use crate::node::Node;
 use crate::wire;
 use futures_util::future::join_all;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::reason::Cause;
 use tally_domain::roster::Roster;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
 
 /// Too few nodes have signed.
-pub struct Minority {
+pub struct NoMajority {
     /// The `PARTICIPANTS` error, with the number of nodes needed and available.
     pub too_few: Refusal,
     /// The peers that responded without a valid signed message, each with the reason.
@@ -18,10 +18,10 @@ pub struct Minority {
 }
 
 /// `PARTICIPANTS`, with the first peer that has refused.
-impl From<Minority> for Refusal {
-    fn from(Minority { too_few, refusals }: Minority) -> Self {
+impl From<NoMajority> for Refusal {
+    fn from(NoMajority { too_few, refusals }: NoMajority) -> Self {
         match refusals.first() {
-            Some((peer, why)) => too_few.with("refused_by", peer.as_str()).with("refused", why.reason.as_str()),
+            Some((peer, refusal)) => too_few.with("refused_by", peer.as_str()).with("refused", refusal.reason.as_str()),
             None => too_few,
         }
     }
@@ -31,18 +31,18 @@ impl From<Minority> for Refusal {
 /// message, and returns the node that signed it if its content matches `own`.
 ///
 /// # Errors
-/// [`Minority`].
+/// [`NoMajority`].
 pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refusal>>>(
     node: &Node,
-    own: Statement,
-    ask: impl Fn(NodeName) -> Asking,
-    signer: impl Fn(&Statement, &Roster) -> Option<NodeName>,
-) -> Result<Vec<Statement>, Minority> {
+    own: SignedMessage,
+    request_vote: impl Fn(NodeName) -> Asking,
+    signer: impl Fn(&SignedMessage, &Roster) -> Option<NodeName>,
+) -> Result<Vec<SignedMessage>, NoMajority> {
     let (bundle, peers) = (node.bundle(), node.peers.by_reachability());
-    let answers = join_all(peers.clone().into_iter().map(ask)).await;
+    let responses = join_all(peers.clone().into_iter().map(request_vote)).await;
     let (mut statements, mut refusals) = (vec![own], Vec::new());
-    for (peer, answer) in peers.into_iter().zip(answers) {
-        let refusal = match answer.map(|statement| wire::statement_in(statement.unwrap_or_default())) {
+    for (peer, response) in peers.into_iter().zip(responses) {
+        let refusal = match response.map(|statement| wire::signed_message_in(statement.unwrap_or_default())) {
             Ok(statement) if signer(&statement, bundle.roster()).as_ref() == Some(&peer) => {
                 statements.push(statement);
                 continue;
@@ -59,5 +59,5 @@ pub async fn collect<Asking: Future<Output = Result<Option<v1::Statement>, Refus
     if available >= needed {
         return Ok(statements);
     }
-    Err(Minority { too_few: Refusal::new(Reason::Participants).because(Cause::TooFew { needed, available }), refusals })
+    Err(NoMajority { too_few: Refusal::new(Reason::Participants).with_cause(Cause::TooFew { needed, available }), refusals })
 }

@@ -8,7 +8,7 @@ use tally_audit::event::Origin;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 
 /// A client's call, with a signed message that is not yet verified.
 #[derive(Clone)]
@@ -25,9 +25,9 @@ impl Call {
     /// Verifies the caller's intent, which must be for `action`.
     ///
     /// # Errors
-    /// As [`decisions::open_intent`]; `MALFORMED`. The refusal is logged.
-    pub async fn open(self, action: Action) -> Result<Request, Refusal> {
-        let request = self.open_any().await?;
+    /// As [`decisions::verify_intent`]; `MALFORMED`. The refusal is logged.
+    pub async fn verify(self, action: Action) -> Result<Request, Refusal> {
+        let request = self.verify_any().await?;
         if request.opened.intent().action == action {
             return Ok(request);
         }
@@ -37,9 +37,9 @@ impl Call {
     /// Verifies the caller's intent, for a call that serves several actions.
     ///
     /// # Errors
-    /// As [`decisions::open_intent`].
-    pub async fn open_any(self) -> Result<Request, Refusal> {
-        let (opened, origin) = decisions::open_intent(&self.node, self.client, self.envelope).await?;
+    /// As [`decisions::verify_intent`].
+    pub async fn verify_any(self) -> Result<Request, Refusal> {
+        let (opened, origin) = decisions::verify_intent(&self.node, self.client, self.envelope).await?;
         Ok(Request { node: self.node, opened, origin })
     }
 }
@@ -49,7 +49,7 @@ pub struct Request {
     /// This node.
     pub node: Arc<Node>,
     /// The intent.
-    pub opened: Opened,
+    pub opened: VerifiedIntent,
     /// Its sender, for the log.
     pub origin: Origin,
 }
@@ -65,7 +65,7 @@ impl Request {
         intent: Option<v1::Envelope>,
     ) -> Result<(Self, Guard), Refusal> {
         let origin = Origin::Peer(leader);
-        let opened = request::open(node, intent, &origin).await?;
+        let opened = request::verify_forwarded(node, intent, &origin).await?;
         let intent = opened.intent();
         tracing::Span::current().record("request", intent.request_id.to_string());
         let guard = node.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;

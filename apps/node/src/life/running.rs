@@ -7,18 +7,18 @@ use crate::node::inflight::Guard;
 use crate::node::now;
 use crate::request::decisions;
 use std::sync::Arc;
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::{Reason, Refusal};
 use tally_signer::lead::Audience;
 use tally_signer::request::complete;
 
 /// A request while its work runs.
-pub struct Running {
+pub struct RunningRequest {
     pub(super) request: Request,
     pub(super) unlogged: Option<UnloggedPermit>,
     pub(super) was_approved: bool,
     /// The stored result, if the same intent was completed before.
-    pub before: Option<Vec<u8>>,
+    pub previous_result: Option<Vec<u8>>,
     /// The request's in-flight lock. A streaming call holds it beyond the first response.
     pub guard: Arc<Guard>,
 }
@@ -29,38 +29,38 @@ pub(super) struct UnloggedPermit {
     pub summary: String,
 }
 
-impl Running {
+impl RunningRequest {
     /// Commits a write batch of the work durably.
     ///
     /// # Errors
     /// As [`commit`].
-    pub async fn record(&self, step: Step) -> Result<(), Refusal> {
-        commit(&self.request.node, self.with_permit(step)).await
+    pub async fn record(&self, batch: WriteBatch) -> Result<(), Refusal> {
+        commit(&self.request.node, self.with_permit(batch)).await
     }
 
     /// As [`Self::record`], and completes the request with `result` in the same write batch.
     ///
     /// # Errors
     /// As [`commit`].
-    pub async fn complete(&self, mut step: Step, result: Vec<u8>) -> Result<(), Refusal> {
-        step.writes.push(complete(self.request.opened.intent(), result, now()));
-        self.record(step).await
+    pub async fn complete(&self, mut batch: WriteBatch, result: Vec<u8>) -> Result<(), Refusal> {
+        batch.writes.push(complete(self.request.opened.intent(), result, now()));
+        self.record(batch).await
     }
 
     /// Prepends the request and its permit to a write batch, unless they are already logged.
-    pub fn with_permit(&self, mut step: Step) -> Step {
+    pub fn with_permit(&self, mut batch: WriteBatch) -> WriteBatch {
         let Request { node, opened, origin } = &self.request;
         if let Some(UnloggedPermit { rule, summary }) = &self.unlogged {
-            step.writes.insert(0, decisions::reserve_id(opened));
-            step.leaves.splice(0..0, decisions::permit_leaves(node, opened, origin.clone(), rule, summary));
+            batch.writes.insert(0, decisions::reserve_id(opened));
+            batch.log_entries.splice(0..0, decisions::permit_entries(node, opened, origin.clone(), rule, summary));
         }
-        step
+        batch
     }
 
     /// Announces a durable result if the request needed approvals, because the other nodes still list it as pending.
-    pub fn end_wait(&self, result: &[u8]) {
+    pub fn announce_if_approved(&self, result: &[u8]) {
         if self.was_approved {
-            approval::tell_result(&self.request.node, Audience::All, &self.request.opened, result);
+            approval::broadcast_result(&self.request.node, Audience::All, &self.request.opened, result);
         }
     }
 

@@ -13,7 +13,7 @@ use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::Envelope;
 use tally_domain::reason::Cause;
 use tally_domain::token::DomainState;
@@ -21,13 +21,13 @@ use tally_domain::vote::VoteBody;
 use tally_domain::wrap::WrapKind;
 use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::unless_rejected;
-use tally_signer::claims::{ClaimConflict, Cleared, HomeBallot, HomeClaim, HomeWork, LinePart, RoomSearch};
+use tally_signer::claims::{BucketConflict, Clearance, HomeBallot, HomeReservation, HomeWork, Partition, BudgetSearch};
 use tally_signer::freeze::unless_frozen;
 use tally_signer::hsm_sign::admit_hsm_sign;
 use tally_signer::tokens::{self, DomainView, admit_token};
-use tally_signer::veto::while_active;
+use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap::{FactsFromHome, admit_wrap_as_voter, describe};
 use tokio::sync::mpsc;
 
@@ -47,26 +47,26 @@ const PAUSE_MS: std::ops::Range<u64> = 20..160;
 /// `CONTENTION` when other requests won every attempt; or a voter's reason for refusing.
 pub async fn certify(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     work: &HomeWork,
-    told: Option<FactsFromHome>,
-) -> Result<Cleared, Refusal> {
-    if let Some(leave) = work.uncharged() {
-        return Ok(leave);
+    home_facts: Option<FactsFromHome>,
+) -> Result<Clearance, Refusal> {
+    if let Some(clearance) = work.uncharged() {
+        return Ok(clearance);
     }
-    let mut room_search = room_search(node, work);
+    let mut budget_search = budget_search(node, work);
     let mut last = Refusal::from(Reason::Contention);
     for _ in 0..TRIES_MAX {
-        let outcome = match claimed(node, opened, work, &room_search).await {
-            Ok((claim, own)) => collect_votes(node, opened, claim, own, work.approvals(), told).await?,
+        let outcome = match reserve(node, opened, work, &budget_search).await {
+            Ok((reservation, own)) => collect_votes(node, opened, reservation, own, work.approvals(), home_facts).await?,
             // A session that this node leads was faster.
-            Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Later(refusal),
+            Err(refusal) if refusal.reason == Reason::Contention => VoteRound::Retry(refusal),
             Err(refusal) => return Err(refusal),
         };
         match outcome {
-            VoteRound::Cleared(leave) => return Ok(*leave),
-            VoteRound::Met(found) => room_search.note_conflicts(&found),
-            VoteRound::Later(why) => last = why,
+            VoteRound::Cleared(clearance) => return Ok(*clearance),
+            VoteRound::Conflict(conflicts) => budget_search.note_conflicts(&conflicts),
+            VoteRound::Retry(refusal) => last = refusal,
         }
         let pause = fresh_rng().random_range(PAUSE_MS);
         tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -76,27 +76,27 @@ pub async fn certify(
 
 /// Starts the search for budget in this node's own part of each limit bucket. Two home nodes that started at the same
 /// end would each vote for the same ranges, and neither would get them.
-fn room_search(node: &Node, work: &HomeWork) -> RoomSearch {
+fn budget_search(node: &Node, work: &HomeWork) -> BudgetSearch {
     let bundle = node.bundle();
     let nodes = &bundle.roster().nodes;
     let number = nodes.iter().position(|n| n.name == *node.name()).unwrap_or(0);
     let [number, of] = [number, nodes.len()].map(|n| u8::try_from(n).unwrap_or(u8::MAX));
-    RoomSearch::new(work.charges()).beginning_with(LinePart { number, of })
+    BudgetSearch::new(work.charges()).starting_in(Partition { index: number, count: of })
 }
 
 /// Logs the denial if a limit is exhausted or the key is frozen or retired. Other reasons for missing votes are
 /// transient and do not count as decisions.
 pub async fn log_refusal(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     origin: Origin,
     refusal: Refusal,
     work: &HomeWork,
 ) -> Refusal {
     match refusal.reason {
         Reason::VelocityLimit => {
-            let lines = usage::after_own_refusal(node, &work.claimant(), work.charges(), &refusal);
-            decisions::log_refusal_with_usage(node, opened, origin, refusal, lines).await
+            let buckets = usage::after_own_refusal(node, &work.claimant(), work.charges(), &refusal);
+            decisions::log_refusal_with_usage(node, opened, origin, refusal, buckets).await
         }
         Reason::Frozen | Reason::KeyRetired => decisions::log_refusal(node, opened, origin, refusal).await,
         _ => refusal,
@@ -109,12 +109,12 @@ pub async fn log_refusal(
 /// As [`decisions::log_permit_with_usage`].
 pub async fn log_permit(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     origin: Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
-    let usage = || usage::taken(node, &work.claimant(), work.charges());
+    let usage = || usage::current(node, &work.claimant(), work.charges());
     decisions::log_permit_with_usage(node, opened, origin, &work.task().rule, summary, Vec::new(), usage).await
 }
 
@@ -122,84 +122,84 @@ pub async fn log_permit(
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn log_room_found(
+pub async fn log_budget_available(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     origin: &Origin,
     work: &HomeWork,
     summary: &str,
 ) -> Result<(), Refusal> {
-    let usage = || usage::taken(node, &work.claimant(), work.charges());
-    decisions::log_room_found(node, opened, origin, &work.task().rule, || summary.to_owned(), usage).await
+    let usage = || usage::current(node, &work.claimant(), work.charges());
+    decisions::log_budget_available(node, opened, origin, &work.task().rule, || summary.to_owned(), usage).await
 }
 
 /// How a round of votes ended.
 enum VoteRound {
     /// A quorum certificate was formed and is on disk.
-    Cleared(Box<Cleared>),
+    Cleared(Box<Clearance>),
     /// Other requests have conflicting reservations. Another range of the bucket may be free.
-    Met(Vec<ClaimConflict>),
+    Conflict(Vec<BucketConflict>),
     /// A voter could not vote just now.
-    Later(Refusal),
+    Retry(Refusal),
 }
 
 /// Finds free budget and votes to reserve it. A node runs one search at a time, so that its own requests do not
 /// collide.
-async fn claimed(
+async fn reserve(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     work: &HomeWork,
-    room_search: &RoomSearch,
-) -> Result<(HomeClaim, Statement), Refusal> {
-    let _turn = node.room_search.lock().await;
-    let by = work.claimant();
-    let claims = match limits::find_room(node, &by, room_search)? {
-        Ok(claims) => claims.ok_or(Reason::Bug)?,
-        Err(full) => return Err(limits::refuse_full(node, &by, work.charges(), full)?),
+    budget_search: &BudgetSearch,
+) -> Result<(HomeReservation, SignedMessage), Refusal> {
+    let _turn = node.budget_search.lock().await;
+    let holder = work.claimant();
+    let ranges = match limits::find_budget(node, &holder, budget_search)? {
+        Ok(ranges) => ranges.ok_or(Reason::Bug)?,
+        Err(full) => return Err(limits::refuse_exhausted(node, &holder, work.charges(), full)?),
     };
-    limits::in_the_way_of(node, &by, &claims)?;
-    let attempts = node.store.attempts(&work.task().tenant, &by.request)?;
+    limits::conflicts_of(node, &holder, &ranges)?;
+    let attempts = node.store.attempts(&work.task().tenant, &holder.request)?;
     let attempt = Attempt(attempts.iter().map(|row| row.attempt.0).max().unwrap_or(0).saturating_add(1));
-    let claim = work.claim(attempt, claims, now())?;
-    let (vote, mut step) = claim.vote(&node.boot, now());
-    step.writes.extend(limits::names_of(node, work));
-    let step = while_active(step, claim.body().bundle);
-    commit(node, unless_frozen(step, &opened.intent().key)).await?;
-    Ok((claim, vote))
+    let reservation = work.reserve(attempt, ranges, now())?;
+    let (vote, mut batch) = reservation.vote(&node.boot, now());
+    batch.writes.extend(limits::home_bucket_name_writes(node, work));
+    let batch = while_bundle_active(batch, reservation.body().bundle);
+    commit(node, unless_frozen(batch, &opened.intent().key)).await?;
+    Ok((reservation, vote))
 }
 
 /// Asks all other nodes for their votes, until there are enough or too many have refused.
 async fn collect_votes(
     node: &Arc<Node>,
-    opened: &Opened,
-    claim: HomeClaim,
-    own: Statement,
+    opened: &VerifiedIntent,
+    reservation: HomeReservation,
+    own: SignedMessage,
     approvals: &[Envelope],
-    told: Option<FactsFromHome>,
+    home_facts: Option<FactsFromHome>,
 ) -> Result<VoteRound, Refusal> {
     let request = v1::VoteRequest {
-        told: told.map(told_out),
-        ..limits::vote_request(node, opened.envelope(), approvals, claim.body().to_bytes())
+        told: home_facts.map(home_facts_out),
+        ..limits::vote_request(node, opened.envelope(), approvals, reservation.body().to_bytes())
     };
     let bundle = node.bundle();
     let roster = bundle.roster();
-    let mut ballot = claim.ballot(own, roster.into());
+    let mut ballot = reservation.ballot(own, roster.into());
     let voters = ballot.missing_voters();
-    let (fenced, asked): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| node.peers.status(v).fenced);
-    let (sender, mut inbox) = mpsc::channel(asked.len().max(1));
-    limits::ask(node, &sender, asked, &request);
+    let (fenced, eligible): (Vec<_>, Vec<_>) = voters.into_iter().partition(|v| node.peers.status(v).fenced);
+    let (sender, mut inbox) = mpsc::channel(eligible.len().max(1));
+    limits::request_votes(node, &sender, eligible, &request);
     // From here on only the asking tasks hold the channel: it closes when all voters have answered.
     drop(sender);
     let mut refused = Refusals::default();
     for voter in fenced {
-        let why = Refusal::new(Reason::Voters).with("node", voter.as_str()).because(Cause::Voter(Reason::RolledBack));
-        refused.add(&mut ballot, voter, why, Vec::new());
+        let refusal = Refusal::new(Reason::Voters).with("node", voter.as_str()).with_cause(Cause::Voter(Reason::RolledBack));
+        refused.add(&mut ballot, voter, refusal, Vec::new());
     }
-    while !ballot.is_complete() && refused.possible {
+    while !ballot.is_complete() && refused.quorum_possible {
         match inbox.recv().await {
             // An invalid vote counts as none.
             Some(Inbound::Vote(vote)) => drop(ballot.add(vote, roster)),
-            Some(Inbound::NoVote(voter, why, found)) => refused.add(&mut ballot, voter, why, found),
+            Some(Inbound::NoVote(voter, refusal, conflicts)) => refused.add(&mut ballot, voter, refusal, conflicts),
             Some(Inbound::Message(..) | Inbound::Unreachable(_)) => {}
             None => break,
         }
@@ -207,58 +207,58 @@ async fn collect_votes(
     if !ballot.is_complete() {
         return refused.outcome();
     }
-    let Ok(certified) = ballot.close(now()) else { return Ok(VoteRound::Later(Reason::Contention.into())) };
-    commit(node, unless_frozen(certified.step(&node.boot, now()), &opened.intent().key)).await?;
-    Ok(VoteRound::Cleared(Box::new(certified.cleared())))
+    let Ok(certified) = ballot.close(now()) else { return Ok(VoteRound::Retry(Reason::Contention.into())) };
+    commit(node, unless_frozen(certified.batch(&node.boot, now()), &opened.intent().key)).await?;
+    Ok(VoteRound::Cleared(Box::new(certified.into_clearance())))
 }
 
 /// The voters that have refused, and why.
 struct Refusals {
-    possible: bool,
-    away: Vec<NodeName>,
-    why: Option<Refusal>,
+    quorum_possible: bool,
+    unreachable: Vec<NodeName>,
+    refusal: Option<Refusal>,
     unready: bool,
-    found: Vec<ClaimConflict>,
+    conflicts: Vec<BucketConflict>,
 }
 
 impl Default for Refusals {
     fn default() -> Self {
-        Self { possible: true, away: Vec::new(), why: None, unready: false, found: Vec::new() }
+        Self { quorum_possible: true, unreachable: Vec::new(), refusal: None, unready: false, conflicts: Vec::new() }
     }
 }
 
 impl Refusals {
-    fn add(&mut self, ballot: &mut HomeBallot, voter: NodeName, why: Refusal, found: Vec<ClaimConflict>) {
-        self.possible = ballot.refuse(voter.clone());
-        self.found.extend(found);
-        match why.reason {
+    fn add(&mut self, ballot: &mut HomeBallot, voter: NodeName, refusal: Refusal, conflicts: Vec<BucketConflict>) {
+        self.quorum_possible = ballot.refuse(voter.clone());
+        self.conflicts.extend(conflicts);
+        match refusal.reason {
             Reason::Voters => {
                 // The voter may not yet know a key that was just created.
                 self.unready |= matches!(
-                    why.voter_reason(),
+                    refusal.voter_reason(),
                     Some(Reason::KeyNotFound | Reason::DomainNotFound | Reason::KeyNotActive)
                 );
-                self.away.push(voter);
+                self.unreachable.push(voter);
             }
             // Prefer a reason about the request to "another node is busy with it".
-            _ if self.why.as_ref().is_none_or(|known| known.reason == Reason::Contention) => self.why = Some(why),
+            _ if self.refusal.as_ref().is_none_or(|earlier| earlier.reason == Reason::Contention) => self.refusal = Some(refusal),
             _ => {}
         }
     }
 
     fn outcome(self) -> Result<VoteRound, Refusal> {
-        if !self.found.is_empty() {
-            return Ok(VoteRound::Met(self.found));
+        if !self.conflicts.is_empty() {
+            return Ok(VoteRound::Conflict(self.conflicts));
         }
-        let away = || {
-            let names: Vec<_> = self.away.iter().map(NodeName::as_str).collect();
+        let unreachable = || {
+            let names: Vec<_> = self.unreachable.iter().map(NodeName::as_str).collect();
             Refusal::new(Reason::Voters).with("node", names.join(","))
         };
-        match self.why {
-            Some(why) if why.reason == Reason::Contention => Ok(VoteRound::Later(why)),
-            Some(why) => Err(why),
-            None if self.unready => Ok(VoteRound::Later(away())),
-            None => Err(away()),
+        match self.refusal {
+            Some(refusal) if refusal.reason == Reason::Contention => Ok(VoteRound::Retry(refusal)),
+            Some(refusal) => Err(refusal),
+            None if self.unready => Ok(VoteRound::Retry(unreachable())),
+            None => Err(unreachable()),
         }
     }
 }
@@ -270,77 +270,77 @@ impl Refusals {
 pub async fn vote(
     node: &Arc<Node>,
     home: &NodeName,
-    opened: &Opened,
-    asked: &VoteBody,
-    told: Option<v1::ToldByHome>,
+    opened: &VerifiedIntent,
+    proposed: &VoteBody,
+    home_facts: Option<v1::ToldByHome>,
 ) -> Result<v1::VoteResponse, Refusal> {
     let origin = Origin::Peer(home.clone());
     let admitted =
-        admitted(node, opened, told).and_then(|(work, summary)| Ok((work.concur(asked, home, now())?, work, summary)));
-    let (claim, work, summary) = match admitted {
+        admitted(node, opened, home_facts).and_then(|(work, summary)| Ok((work.check_vote_request(proposed, home, now())?, work, summary)));
+    let (reservation, work, summary) = match admitted {
         Ok(admitted) => admitted,
         Err(refusal) => return Err(decisions::log_refusal(node, opened, origin, refusal).await),
     };
-    let claims = claim.body().claims.as_ref().ok_or(Reason::Bug)?;
-    let found = limits::in_the_way_of(node, &work.claimant(), claims)?;
-    if !found.is_empty() {
-        return Ok(v1::VoteResponse { vote: None, in_the_way: limits::in_the_way_out(&found), leaf: None });
+    let ranges = reservation.body().reservations.as_ref().ok_or(Reason::Bug)?;
+    let conflicts = limits::conflicts_of(node, &work.claimant(), ranges)?;
+    if !conflicts.is_empty() {
+        return Ok(v1::VoteResponse { vote: None, in_the_way: limits::conflicts_out(&conflicts), leaf: None });
     }
     log_permit(node, opened, origin, &work, &summary).await?;
     approval::store_approvals(node, opened, work.approvals()).await?;
-    let (vote, mut step) = claim.vote(&node.boot, now());
-    step.writes.extend(limits::names_of(node, &work));
-    let step = while_active(step, claim.body().bundle);
-    commit(node, unless_rejected(unless_frozen(step, &opened.intent().key), opened.intent())).await?;
-    let vote = Some(wire::statement_out(&vote));
-    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: node.last_leaf() })
+    let (vote, mut batch) = reservation.vote(&node.boot, now());
+    batch.writes.extend(limits::home_bucket_name_writes(node, &work));
+    let batch = while_bundle_active(batch, reservation.body().bundle);
+    commit(node, unless_rejected(unless_frozen(batch, &opened.intent().key), opened.intent())).await?;
+    let vote = Some(wire::signed_message_out(&vote));
+    Ok(v1::VoteResponse { vote, in_the_way: Vec::new(), leaf: node.last_log_entry() })
 }
 
 /// Returns this node's own decision on the home node's work, with a summary for the audit log. Each kind of work that a
 /// home node does for a client has a match arm here.
-fn admitted(node: &Node, opened: &Opened, told: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
+fn admitted(node: &Node, opened: &VerifiedIntent, home_facts: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
     match opened.intent().action {
-        Action::Sign => signature(node, opened),
-        action if WrapKind::of(action).is_some() => wrapping(node, opened, told),
+        Action::Sign => admit_signature(node, opened),
+        action if WrapKind::of(action).is_some() => admit_wrapping(node, opened, home_facts),
         Action::Tokenize | Action::TokenizeMany | Action::Reveal | Action::RevealMany | Action::SearchToken => {
-            cards(node, opened)
+            admit_cards(node, opened)
         }
         _ => Err(Refusal::new(Reason::Malformed).with("field", "action")),
     }
 }
 
-fn signature(node: &Node, opened: &Opened) -> Result<(HomeWork, String), Refusal> {
+fn admit_signature(node: &Node, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, known) = ((&*held.record, held.state()), node.freezes.known());
-    let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &known, &node.bundle(), now())?;
+    let (key, freezes) = ((&*held.record, held.state()), node.freezes.ledger());
+    let permit = admit_hsm_sign(opened.clone(), key, &held.record.home, &freezes, &node.bundle(), now())?;
     let summary = permit.summary(&node.bundle());
     Ok((permit.into_work(), summary))
 }
 
-fn wrapping(node: &Node, opened: &Opened, told: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
+fn admit_wrapping(node: &Node, opened: &VerifiedIntent, home_facts: Option<v1::ToldByHome>) -> Result<(HomeWork, String), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::KeyNotFound)?;
-    let (key, known) = ((&*held.record, held.state()), node.freezes.known());
-    let work = admit_wrap_as_voter(opened, key, &known, told_in(told)?, &node.bundle(), now())?;
+    let (key, freezes) = ((&*held.record, held.state()), node.freezes.ledger());
+    let work = admit_wrap_as_voter(opened, key, &freezes, home_facts_in(home_facts)?, &node.bundle(), now())?;
     Ok((work, describe(opened.intent()).unwrap_or_default()))
 }
 
-fn cards(node: &Node, opened: &Opened) -> Result<(HomeWork, String), Refusal> {
+fn admit_cards(node: &Node, opened: &VerifiedIntent) -> Result<(HomeWork, String), Refusal> {
     let held = node.hsm_keys.get(&opened.intent().key).ok_or(Reason::DomainNotFound)?;
-    let known = node.freezes.known();
+    let freezes = node.freezes.ledger();
     // Only the home node knows whether the domain is suspended, and it asks for votes only if it is not.
-    let doing = Some(DomainState::Active);
-    let domain = DomainView { record: &held.record, state: held.state(), doing, freezes: &known };
+    let domain_state = Some(DomainState::Active);
+    let domain = DomainView { record: &held.record, state: held.state(), domain_state, freezes: &freezes };
     let permit = admit_token(opened.clone(), domain, false, &held.record.home, &node.bundle(), now())?;
     Ok((permit.into_work(), tokens::describe(opened.intent()).unwrap_or_default()))
 }
 
-fn told_out(told: FactsFromHome) -> v1::ToldByHome {
+fn home_facts_out(home_facts: FactsFromHome) -> v1::ToldByHome {
     // At most 4,096 bytes are wrapped.
-    v1::ToldByHome { bytes: u32::try_from(told.bytes).unwrap_or(u32::MAX), kek_version: told.version.0 }
+    v1::ToldByHome { bytes: u32::try_from(home_facts.bytes).unwrap_or(u32::MAX), kek_version: home_facts.version.0 }
 }
 
-fn told_in(told: Option<v1::ToldByHome>) -> Result<FactsFromHome, Refusal> {
-    let told = told.filter(|t| t.kek_version != 0).ok_or(Refusal::new(Reason::Malformed).with("field", "told"))?;
-    let bytes = usize::try_from(told.bytes).unwrap_or(usize::MAX);
-    Ok(FactsFromHome { bytes, version: KekNumber(told.kek_version) })
+fn home_facts_in(home_facts: Option<v1::ToldByHome>) -> Result<FactsFromHome, Refusal> {
+    let home_facts = home_facts.filter(|t| t.kek_version != 0).ok_or(Refusal::new(Reason::Malformed).with("field", "told"))?;
+    let bytes = usize::try_from(home_facts.bytes).unwrap_or(usize::MAX);
+    Ok(FactsFromHome { bytes, version: KekNumber(home_facts.kek_version) })
 }

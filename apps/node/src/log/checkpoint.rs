@@ -2,11 +2,11 @@
 
 use crate::disk::commit;
 use crate::node::Node;
-use crate::node::checkpoints::Signed;
+use crate::node::checkpoints::CheckpointState;
 use crate::wire::reply;
 use tally_audit::checkpoint::Checkpoint;
 use tally_audit::merkle::{Frontier, leaf_hash};
-use tally_domain::ports::store::{CheckpointRow, Step, Write};
+use tally_domain::ports::store::{CheckpointRow, WriteBatch, Write};
 use tally_domain::{Reason, Refusal};
 
 /// Audit log entries read from the store in one batch.
@@ -17,14 +17,14 @@ const READ_BATCH: u32 = 512;
 /// # Errors
 /// `HSM`, `STORAGE`, or `TAMPERED` when the stored frontier cannot be parsed.
 pub async fn note(node: &Node) -> Result<(u64, String), Refusal> {
-    numbered(node).await.map(|(size, note, _)| (size, note))
+    note_with_sequence(node).await.map(|(size, note, _)| (size, note))
 }
 
 /// As [`note`], with a sequence number that increases with every checkpoint handed out since startup.
 ///
 /// # Errors
 /// As [`note`].
-pub async fn numbered(node: &Node) -> Result<(u64, String, u64), Refusal> {
+pub async fn note_with_sequence(node: &Node) -> Result<(u64, String, u64), Refusal> {
     let mut guard = node.checkpoints.last.lock().await;
     let loaded = match guard.take() {
         Some(last) => last,
@@ -33,29 +33,29 @@ pub async fn numbered(node: &Node) -> Result<(u64, String, u64), Refusal> {
     // Put the state back before the next await, so that a caller that disconnects cannot reset the counter.
     let last = guard.insert(loaded);
     let outcome = advance(last, node).await;
-    last.shown += 1;
-    outcome.map(|(size, note)| (size, note, last.shown))
+    last.sequence += 1;
+    outcome.map(|(size, note)| (size, note, last.sequence))
 }
 
-fn load(node: &Node) -> Result<Signed, Refusal> {
+fn load(node: &Node) -> Result<CheckpointState, Refusal> {
     match node.store.checkpoint()? {
-        None => Ok(Signed { frontier: Frontier::default(), note: None, shown: 0 }),
+        None => Ok(CheckpointState { frontier: Frontier::default(), note: None, sequence: 0 }),
         Some(CheckpointRow { size, note, frontier }) => {
             let frontier = Frontier::from_bytes(&frontier).map_err(|_| Reason::Tampered)?;
-            Ok(Signed { frontier, note: Some((size, note)), shown: 0 })
+            Ok(CheckpointState { frontier, note: Some((size, note)), sequence: 0 })
         }
     }
 }
 
-async fn advance(last: &mut Signed, node: &Node) -> Result<(u64, String), Refusal> {
+async fn advance(last: &mut CheckpointState, node: &Node) -> Result<(u64, String), Refusal> {
     let target = node.store.log_size()?;
     while last.frontier.size() < target {
-        let leaves = node.store.leaves(last.frontier.size(), READ_BATCH)?;
+        let leaves = node.store.log_entries(last.frontier.size(), READ_BATCH)?;
         if leaves.is_empty() {
             return Err(Reason::Tampered.into());
         }
         let hashes = leaves.iter().map(|leaf| leaf_hash(leaf)).collect();
-        node.checkpoints.end().append(&mut last.frontier, hashes);
+        node.checkpoints.tail().append(&mut last.frontier, hashes);
     }
     let size = last.frontier.size();
     if let Some((signed, note)) = &last.note
@@ -64,10 +64,10 @@ async fn advance(last: &mut Signed, node: &Node) -> Result<(u64, String), Refusa
         return Ok((*signed, note.clone()));
     }
     let checkpoint = Checkpoint::of(&node.boot.cluster, node.name(), &last.frontier);
-    let signature = node.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::of_hsm(&e))?;
+    let signature = node.hsm.sign_identity(checkpoint.unsigned_note()).await.map_err(|e| reply::from_hsm_error(&e))?;
     let note = checkpoint.with_signature(&checkpoint.origin, &node.hsm.identity(), &signature);
     let write = Write::Checkpoint { size, note: note.clone(), frontier: last.frontier.to_bytes() };
-    commit(node, Step { writes: vec![write], leaves: Vec::new() }).await?;
+    commit(node, WriteBatch { writes: vec![write], log_entries: Vec::new() }).await?;
     last.note = Some((size, note.clone()));
     Ok((size, note))
 }

@@ -1,9 +1,9 @@
 //! Explains this node's decisions on a request from its own audit log, and reports the request's status.
 
 use crate::bundle;
-use crate::bundle::judge::{Sight, judged, judgement_out, lines_out};
+use crate::bundle::judge::{DetailLevel, evaluation, evaluation_out, buckets_out};
 use crate::log::history;
-use crate::log::history::{Logged, RequestEntry, RequestEvent, scan_requests};
+use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::node::{Node, now};
 use std::sync::Arc;
 use tally_audit::event::{Origin, Verdict};
@@ -20,16 +20,16 @@ use tally_signer::judge::ApprovalInput;
 const SLACK_MS: u64 = 10 * 60 * 1_000;
 
 /// The log entries about one request.
-struct Story {
+struct RequestHistory {
     decisions: Vec<v1::Decided>,
-    said: Vec<Statement>,
+    approvals: Vec<LoggedApproval>,
     /// The last decision's intent, its digest, bundle and time.
     last: Option<(Intent, Digest, Digest, UnixMillis)>,
 }
 
 /// An approver's signed approval or rejection, with its position in the audit log.
-struct Statement {
-    leaf: u64,
+struct LoggedApproval {
+    index: u64,
     time: UnixMillis,
     approval: Approval,
     envelope: Envelope,
@@ -40,45 +40,45 @@ struct Statement {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn explained(node: &Node, row: &RequestRow, waits: bool, sight: Sight) -> Result<v1::ExplainResponse, Refusal> {
-    let (tenant, request) = (&row.claim.tenant, row.claim.request);
-    let Story { decisions, said, last } = story(node, tenant, request, row, sight)?;
-    let judged = last.and_then(|(intent, digest, bundle, time)| {
-        let (bundle, time) = if waits { (node.bundle(), now()) } else { (bundle_of(node, bundle)?, time) };
-        let envelopes: Vec<_> = said.iter().map(|statement| statement.envelope.clone()).collect();
-        judged(node, &intent, ApprovalInput::Signed(digest, &envelopes), &bundle, time).ok()?
+pub fn explain(node: &Node, row: &RequestRow, is_pending: bool, visibility: DetailLevel) -> Result<v1::ExplainResponse, Refusal> {
+    let (tenant, request) = (&row.reserved_id.tenant, row.reserved_id.request);
+    let RequestHistory { decisions, approvals, last } = request_history(node, tenant, request, row, visibility)?;
+    let evaluation = last.and_then(|(intent, digest, bundle, time)| {
+        let (bundle, time) = if is_pending { (node.bundle(), now()) } else { (bundle_of(node, bundle)?, time) };
+        let envelopes: Vec<_> = approvals.iter().map(|logged_approval| logged_approval.envelope.clone()).collect();
+        evaluation(node, &intent, ApprovalInput::Signed(digest, &envelopes), &bundle, time).ok()?
     });
-    let void = |statement: &Statement| {
-        let found = judged.as_ref()?.statements.iter().find(|(approval, _)| *approval == statement.approval)?;
-        found.1.map(|void| void.to_string())
+    let void_reason = |logged_approval: &LoggedApproval| {
+        let found = evaluation.as_ref()?.verdicts.iter().find(|(approval, _)| *approval == logged_approval.approval)?;
+        found.1.map(|void_reason| void_reason.to_string())
     };
-    let said = said.iter().map(|statement| heard_out(statement, void(statement).unwrap_or_default())).collect();
-    Ok(v1::ExplainResponse { decisions, said, outcome: None })
+    let approvals = approvals.iter().map(|logged_approval| approval_to_proto(logged_approval, void_reason(logged_approval).unwrap_or_default())).collect();
+    Ok(v1::ExplainResponse { decisions, said: approvals, outcome: None })
 }
 
-fn story(node: &Node, tenant: &Tenant, request: RequestId, row: &RequestRow, sight: Sight) -> Result<Story, Refusal> {
-    let (first, last) = (row.claim.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
-    let mut story = Story { decisions: Vec::new(), said: Vec::new(), last: None };
+fn request_history(node: &Node, tenant: &Tenant, request: RequestId, row: &RequestRow, visibility: DetailLevel) -> Result<RequestHistory, Refusal> {
+    let (first, last) = (row.reserved_id.at.minus(SLACK_MS), row.updated_at.plus(SLACK_MS));
+    let mut request_history = RequestHistory { decisions: Vec::new(), approvals: Vec::new(), last: None };
     scan_requests(node, first, history::size(node)?, |entry| {
         let more = entry.time <= last;
         if more && entry.tenant == *tenant && entry.request == request {
-            story.add(node, entry, sight);
+            request_history.add(node, entry, visibility);
         }
         Ok(more)
     })?;
-    Ok(story)
+    Ok(request_history)
 }
 
-impl Story {
-    fn add(&mut self, node: &Node, entry: RequestEntry, sight: Sight) {
-        let RequestEntry { leaf, time, what, .. } = entry;
-        match what {
-            RequestEvent::Approval(said) => {
-                let (approval, envelope) = *said;
-                self.said.push(Statement { leaf, time, approval, envelope });
+impl RequestHistory {
+    fn add(&mut self, node: &Node, entry: RequestEntry, visibility: DetailLevel) {
+        let RequestEntry { index, time, event, .. } = entry;
+        match event {
+            RequestEvent::Approval(signed) => {
+                let (approval, envelope) = *signed;
+                self.approvals.push(LoggedApproval { index, time, approval, envelope });
             }
             RequestEvent::Decided(logged) => {
-                self.decisions.push(self.decided_out(node, leaf, time, &logged, sight));
+                self.decisions.push(self.decision_to_proto(node, index, time, &logged, visibility));
                 if let Some(intent) = logged.intent {
                     self.last = Some((intent, logged.digest, logged.bundle, time));
                 }
@@ -87,13 +87,13 @@ impl Story {
         }
     }
 
-    fn decided_out(&self, node: &Node, leaf: u64, time: UnixMillis, logged: &Logged, sight: Sight) -> v1::Decided {
+    fn decision_to_proto(&self, node: &Node, index: u64, time: UnixMillis, logged: &LoggedDecision, visibility: DetailLevel) -> v1::Decided {
         let (verdict, reason, rule, condition) = match logged.verdict.clone() {
             Verdict::Permitted { rule } => ("permit", String::new(), rule, String::new()),
             Verdict::Refused { reason, rule, condition } => ("deny", reason, rule, condition),
         };
         let mut out = v1::Decided {
-            leaf,
+            leaf: index,
             time_ms: time.0,
             from: match &logged.from {
                 Some(Origin::Client(client)) => format!("client {client}"),
@@ -106,21 +106,21 @@ impl Story {
             summary: logged.summary.clone(),
             ..v1::Decided::default()
         };
-        if sight == Sight::Rules {
+        if visibility == DetailLevel::Rules {
             (out.rule, out.condition) = (rule, condition);
             let bundle = bundle_of(node, logged.bundle);
-            let envelopes: Vec<_> = self.said.iter().map(|said| said.envelope.clone()).collect();
-            let people = ApprovalInput::Signed(logged.digest, &envelopes);
-            let again = logged.intent.as_ref().zip(bundle.as_deref());
-            let again =
-                again.and_then(|(intent, bundle)| Some((judged(node, intent, people, bundle, time).ok()??, bundle)));
-            let lines = again.as_ref().map(|(judged, _)| judged.lines.as_slice()).unwrap_or_default();
-            out.limits = lines_out(bundle.as_deref(), lines, &logged.limits);
-            out.again = again.map(|(judged, bundle)| judgement_out(bundle, &judged, None, sight));
+            let envelopes: Vec<_> = self.approvals.iter().map(|approval| approval.envelope.clone()).collect();
+            let approvals = ApprovalInput::Signed(logged.digest, &envelopes);
+            let reevaluated = logged.intent.as_ref().zip(bundle.as_deref());
+            let reevaluated =
+                reevaluated.and_then(|(intent, bundle)| Some((evaluation(node, intent, approvals, bundle, time).ok()??, bundle)));
+            let buckets = reevaluated.as_ref().map(|(evaluation, _)| evaluation.buckets.as_slice()).unwrap_or_default();
+            out.limits = buckets_out(bundle.as_deref(), buckets, &logged.limits);
+            out.again = reevaluated.map(|(evaluation, bundle)| evaluation_out(bundle, &evaluation, None, visibility));
             let is_large = logged.intent.as_ref().is_some_and(|intent| intent.detached.is_some());
-            if let Some(again) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
+            if let Some(reevaluated) = out.again.as_mut().filter(|_| is_large && !self.decisions.is_empty()) {
                 // The first decision already lists each transfer.
-                again.facts.clear();
+                reevaluated.facts.clear();
             }
         }
         out
@@ -129,21 +129,21 @@ impl Story {
 
 fn bundle_of(node: &Node, digest: Digest) -> Option<Arc<Bundle>> {
     let active = node.bundle();
-    if active.digest() == digest { Some(active) } else { bundle::reopened(node, &digest).ok() }
+    if active.digest() == digest { Some(active) } else { bundle::load_stored(node, &digest).ok() }
 }
 
-fn heard_out(statement: &Statement, void: String) -> v1::Heard {
-    let verdict = match statement.approval.verdict {
+fn approval_to_proto(logged_approval: &LoggedApproval, void_reason: String) -> v1::Heard {
+    let verdict = match logged_approval.approval.verdict {
         approval::Verdict::Approve => "approved",
         approval::Verdict::Reject => "rejected",
     };
     v1::Heard {
-        person: statement.approval.person.to_string(),
+        person: logged_approval.approval.approver.to_string(),
         verdict: verdict.into(),
-        at_ms: statement.time.0,
-        leaf: statement.leaf,
-        bundle: statement.approval.bundle.0.to_vec(),
-        void,
+        at_ms: logged_approval.time.0,
+        leaf: logged_approval.index,
+        bundle: logged_approval.approval.bundle.0.to_vec(),
+        void: void_reason,
     }
 }
 
@@ -151,7 +151,7 @@ fn heard_out(statement: &Statement, void: String) -> v1::Heard {
 ///
 /// # Errors
 /// `REQUEST_NOT_FOUND`, `STORAGE`, `TAMPERED`.
-pub fn asked_about(node: &Node, tenant: &Tenant, request: RequestId) -> Result<RequestRow, Refusal> {
+pub fn find_request(node: &Node, tenant: &Tenant, request: RequestId) -> Result<RequestRow, Refusal> {
     let row = node.store.request(tenant, &request)?;
     row.ok_or_else(|| Reason::RequestNotFound.into())
 }

@@ -2,7 +2,7 @@
 
 use crate::net::deadline;
 use crate::node::Node;
-use tally_audit::event::{Event, LineStood, Origin, Verdict, What};
+use tally_audit::event::{Event, BucketSnapshot, Origin, Verdict, EventBody};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
@@ -12,7 +12,7 @@ const BATCH: u32 = 256;
 /// A log entry about a request.
 pub struct RequestEntry {
     /// The entry's index in the audit log.
-    pub leaf: u64,
+    pub index: u64,
     /// When it was written.
     pub time: UnixMillis,
     /// The request's tenant.
@@ -20,13 +20,13 @@ pub struct RequestEntry {
     /// The request's id.
     pub request: RequestId,
     /// The event that the entry records.
-    pub what: RequestEvent,
+    pub event: RequestEvent,
 }
 
 /// An event in the history of a request.
 pub enum RequestEvent {
     /// The node decided on it.
-    Decided(Box<Logged>),
+    Decided(Box<LoggedDecision>),
     /// An approver approved or rejected it.
     Approval(Box<(Approval, Envelope)>),
     /// It was signed, or carried out by the home node of a token domain.
@@ -34,7 +34,7 @@ pub enum RequestEvent {
 }
 
 /// One decision.
-pub struct Logged {
+pub struct LoggedDecision {
     /// The client or node that sent the intent.
     pub from: Option<Origin>,
     /// Digest of the intent.
@@ -48,44 +48,44 @@ pub struct Logged {
     /// A summary of what the node decoded.
     pub summary: String,
     /// How much of the limits was used.
-    pub limits: Vec<LineStood>,
+    pub limits: Vec<BucketSnapshot>,
 }
 
 /// A received intent.
-struct Brought {
+struct ReceivedIntent {
     digest: Digest,
     envelope: Envelope,
     from: Origin,
 }
 
-/// Passes each log entry about a request, from time `since` and before index `end`, to `see` until it returns `false`.
+/// Passes each log entry about a request, from time `since` and before index `end`, to `visit` until it returns `false`.
 ///
 /// # Errors
-/// `STORAGE`, `TAMPERED`, and the errors of `see`.
+/// `STORAGE`, `TAMPERED`, and the errors of `visit`.
 pub fn scan_requests(
     node: &Node,
     since: UnixMillis,
     end: u64,
-    mut see: impl FnMut(RequestEntry) -> Result<bool, Refusal>,
+    mut visit: impl FnMut(RequestEntry) -> Result<bool, Refusal>,
 ) -> Result<(), Refusal> {
     let mut next = first_since(node, since)?;
     // The log has an intent just before the decision on it.
-    let mut last: Option<Brought> = None;
+    let mut last: Option<ReceivedIntent> = None;
     while next < end {
-        let wanted = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
-        let leaves = node.store.leaves(next, wanted)?;
-        if leaves.is_empty() {
+        let count = u32::try_from(end - next).unwrap_or(BATCH).min(BATCH);
+        let entries = node.store.log_entries(next, count)?;
+        if entries.is_empty() {
             return Ok(());
         }
-        for (leaf, bytes) in (next..).zip(&leaves) {
-            let event = Event::from_leaf(bytes).map_err(|_| Reason::Tampered)?;
-            if let Some(entry) = to_entry(leaf, event, &mut last)
-                && !see(entry)?
+        for (index, bytes) in (next..).zip(&entries) {
+            let event = Event::from_entry(bytes).map_err(|_| Reason::Tampered)?;
+            if let Some(entry) = to_entry(index, event, &mut last)
+                && !visit(entry)?
             {
                 return Ok(());
             }
         }
-        next += leaves.len() as u64;
+        next += entries.len() as u64;
     }
     Ok(())
 }
@@ -98,19 +98,19 @@ pub fn size(node: &Node) -> Result<u64, Refusal> {
     Ok(node.store.log_size()?)
 }
 
-fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<RequestEntry> {
+fn to_entry(index: u64, event: Event, last: &mut Option<ReceivedIntent>) -> Option<RequestEntry> {
     let time = event.time;
-    let (tenant, request, what) = match event.what {
-        What::IntentReceived { envelope, from, .. } => {
-            *last = Some(Brought { digest: content_digest(&envelope), envelope, from });
+    let (tenant, request, request_event) = match event.body {
+        EventBody::IntentReceived { envelope, from, .. } => {
+            *last = Some(ReceivedIntent { digest: content_digest(&envelope), envelope, from });
             return None;
         }
-        What::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
-            let brought = last.as_ref().filter(|brought| brought.digest == intent_digest);
-            let logged = Logged {
-                from: brought.map(|brought| brought.from.clone()),
+        EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
+            let received = last.as_ref().filter(|received| received.digest == intent_digest);
+            let logged = LoggedDecision {
+                from: received.map(|received| received.from.clone()),
                 digest: intent_digest,
-                intent: brought.and_then(|brought| Intent::read_unverified(&brought.envelope).ok()),
+                intent: received.and_then(|received| Intent::read_unverified(&received.envelope).ok()),
                 verdict,
                 bundle,
                 summary,
@@ -118,15 +118,15 @@ fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<Reque
             };
             (tenant, request_id, RequestEvent::Decided(Box::new(logged)))
         }
-        What::Said { approval: envelope } => {
+        EventBody::ApproverDecided { approval: envelope } => {
             let approval = Approval::read_checked(&envelope).ok()?;
             (approval.tenant.clone(), approval.request_id, RequestEvent::Approval(Box::new((approval, envelope))))
         }
-        What::Completed { tenant, request_id, .. } => (tenant, request_id, RequestEvent::Completed),
-        What::TokensUsed(used) => (used.by.tenant, used.by.request_id, RequestEvent::Completed),
+        EventBody::Completed { tenant, request_id, .. } => (tenant, request_id, RequestEvent::Completed),
+        EventBody::TokensUsed(used) => (used.cause.tenant, used.cause.request_id, RequestEvent::Completed),
         _ => return None,
     };
-    Some(RequestEntry { leaf, time, tenant, request, what })
+    Some(RequestEntry { index, time, tenant, request, event: request_event })
 }
 
 /// Returns the rule under which this node permitted a completed request, or an empty string if no permit was logged
@@ -135,17 +135,17 @@ fn to_entry(leaf: u64, event: Event, last: &mut Option<Brought>) -> Option<Reque
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn rule_of(node: &Node, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
+pub fn permitting_rule(node: &Node, tenant: &Tenant, request: RequestId) -> Result<String, Refusal> {
     let row = node.store.request(tenant, &request)?.ok_or(Reason::Tampered)?;
     let mut last = String::new();
     let longest_ms = u64::try_from(deadline::CALL_MAX.as_millis()).unwrap_or(u64::MAX);
-    let since = row.claim.at.max(row.updated_at.minus(longest_ms));
+    let since = row.reserved_id.at.max(row.updated_at.minus(longest_ms));
     scan_requests(node, since, size(node)?, |entry| {
         let more = entry.time <= row.updated_at;
         if more
             && entry.tenant == *tenant
             && entry.request == request
-            && let RequestEvent::Decided(logged) = entry.what
+            && let RequestEvent::Decided(logged) = entry.event
             && let Verdict::Permitted { rule } = logged.verdict
         {
             last = rule;
@@ -164,9 +164,9 @@ pub fn first_since(node: &Node, since: UnixMillis) -> Result<u64, Refusal> {
     let (mut low, mut high) = (0, size(node)?);
     while low < high {
         let middle = low + (high - low) / 2;
-        let leaves = node.store.leaves(middle, 1)?;
-        let leaf = leaves.first().ok_or(Reason::Tampered)?;
-        let time = Event::from_leaf(leaf).map_err(|_| Reason::Tampered)?.time;
+        let entries = node.store.log_entries(middle, 1)?;
+        let entry = entries.first().ok_or(Reason::Tampered)?;
+        let time = Event::from_entry(entry).map_err(|_| Reason::Tampered)?.time;
         if time < since { low = middle + 1 } else { high = middle }
     }
     Ok(low)

@@ -18,9 +18,9 @@ const PROOF_LEAVES_MAX: u64 = 1 << 18;
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub async fn root(node: &Node, size: u64) -> Result<Digest, Refusal> {
-    let mut frontier = nearest(node, size)?;
-    let left = frontier.size()..size;
-    append(node, &mut frontier, left).await?;
+    let mut frontier = nearest_frontier(node, size)?;
+    let remaining = frontier.size()..size;
+    append(node, &mut frontier, remaining).await?;
     Ok(frontier.root())
 }
 
@@ -29,7 +29,7 @@ pub async fn root(node: &Node, size: u64) -> Result<Digest, Refusal> {
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
 pub fn leaf(node: &Node, index: u64) -> Result<Option<Digest>, Refusal> {
-    let leaves = node.store.leaves(index, 1)?;
+    let leaves = node.store.log_entries(index, 1)?;
     Ok(leaves.first().map(|leaf| leaf_hash(leaf)))
 }
 
@@ -42,16 +42,16 @@ pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogPr
     if from == 0 || from >= size {
         return Ok(Some(v1::LogProof { from: from.min(size), hashes: Vec::new() }));
     }
-    let mut frontier = nearest(node, from)?;
+    let mut frontier = nearest_frontier(node, from)?;
     if size - frontier.size() > PROOF_LEAVES_MAX {
         return Ok(None);
     }
-    let left = frontier.size()..from;
-    append(node, &mut frontier, left).await?;
-    let known = frontier.subtrees();
+    let remaining = frontier.size()..from;
+    append(node, &mut frontier, remaining).await?;
+    let subtrees = frontier.subtrees();
     let mut hashes = Vec::new();
     for leaves in consistency_ranges(from, size) {
-        let root = match known.iter().find(|subtree| subtree.leaves == leaves) {
+        let root = match subtrees.iter().find(|subtree| subtree.leaves == leaves) {
             Some(subtree) => subtree.root,
             None => {
                 let mut read = Frontier::new();
@@ -65,8 +65,8 @@ pub async fn proof(node: &Node, from: u64, size: u64) -> Result<Option<v1::LogPr
 }
 
 /// The longest known frontier over at most `size` leaves.
-fn nearest(node: &Node, size: u64) -> Result<Frontier, Refusal> {
-    if let Some(exact) = node.checkpoints.end().frontier(size) {
+fn nearest_frontier(node: &Node, size: u64) -> Result<Frontier, Refusal> {
+    if let Some(exact) = node.checkpoints.tail().frontier(size) {
         return Ok(exact);
     }
     let read = |bytes: &[u8]| Frontier::from_bytes(bytes).map_err(|_| Refusal::from(Reason::Tampered));
@@ -78,15 +78,15 @@ fn nearest(node: &Node, size: u64) -> Result<Frontier, Refusal> {
 }
 
 async fn append(node: &Node, frontier: &mut Frontier, leaves: Range<u64>) -> Result<(), Refusal> {
-    let kept = node.checkpoints.end().hashes(&leaves);
-    if let Some(hashes) = kept {
+    let cached = node.checkpoints.tail().hashes(&leaves);
+    if let Some(hashes) = cached {
         hashes.into_iter().for_each(|hash| frontier.append(hash));
         return Ok(());
     }
     let mut next = leaves.start;
     while next < leaves.end {
         let limit = u32::try_from(leaves.end - next).unwrap_or(READ_BATCH).min(READ_BATCH);
-        let read = node.store.leaves(next, limit)?;
+        let read = node.store.log_entries(next, limit)?;
         if read.is_empty() {
             return Err(Reason::Tampered.into());
         }

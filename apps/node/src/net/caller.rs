@@ -2,7 +2,7 @@
 
 use crate::clock::now;
 use crate::net::connections::ConnectionSlot;
-use crate::net::gather::Gathering;
+use crate::net::gather::CoalescingStream;
 use sha2::{Digest as _, Sha256};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -17,10 +17,10 @@ use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certi
 
 /// Period after a certificate expires during which calls on its connection get an error that explains the expiry. The
 /// connection is then closed, because a client does not use its new certificate while the old connection is open.
-const TOLD_MS: u64 = 10_000;
+const EXPIRY_GRACE_MS: u64 = 10_000;
 
 /// How often a stream rechecks the clock while its certificate is far from expiry.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The name and key in the verified certificate at the other end of a connection. Every call checks them against the
 /// current roster and time, because a connection can outlive both a bundle and its own certificate.
@@ -30,7 +30,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(60);
 pub struct Caller {
     name: Option<CertificateName>,
     spki_sha256: String,
-    ends: UnixMillis,
+    expires_at: UnixMillis,
 }
 
 /// A name in a certificate.
@@ -45,18 +45,18 @@ pub enum CertificateName {
 impl Caller {
     /// A caller that no roster knows.
     pub fn unknown() -> Self {
-        Self { name: None, spki_sha256: String::new(), ends: UnixMillis(u64::MAX) }
+        Self { name: None, spki_sha256: String::new(), expires_at: UnixMillis(u64::MAX) }
     }
 
     /// Reads a verified certificate.
     pub fn of(certificate: &[u8]) -> Self {
         let Ok((_, cert)) = X509Certificate::from_der(certificate) else { return Self::unknown() };
-        let ends = end_of(&cert);
+        let expires_at = not_after(&cert);
         match CertificateName::read(&cert) {
             Some(name) => {
-                Self { name: Some(name), spki_sha256: hex::encode(Sha256::digest(cert.public_key().raw)), ends }
+                Self { name: Some(name), spki_sha256: hex::encode(Sha256::digest(cert.public_key().raw)), expires_at }
             }
-            None => Self { ends, ..Self::unknown() },
+            None => Self { expires_at, ..Self::unknown() },
         }
     }
 
@@ -67,14 +67,14 @@ impl Caller {
             Some(CertificateName::Client(cluster, id)) => format!("spiffe://{cluster}/client/{id}"),
             None => String::new(),
         };
-        format!("{} {} {uri}", self.ends.0, self.spki_sha256)
+        format!("{} {} {uri}", self.expires_at.0, self.spki_sha256)
     }
 
     /// Reads [`Self::to_line`].
     pub fn from_line(line: &str) -> Option<Self> {
-        let (ends, rest) = line.split_once(' ')?;
+        let (expires_at, rest) = line.split_once(' ')?;
         let (key, uri) = rest.split_once(' ')?;
-        Some(Self { name: CertificateName::parse(uri), spki_sha256: key.into(), ends: UnixMillis(ends.parse().ok()?) })
+        Some(Self { name: CertificateName::parse(uri), spki_sha256: key.into(), expires_at: UnixMillis(expires_at.parse().ok()?) })
     }
 
     /// The name in the certificate, whether or not the roster has it.
@@ -83,33 +83,33 @@ impl Caller {
     }
 
     /// When the certificate expires.
-    pub fn ends(&self) -> UnixMillis {
-        self.ends
+    pub fn expires_at(&self) -> UnixMillis {
+        self.expires_at
     }
 
     /// Whether the certificate has expired since the handshake.
-    pub fn is_over(&self) -> bool {
-        self.ends <= now()
+    pub fn is_expired(&self) -> bool {
+        self.expires_at <= now()
     }
 
     /// Completes when the certificate has expired.
-    pub async fn over(&self) {
-        while !self.is_over() {
-            let left = self.ends.0.saturating_sub(now().0).saturating_add(1);
+    pub async fn wait_for_expiry(&self) {
+        while !self.is_expired() {
+            let left = self.expires_at.0.saturating_sub(now().0).saturating_add(1);
             // The clock may be set meanwhile.
-            tokio::time::sleep(Duration::from_millis(left).min(LOOK_AGAIN)).await;
+            tokio::time::sleep(Duration::from_millis(left).min(RECHECK_INTERVAL)).await;
         }
     }
 
     /// The refusal for an unknown caller (`UNKNOWN_CLIENT`, `UNKNOWN_NODE`), with advice if the certificate has
     /// expired.
-    pub fn stranger(&self, reason: Reason) -> Refusal {
-        if !self.is_over() {
+    pub fn unknown_caller_error(&self, reason: Reason) -> Refusal {
+        if !self.is_expired() {
             return reason.into();
         }
         let detail = format!(
             "the TLS certificate of this connection expired at {}: have it renewed for the same key, and connect with the new one",
-            self.ends
+            self.expires_at
         );
         Refusal::new(reason).with("detail", detail)
     }
@@ -126,22 +126,22 @@ impl Caller {
 
     /// The roster's node that this caller is.
     pub fn node<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
-        self.node_then(roster).filter(|_| !self.is_over())
+        self.node_ignoring_expiry(roster).filter(|_| !self.is_expired())
     }
 
     /// The roster's client that this caller is.
     pub fn client<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
-        self.client_then(roster).filter(|_| !self.is_over())
+        self.client_ignoring_expiry(roster).filter(|_| !self.is_expired())
     }
 
     /// Returns the caller's node in the roster, even if its certificate has expired. Only for reporting.
-    pub fn node_then<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
+    pub fn node_ignoring_expiry<'a>(&self, roster: &'a Roster) -> Option<&'a RosterNode> {
         let Some(CertificateName::Node(cluster, name)) = &self.name else { return None };
         roster.node(name).filter(|n| *cluster == roster.cluster && n.has_tls_key(&self.spki_sha256))
     }
 
     /// Returns the caller's client in the roster, even if its certificate has expired. Only for reporting.
-    pub fn client_then<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
+    pub fn client_ignoring_expiry<'a>(&self, roster: &'a Roster) -> Option<&'a RosterClient> {
         let Some(CertificateName::Client(cluster, id)) = &self.name else { return None };
         roster.client(id).filter(|c| *cluster == roster.cluster && c.tls_spki_sha256.contains(&self.spki_sha256))
     }
@@ -164,7 +164,7 @@ impl CertificateName {
 }
 
 /// Returns a certificate's expiry time. A time before 1970 becomes 0, which has always passed.
-fn end_of(cert: &X509Certificate<'_>) -> UnixMillis {
+fn not_after(cert: &X509Certificate<'_>) -> UnixMillis {
     UnixMillis(u64::try_from(cert.validity().not_after.timestamp()).unwrap_or_default().saturating_mul(1_000))
 }
 
@@ -177,18 +177,18 @@ impl Caller {
             true => CertificateName::Node(cluster, NodeName::parse("node-1").unwrap()),
             false => CertificateName::Client(cluster, ClientId::parse("client-1").unwrap()),
         };
-        Self { name: Some(name), spki_sha256: key.into(), ends: UnixMillis(u64::MAX) }
+        Self { name: Some(name), spki_sha256: key.into(), expires_at: UnixMillis(u64::MAX) }
     }
 
     /// Sets the expiry time of the caller's certificate.
-    pub fn until(self, ends: UnixMillis) -> Self {
-        Self { ends, ..self }
+    pub fn with_expiry(self, expires_at: UnixMillis) -> Self {
+        Self { expires_at, ..self }
     }
 }
 
 /// When a certificate expires.
-pub fn ends(certificate: &[u8]) -> Option<UnixMillis> {
-    X509Certificate::from_der(certificate).ok().map(|(_, cert)| end_of(&cert))
+pub fn expires_at(certificate: &[u8]) -> Option<UnixMillis> {
+    X509Certificate::from_der(certificate).ok().map(|(_, cert)| not_after(&cert))
 }
 
 /// SHA-256 of a certificate's subject public key info, in hex.
@@ -203,7 +203,7 @@ pub fn spki_sha256(certificate: &[u8]) -> Option<String> {
 /// `UNKNOWN_CLIENT`.
 pub fn client<'a, T>(request: &tonic::Request<T>, roster: &'a Roster) -> Result<&'a RosterClient, Refusal> {
     let caller = request.extensions().get::<Caller>().ok_or(Reason::UnknownClient)?;
-    caller.client(roster).ok_or_else(|| caller.stranger(Reason::UnknownClient))
+    caller.client(roster).ok_or_else(|| caller.unknown_caller_error(Reason::UnknownClient))
 }
 
 /// The caller as a node of the roster.
@@ -212,7 +212,7 @@ pub fn client<'a, T>(request: &tonic::Request<T>, roster: &'a Roster) -> Result<
 /// `UNKNOWN_NODE`.
 pub fn node<T>(request: &tonic::Request<T>, roster: &Roster) -> Result<NodeName, Refusal> {
     let caller = request.extensions().get::<Caller>().ok_or(Reason::UnknownNode)?;
-    caller.node(roster).map(|node| node.name.clone()).ok_or_else(|| caller.stranger(Reason::UnknownNode))
+    caller.node(roster).map(|node| node.name.clone()).ok_or_else(|| caller.unknown_caller_error(Reason::UnknownNode))
 }
 
 /// The one URI among the subject's alternative names; more than one is ambiguous and refused.
@@ -233,7 +233,7 @@ fn only_uri<'a>(cert: &'a X509Certificate<'a>) -> Option<&'a str> {
 
 /// A connection whose caller was read once, at the handshake.
 pub struct CallerStream {
-    inner: Gathering<TlsStream<TcpStream>>,
+    inner: CoalescingStream<TlsStream<TcpStream>>,
     caller: Caller,
     _slot: ConnectionSlot,
 }
@@ -241,7 +241,7 @@ pub struct CallerStream {
 impl CallerStream {
     /// A connection after its handshake, its caller, and its slot among all connections.
     pub fn new(inner: TlsStream<TcpStream>, caller: Caller, slot: ConnectionSlot) -> Self {
-        Self { inner: Gathering::new(inner), caller, _slot: slot }
+        Self { inner: CoalescingStream::new(inner), caller, _slot: slot }
     }
 }
 
@@ -255,7 +255,7 @@ impl Connected for CallerStream {
 
 impl AsyncRead for CallerStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
-        if self.caller.ends.plus(TOLD_MS) <= now() {
+        if self.caller.expires_at.plus(EXPIRY_GRACE_MS) <= now() {
             // Report end of stream, as if the caller had disconnected.
             return Poll::Ready(Ok(()));
         }

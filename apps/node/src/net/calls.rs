@@ -13,24 +13,24 @@ use tower::{Layer, Service};
 
 /// Wraps a service.
 #[derive(Clone)]
-pub struct Counted(pub Arc<Metrics>);
+pub struct CallMetricsLayer(pub Arc<Metrics>);
 
-/// See [`Counted`].
+/// See [`CallMetricsLayer`].
 #[derive(Clone)]
-pub struct Counting<S> {
+pub struct CallMetricsService<S> {
     inner: S,
     metrics: Arc<Metrics>,
 }
 
-impl<S> Layer<S> for Counted {
-    type Service = Counting<S>;
+impl<S> Layer<S> for CallMetricsLayer {
+    type Service = CallMetricsService<S>;
 
-    fn layer(&self, inner: S) -> Counting<S> {
-        Counting { inner, metrics: self.0.clone() }
+    fn layer(&self, inner: S) -> CallMetricsService<S> {
+        CallMetricsService { inner, metrics: self.0.clone() }
     }
 }
 
-impl<S, B> Service<http::Request<B>> for Counting<S>
+impl<S, B> Service<http::Request<B>> for CallMetricsService<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
@@ -47,14 +47,14 @@ where
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let (metrics, begin) = (self.metrics.clone(), Instant::now());
         let path = request.uri().path().to_owned();
-        let answer = self.inner.call(request);
+        let future = self.inner.call(request);
         Box::pin(async move {
-            let response = answer.await?;
+            let response = future.await?;
             let outcome = outcome(response.headers());
             // Callers make up the names of unknown methods: such a name must not become a label.
             let method = if outcome == UNKNOWN { UNKNOWN } else { path.rsplit('/').next().unwrap_or(UNKNOWN) };
             metrics.count(&names::CALLS, &[method, outcome]);
-            metrics.took(&names::CALL_SECONDS, &[method], begin.elapsed());
+            metrics.observe(&names::CALL_SECONDS, &[method], begin.elapsed());
             Ok(response)
         })
     }

@@ -38,7 +38,7 @@ const ACCEPTED_MAX: usize = 32;
 
 /// The reasons for shedding a connection: too many unfinished handshakes, or too many connections from one caller or
 /// from all clients.
-pub const WHY: [&str; 3] = ["handshakes", "caller", "clients"];
+pub const SHED_REASONS: [&str; 3] = ["handshakes", "caller", "clients"];
 
 /// The connections of a node.
 pub struct Connections {
@@ -71,14 +71,14 @@ impl Connections {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn shed(&self, why: &str) {
-        self.metrics.count(&names::CONNECTIONS_SHED, &[why]);
+    fn shed(&self, reason: &str) {
+        self.metrics.count(&names::CONNECTIONS_SHED, &[reason]);
     }
 
     /// Takes a slot for a caller's connection.
     ///
     /// # Errors
-    /// One of [`WHY`].
+    /// One of [`SHED_REASONS`].
     pub fn take_slot(self: &Arc<Self>, caller: &Caller) -> Result<ConnectionSlot, &'static str> {
         let (key, is_node) = (caller.key().to_owned(), caller.is_node());
         let mut state = self.state();
@@ -92,51 +92,51 @@ impl Connections {
         *open += 1;
         state.clients += usize::from(!is_node);
         state.all += 1;
-        self.show(&state);
-        self.certificates.begins(caller);
+        self.update_gauge(&state);
+        self.certificates.on_connect(caller);
         Ok(ConnectionSlot { connections: self.clone(), caller: caller.clone() })
     }
 
-    fn show(&self, state: &State) {
+    fn update_gauge(&self, state: &State) {
         self.metrics.set(&names::CONNECTIONS, &[], f64::from(u32::try_from(state.all).unwrap_or(u32::MAX)));
     }
 }
 
 /// Unfinished handshakes at one listening address, oldest first. A flood at one address does not block another address.
 #[derive(Default)]
-struct Handshakes(Mutex<Shaking>);
+struct Handshakes(Mutex<HandshakeQueue>);
 
 #[derive(Default)]
-struct Shaking {
+struct HandshakeQueue {
     tasks: VecDeque<(u64, AbortHandle)>,
     next: u64,
 }
 
 impl Handshakes {
-    fn shaking(&self) -> std::sync::MutexGuard<'_, Shaking> {
+    fn queue(&self) -> std::sync::MutexGuard<'_, HandshakeQueue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a handshake, and aborts the oldest one if there are too many. Returns whether it did.
-    fn begins(&self, task: impl FnOnce(u64) -> AbortHandle) -> bool {
+    fn add(&self, task: impl FnOnce(u64) -> AbortHandle) -> bool {
         let oldest = {
-            let mut shaking = self.shaking();
-            let id = shaking.next;
-            shaking.next += 1;
-            shaking.tasks.push_back((id, task(id)));
-            if shaking.tasks.len() > HANDSHAKES_MAX { shaking.tasks.pop_front() } else { None }
+            let mut queue = self.queue();
+            let id = queue.next;
+            queue.next += 1;
+            queue.tasks.push_back((id, task(id)));
+            if queue.tasks.len() > HANDSHAKES_MAX { queue.tasks.pop_front() } else { None }
         };
         oldest.inspect(|(_, task)| task.abort()).is_some()
     }
 
-    fn ends(&self, id: u64) {
-        self.shaking().tasks.retain(|(other, _)| *other != id);
+    fn remove(&self, id: u64) {
+        self.queue().tasks.retain(|(other, _)| *other != id);
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.connections.certificates.ends(&self.caller);
+        self.connections.certificates.on_disconnect(&self.caller);
         let mut state = self.connections.state();
         if let Some(open) = state.open.get_mut(self.caller.key()) {
             *open -= 1;
@@ -146,7 +146,7 @@ impl Drop for ConnectionSlot {
         }
         state.clients -= usize::from(!self.caller.is_node());
         state.all -= 1;
-        self.connections.show(&state);
+        self.connections.update_gauge(&state);
     }
 }
 
@@ -174,13 +174,13 @@ pub fn accept(
                     continue;
                 }
             };
-            let shed = handshakes.begins(|id| {
+            let shed = handshakes.add(|id| {
                 let (acceptor, out) = (TlsAcceptor::from(certificates()), out.clone());
                 let (connections, handshakes) = (connections.clone(), handshakes.clone());
                 let work = async move {
-                    let shaken = handshake(acceptor, tcp, &connections).await;
-                    handshakes.ends(id);
-                    match shaken {
+                    let result = handshake(acceptor, tcp, &connections).await;
+                    handshakes.remove(id);
+                    match result {
                         // Sending fails only if the server has gone.
                         Ok(stream) => drop(out.send(Ok(stream)).await),
                         Err(error) => tracing::debug!(%error, "handshake refused"),
@@ -208,9 +208,9 @@ async fn handshake(
         Some(certificate) => Caller::of(certificate),
         None => Caller::unknown(),
     };
-    let slot = connections.take_slot(&caller).map_err(|why| {
-        connections.shed(why);
-        std::io::Error::other(why)
+    let slot = connections.take_slot(&caller).map_err(|reason| {
+        connections.shed(reason);
+        std::io::Error::other(reason)
     })?;
     Ok(CallerStream::new(stream, caller, slot))
 }
@@ -243,13 +243,13 @@ mod tests {
         let begin = || tokio::spawn(std::future::pending::<()>());
         let tasks: Vec<_> = (0..=HANDSHAKES_MAX).map(|_| begin()).collect();
         for (i, task) in tasks.iter().enumerate() {
-            assert_eq!(handshakes.begins(|_| task.abort_handle()), i == HANDSHAKES_MAX);
+            assert_eq!(handshakes.add(|_| task.abort_handle()), i == HANDSHAKES_MAX);
         }
         let mut tasks = tasks.into_iter();
         assert!(tasks.next().unwrap().await.unwrap_err().is_cancelled());
         tokio::task::yield_now().await;
         assert!(tasks.all(|task| !task.is_finished()));
-        handshakes.ends(1);
-        assert_eq!(handshakes.shaking().tasks.front().map(|(id, _)| *id), Some(2));
+        handshakes.remove(1);
+        assert_eq!(handshakes.queue().tasks.front().map(|(id, _)| *id), Some(2));
     }
 }

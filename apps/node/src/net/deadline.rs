@@ -34,14 +34,14 @@ pub async fn run_until<T>(until: Instant, slot: Slot, work: impl Future<Output =
 
 /// Propagates the caller's deadline and slot to a separate task.
 pub fn propagate<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
-    let nobodys = || CallContext { until: Instant::now() + CALL_MAX, slot: Arc::new(()) };
-    let context = CALL_CONTEXT.try_with(CallContext::clone).unwrap_or_else(|_| nobodys());
+    let background = || CallContext { until: Instant::now() + CALL_MAX, slot: Arc::new(()) };
+    let context = CALL_CONTEXT.try_with(CallContext::clone).unwrap_or_else(|_| background());
     CALL_CONTEXT.scope(context, work)
 }
 
 /// Propagates only the caller's slot to a separate task. Use this for work that continues after the caller has left,
 /// because it must finish or because the caller cannot know its duration.
-pub fn keep_slot<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+pub fn hold_slot<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     let slot = CALL_CONTEXT.try_with(|context| context.slot.clone()).unwrap_or_else(|_| Arc::new(()));
     async move {
         let outcome = work.await;
@@ -56,7 +56,7 @@ pub fn remaining() -> Option<Duration> {
 }
 
 /// Whether the caller's deadline has passed.
-fn is_over() -> bool {
+fn has_passed() -> bool {
     remaining().is_some_and(|left| left.is_zero())
 }
 
@@ -65,7 +65,7 @@ fn is_over() -> bool {
 /// # Errors
 /// `DEADLINE`, although the caller is no longer waiting for it.
 pub fn check() -> Result<(), Refusal> {
-    if is_over() { Err(Reason::Deadline.into()) } else { Ok(()) }
+    if has_passed() { Err(Reason::Deadline.into()) } else { Ok(()) }
 }
 
 /// The caller's time-out as gRPC sends it: up to eight digits and a unit.
@@ -120,12 +120,12 @@ mod tests {
             tokio::spawn(propagate(async { remaining() })).await.unwrap()
         });
         assert!(left.await.is_some_and(|left| left <= hour && left > hour / 2));
-        let over = run_until(Instant::now(), Arc::new(()), async {
+        let expired = run_until(Instant::now(), Arc::new(()), async {
             tokio::spawn(propagate(async { check() })).await.unwrap()
         });
-        assert_eq!(over.await.unwrap_err().reason, Reason::Deadline);
-        let usual = tokio::spawn(propagate(async { remaining() })).await.unwrap();
-        assert!(usual.is_some_and(|left| left <= CALL_MAX && left > CALL_MAX / 2));
+        assert_eq!(expired.await.unwrap_err().reason, Reason::Deadline);
+        let default = tokio::spawn(propagate(async { remaining() })).await.unwrap();
+        assert!(default.is_some_and(|left| left <= CALL_MAX && left > CALL_MAX / 2));
     }
     #[tokio::test]
     async fn slot_is_held_until_its_spawned_work_finishes() {

@@ -7,32 +7,32 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// Delay before the next address is tried in parallel (RFC 8305, section 5).
-const HEAD_START: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// The first connection whose `handshake` succeeds.
 ///
 /// # Errors
 /// The last attempt's error, if all fail.
-pub async fn first<T, F: Future<Output = Result<T>>>(
+pub async fn connect_first<T, F: Future<Output = Result<T>>>(
     addresses: impl Iterator<Item = SocketAddr>,
     handshake: impl Fn(TcpStream) -> F,
 ) -> Result<T> {
     let handshake = &handshake;
-    let one = |(before, address): (u32, SocketAddr)| {
+    let attempt = |(index, address): (u32, SocketAddr)| {
         Box::pin(async move {
-            if before > 0 {
-                tokio::time::sleep(HEAD_START * before).await;
+            if index > 0 {
+                tokio::time::sleep(ATTEMPT_DELAY * index).await;
             }
             let tcp = TcpStream::connect(address).await?;
             tcp.set_nodelay(true)?;
             handshake(tcp).await
         })
     };
-    let tries: Vec<_> = (0..).zip(addresses).map(one).collect();
-    if tries.is_empty() {
+    let attempts: Vec<_> = (0..).zip(addresses).map(attempt).collect();
+    if attempts.is_empty() {
         return Err(Error::new(ErrorKind::NotFound, "the name has no address"));
     }
-    select_ok(tries).await.map(|(connected, _)| connected)
+    select_ok(attempts).await.map(|(connected, _)| connected)
 }
 
 #[cfg(test)]
@@ -43,10 +43,10 @@ mod tests {
 
     #[tokio::test]
     async fn address_that_accepts_and_hangs_does_not_block_trying_the_next() {
-        let (hangs, answers) =
+        let (hung, healthy) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let addresses = [hangs.local_addr().unwrap(), answers.local_addr().unwrap()];
-        tokio::spawn(async move { answers.accept().await.unwrap().0.write_u8(7).await });
-        assert_eq!(first(addresses.into_iter(), |mut tcp| async move { tcp.read_u8().await }).await.unwrap(), 7);
+        let addresses = [hung.local_addr().unwrap(), healthy.local_addr().unwrap()];
+        tokio::spawn(async move { healthy.accept().await.unwrap().0.write_u8(7).await });
+        assert_eq!(connect_first(addresses.into_iter(), |mut tcp| async move { tcp.read_u8().await }).await.unwrap(), 7);
     }
 }

@@ -15,25 +15,25 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-type Over = Pin<Box<dyn Future<Output = ()> + Send>>;
+type ExpiryFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A layer that rejects calls from a caller whose certificate has expired, with an error that says so.
 #[derive(Debug, Clone, Copy)]
-pub struct Expiring;
+pub struct CertExpiryLayer;
 
-/// See [`Expiring`].
+/// See [`CertExpiryLayer`].
 #[derive(Debug, Clone)]
-pub struct Expires<S>(S);
+pub struct CertExpiryService<S>(S);
 
-impl<S> Layer<S> for Expiring {
-    type Service = Expires<S>;
+impl<S> Layer<S> for CertExpiryLayer {
+    type Service = CertExpiryService<S>;
 
-    fn layer(&self, inner: S) -> Expires<S> {
-        Expires(inner)
+    fn layer(&self, inner: S) -> CertExpiryService<S> {
+        CertExpiryService(inner)
     }
 }
 
-impl<S, B> Service<Request<B>> for Expires<S>
+impl<S, B> Service<Request<B>> for CertExpiryService<S>
 where
     S: Service<Request<B>, Response = Response<Body>>,
     S::Future: Send + 'static,
@@ -49,49 +49,49 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let caller = request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-        if caller.is_over() {
-            let told = expired(&caller).into_http();
-            return Box::pin(async move { Ok(told) });
+        if caller.is_expired() {
+            let error = expired_status(&caller).into_http();
+            return Box::pin(async move { Ok(error) });
         }
-        let answer = self.0.call(request);
+        let future = self.0.call(request);
         Box::pin(
-            async move { Ok(answer.await?.map(|body| Body::new(Answer { body: Some(body), caller, over: None }))) },
+            async move { Ok(future.await?.map(|body| Body::new(ExpiringBody { body: Some(body), caller, expiry: None }))) },
         )
     }
 }
 
-fn expired(caller: &Caller) -> Status {
+fn expired_status(caller: &Caller) -> Status {
     let reason = if caller.is_node() { Reason::UnknownNode } else { Reason::UnknownClient };
-    reply::status(&caller.stranger(reason))
+    reply::status(&caller.unknown_caller_error(reason))
 }
 
 /// An answer's body, which ends when the caller's certificate expires.
-struct Answer {
+struct ExpiringBody {
     body: Option<Body>,
     caller: Caller,
     /// Completes at expiry. Created the first time that the body is not ready, which happens only with streams.
-    over: Option<Over>,
+    expiry: Option<ExpiryFuture>,
 }
 
-impl hyper::body::Body for Answer {
+impl hyper::body::Body for ExpiringBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         let Some(body) = &mut this.body else { return Poll::Ready(None) };
-        if !this.caller.is_over()
+        if !this.caller.is_expired()
             && let Poll::Ready(frame) = Pin::new(body).poll_frame(cx)
         {
             return Poll::Ready(frame);
         }
         let caller = this.caller.clone();
-        let over = this.over.get_or_insert_with(|| Box::pin(async move { caller.over().await }));
-        std::task::ready!(over.as_mut().poll(cx));
+        let expiry = this.expiry.get_or_insert_with(|| Box::pin(async move { caller.wait_for_expiry().await }));
+        std::task::ready!(expiry.as_mut().poll(cx));
         // Dropping the body tells the handler that nobody listens any more.
         this.body = None;
         let mut trailers = HeaderMap::new();
-        expired(&this.caller).add_header(&mut trailers)?;
+        expired_status(&this.caller).add_header(&mut trailers)?;
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))
     }
 
@@ -106,44 +106,44 @@ impl hyper::body::Body for Answer {
 
 /// How long before expiry a node stops using a certificate that has been renewed. A peer whose clock is ahead may
 /// already reject it as expired.
-const RENEWED_MS: u64 = 60_000;
+const RENEWAL_MARGIN_MS: u64 = 60_000;
 
 /// A connection to a peer that stops sending once either side's certificate has expired. The next call reconnects with
 /// the current certificates.
-pub struct Ending<S> {
+pub struct ExpiringStream<S> {
     inner: S,
-    called: Caller,
+    peer: Caller,
     /// The expiry of the certificate that this node presented on this connection. `own` holds the current certificates.
-    shown: UnixMillis,
-    own: Tls,
+    own_expiry: UnixMillis,
+    tls: Tls,
 }
 
-impl<S> Ending<S> {
+impl<S> ExpiringStream<S> {
     /// A connection after its handshake, the peer that answers, and the expiry of the certificate that this node
     /// showed.
-    pub fn new(inner: S, called: Caller, shown: UnixMillis, own: Tls) -> Self {
-        Self { inner, called, shown, own }
+    pub fn new(inner: S, peer: Caller, own_expiry: UnixMillis, tls: Tls) -> Self {
+        Self { inner, peer, own_expiry, tls }
     }
 
-    fn is_over(&self) -> bool {
-        self.called.is_over() || is_done_with(self.shown, now(), || self.own.ends().own)
+    fn is_expired(&self) -> bool {
+        self.peer.is_expired() || should_stop_using(self.own_expiry, now(), || self.tls.expiry().own)
     }
 }
 
-/// Whether a certificate that expires at `ends` must not be used any more, if the newest one expires at `newest`.
-fn is_done_with(ends: UnixMillis, now: UnixMillis, newest: impl Fn() -> UnixMillis) -> bool {
-    ends <= now || (ends <= now.plus(RENEWED_MS) && newest() > ends)
+/// Whether a certificate that expires at `expires_at` must not be used any more, if the newest one expires at `newest`.
+fn should_stop_using(expires_at: UnixMillis, now: UnixMillis, newest: impl Fn() -> UnixMillis) -> bool {
+    expires_at <= now || (expires_at <= now.plus(RENEWAL_MARGIN_MS) && newest() > expires_at)
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Ending<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ExpiringStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.inner).poll_read(cx, buf)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Ending<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ExpiringStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
-        if self.is_over() {
+        if self.is_expired() {
             return Poll::Ready(Err(std::io::Error::other("a TLS certificate of this connection has expired")));
         }
         Pin::new(&mut self.inner).poll_write(cx, buf)
@@ -164,13 +164,13 @@ mod tests {
     use http_body_util::{BodyExt as _, StreamBody};
     use tonic_types::StatusExt as _;
 
-    fn until(ms: u64) -> Caller {
-        Caller::for_tests("key", false).until(now().plus(ms))
+    fn caller_expiring_in(ms: u64) -> Caller {
+        Caller::for_tests("key", false).with_expiry(now().plus(ms))
     }
 
-    async fn answered(caller: Caller, body: Body) -> (Option<Status>, Vec<u8>) {
+    async fn call_as(caller: Caller, body: Body) -> (Option<Status>, Vec<u8>) {
         let body = std::sync::Mutex::new(Some(body));
-        let mut service = Expiring.layer(tower::service_fn(move |_: Request<()>| {
+        let mut service = CertExpiryLayer.layer(tower::service_fn(move |_: Request<()>| {
             let body = body.lock().unwrap().take().unwrap();
             async move { Ok::<_, std::convert::Infallible>(Response::new(body)) }
         }));
@@ -187,29 +187,29 @@ mod tests {
     async fn stream_closes_with_a_reason_when_the_certificate_expires() {
         let first = Ok::<_, Status>(Frame::data(Bytes::from_static(b"first")));
         let stream = futures_util::StreamExt::chain(tokio_stream::once(first), tokio_stream::pending());
-        let (ended, data) = answered(until(300), Body::new(StreamBody::new(stream))).await;
-        let told = ended.unwrap().get_details_error_info().unwrap();
-        assert_eq!((data.as_slice(), told.reason.as_str()), (b"first".as_slice(), "UNKNOWN_CLIENT"));
-        assert!(told.metadata["detail"].contains("expired at"), "{told:?}");
+        let (ended, data) = call_as(caller_expiring_in(300), Body::new(StreamBody::new(stream))).await;
+        let error = ended.unwrap().get_details_error_info().unwrap();
+        assert_eq!((data.as_slice(), error.reason.as_str()), (b"first".as_slice(), "UNKNOWN_CLIENT"));
+        assert!(error.metadata["detail"].contains("expired at"), "{error:?}");
         // A stream that never pauses also ends.
         let endless = futures_util::stream::repeat_with(|| Ok::<_, Status>(Frame::data(Bytes::from_static(b"."))));
-        assert!(answered(until(50), Body::new(StreamBody::new(endless))).await.0.is_some());
+        assert!(call_as(caller_expiring_in(50), Body::new(StreamBody::new(endless))).await.0.is_some());
     }
 
     #[test]
     fn certificate_is_replaced_before_expiry_if_renewed_and_otherwise_used_until_expiry() {
-        let (ends, at) = (UnixMillis(1_000_000), |before: u64| UnixMillis(1_000_000 - before));
+        let (expires_at, at) = (UnixMillis(1_000_000), |before: u64| UnixMillis(1_000_000 - before));
         let (same, renewed) = (|| UnixMillis(1_000_000), || UnixMillis(9_000_000));
-        assert!(!is_done_with(ends, at(1), same) && is_done_with(ends, at(0), same));
-        assert!(!is_done_with(ends, at(RENEWED_MS + 1), renewed) && is_done_with(ends, at(RENEWED_MS), renewed));
+        assert!(!should_stop_using(expires_at, at(1), same) && should_stop_using(expires_at, at(0), same));
+        assert!(!should_stop_using(expires_at, at(RENEWAL_MARGIN_MS + 1), renewed) && should_stop_using(expires_at, at(RENEWAL_MARGIN_MS), renewed));
     }
 
     #[tokio::test]
     async fn call_is_served_before_certificate_expiry_and_rejected_after() {
         let whole = || Body::new(http_body_util::Full::new(Bytes::from_static(b"whole")));
-        let (refused, data) = answered(until(60_000), whole()).await;
+        let (refused, data) = call_as(caller_expiring_in(60_000), whole()).await;
         assert!(refused.is_none() && data == b"whole");
-        let (refused, data) = answered(until(0), whole()).await;
+        let (refused, data) = call_as(caller_expiring_in(0), whole()).await;
         assert!(refused.is_some() && data.is_empty());
     }
 }

@@ -8,29 +8,29 @@ use tokio::sync::watch;
 use tower::{Layer, Service};
 
 /// The calls that a starting peer makes: the heartbeat, and fetches of state that it may have missed.
-const GREET: &str = "/tally.v1.PeerService/Greet";
-const FETCH: &str = "/tally.v1.PeerService/Fetch";
+const HEARTBEAT_METHOD: &str = "/tally.v1.PeerService/Greet";
+const FETCH_PREFIX: &str = "/tally.v1.PeerService/Fetch";
 
 /// Wraps a service, whose calls wait until the value is true.
 #[derive(Debug, Clone)]
-pub struct Gate(pub watch::Receiver<bool>);
+pub struct StartupGateLayer(pub watch::Receiver<bool>);
 
-/// See [`Gate`].
+/// See [`StartupGateLayer`].
 #[derive(Debug, Clone)]
-pub struct Gated<S> {
+pub struct StartupGateService<S> {
     inner: S,
     open: watch::Receiver<bool>,
 }
 
-impl<S> Layer<S> for Gate {
-    type Service = Gated<S>;
+impl<S> Layer<S> for StartupGateLayer {
+    type Service = StartupGateService<S>;
 
-    fn layer(&self, inner: S) -> Gated<S> {
-        Gated { inner, open: self.0.clone() }
+    fn layer(&self, inner: S) -> StartupGateService<S> {
+        StartupGateService { inner, open: self.0.clone() }
     }
 }
 
-impl<S, B> Service<http::Request<B>> for Gated<S>
+impl<S, B> Service<http::Request<B>> for StartupGateService<S>
 where
     S: Service<http::Request<B>> + Clone + Send + 'static,
     S::Future: Send,
@@ -51,7 +51,7 @@ where
         // The instance that was polled ready must take the call, not its clone.
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let path = request.uri().path();
-        if *self.open.borrow() || path == GREET || path.starts_with(FETCH) {
+        if *self.open.borrow() || path == HEARTBEAT_METHOD || path.starts_with(FETCH_PREFIX) {
             return Box::pin(inner.call(request));
         }
         let mut open = self.open.clone();

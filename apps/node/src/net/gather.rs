@@ -13,27 +13,27 @@ use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 const YIELDS_MAX: u8 = 2;
 
 /// A stream whose flush first yields to ready tasks, and then includes their writes. It uses no timer.
-pub struct Gathering<S> {
+pub struct CoalescingStream<S> {
     inner: BufWriter<S>,
     /// Whether something was written since a flush was last asked for.
     has_more: bool,
     yields: u8,
 }
 
-impl<S: AsyncWrite> Gathering<S> {
+impl<S: AsyncWrite> CoalescingStream<S> {
     /// Wraps a stream.
     pub fn new(inner: S) -> Self {
         Self { inner: BufWriter::new(inner), has_more: false, yields: 0 }
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<Result<()>> {
         Pin::new(&mut self.inner).poll_read(cx, buf)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<Result<usize>> {
         self.has_more = true;
         Pin::new(&mut self.inner).poll_write(cx, buf)
@@ -80,21 +80,21 @@ mod tests {
     }
 
     /// Writes each piece, and tries a flush once after it, as `h2` does.
-    async fn say(stream: &mut Gathering<Writes>, pieces: &str) {
-        for piece in pieces.bytes() {
-            stream.write_u8(piece).await.unwrap();
+    async fn write_each(stream: &mut CoalescingStream<Writes>, bytes: &str) {
+        for byte in bytes.bytes() {
+            stream.write_u8(byte).await.unwrap();
             stream.flush().now_or_never().transpose().unwrap();
         }
     }
 
     #[tokio::test]
     async fn writes_are_coalesced_and_all_are_flushed() {
-        let mut stream = Gathering::new(Writes::default());
-        say(&mut stream, "abcdefg").await;
+        let mut stream = CoalescingStream::new(Writes::default());
+        write_each(&mut stream, "abcdefg").await;
         assert_eq!(stream.inner.get_ref().0, [b"abc", b"def"], "a writer that never pauses holds nothing back");
         stream.write_u8(b'h').await.unwrap();
         stream.flush().await.unwrap();
-        say(&mut stream, "ij").await;
+        write_each(&mut stream, "ij").await;
         stream.shutdown().await.unwrap();
         assert_eq!(stream.inner.get_ref().0[2..], [b"gh", b"ij"]);
     }

@@ -4,12 +4,12 @@ mod pulse;
 
 use crate::clock::now;
 use crate::net::deadline;
-use crate::net::gather::Gathering;
+use crate::net::gather::CoalescingStream;
 use crate::net::tls::Tls;
 use crate::watch::traces;
 use crate::wire::reply;
 use hyper_util::rt::TokioIo;
-use pulse::Pulse;
+use pulse::LivenessProbe;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_AFTER: Duration = Duration::from_secs(3);
 
 /// Nodes exchange heartbeats every two seconds in each direction. A peer that is silent for longer may be hung.
-const HEARD_LATELY_MS: u64 = 2_500;
+const RECENTLY_SEEN_MS: u64 = 2_500;
 
 /// Largest message between nodes, with room for its frame. A proposal carries a client's envelope (64 KiB),
 /// a round of DKLs23 between two nodes some 100 KiB.
@@ -45,12 +45,12 @@ pub const PEER_MESSAGE_MAX_BYTES: usize = 256 * 1024 + 1024;
 const ANNOUNCEMENTS_MAX: usize = 1_024;
 
 /// A client for a peer's service.
-pub type PeerClient = PeerServiceClient<InterceptedService<Channel, Prepare>>;
+pub type PeerClient = PeerServiceClient<InterceptedService<Channel, PeerInterceptor>>;
 
-type Prepare = fn(tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status>;
+type PeerInterceptor = fn(tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status>;
 
 /// Adds the trace and the time-out to a call to a peer.
-fn prepared(mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
+fn prepare_request(mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
     traces::inject(request.metadata_mut());
     request.set_timeout(deadline::remaining().unwrap_or(CALL_TIMEOUT).min(CALL_TIMEOUT));
     Ok(request)
@@ -72,15 +72,15 @@ pub struct PeerStatus {
     /// Whether the peer is fenced: it has shown a shorter audit log than before, and is excluded from all work.
     pub fenced: bool,
     /// Whether the peer says that it is a new machine, which does not vote yet.
-    pub learning: bool,
+    pub syncing: bool,
     /// The bans that the peer reports, as key and banned node. They are only displayed and have no effect on this node.
     pub bans: Vec<(KeyName, NodeName)>,
     /// When the peer was last reachable.
-    pub heard: Option<UnixMillis>,
+    pub last_seen: Option<UnixMillis>,
 }
 
 /// The last heartbeat accepted from a peer.
-pub struct LastGreeting {
+pub struct LastHeartbeat {
     /// The boot key of the peer's incarnation.
     pub boot_key: VerifyingKey,
     /// The heartbeat's sequence number within that incarnation.
@@ -91,9 +91,9 @@ pub struct LastGreeting {
 struct Link {
     channel: Channel,
     status: Arc<Mutex<PeerStatus>>,
-    greeting: Arc<tokio::sync::Mutex<Option<LastGreeting>>>,
+    heartbeat: Arc<tokio::sync::Mutex<Option<LastHeartbeat>>>,
     announcements: Arc<Semaphore>,
-    pulse: Pulse,
+    liveness: LivenessProbe,
 }
 
 /// The links to all other nodes.
@@ -110,7 +110,7 @@ impl Peers {
     /// As [`Peers::dial`].
     pub fn new(me: &NodeName, roster: &Roster, tls: &Tls) -> anyhow::Result<Self> {
         let peers = Self::default();
-        peers.follow(Self::dial(me, roster, tls)?, &BTreeSet::new());
+        peers.replace_channels(Self::dial(me, roster, tls)?, &BTreeSet::new());
         Ok(peers)
     }
 
@@ -128,19 +128,19 @@ impl Peers {
     }
 
     /// Switches to these channels. Calls in flight finish on the old ones. A peer's status is kept unless its machine
-    /// is in `gone`.
-    pub fn follow(&self, channels: Channels, gone: &BTreeSet<NodeName>) {
+    /// is in `replaced`.
+    pub fn replace_channels(&self, channels: Channels, replaced: &BTreeSet<NodeName>) {
         let mut links = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *links);
         for (peer, channel) in channels.0 {
-            let link = match old.get(&peer).filter(|_| !gone.contains(&peer)) {
+            let link = match old.get(&peer).filter(|_| !replaced.contains(&peer)) {
                 Some(link) => Link { channel, ..Link::clone(link) },
                 None => Link {
                     channel,
                     status: Arc::default(),
-                    greeting: Arc::default(),
+                    heartbeat: Arc::default(),
                     announcements: Arc::new(Semaphore::new(ANNOUNCEMENTS_MAX)),
-                    pulse: Pulse::default(),
+                    liveness: LivenessProbe::default(),
                 },
             };
             links.insert(peer, Arc::new(link));
@@ -161,7 +161,7 @@ impl Peers {
     /// `UNKNOWN_NODE` when the roster has no such peer.
     pub fn service(&self, peer: &NodeName) -> Result<PeerClient, Refusal> {
         let link = self.link(peer).ok_or(Reason::UnknownNode)?;
-        Ok(PeerServiceClient::with_interceptor(link.channel.clone(), prepared as Prepare)
+        Ok(PeerServiceClient::with_interceptor(link.channel.clone(), prepare_request as PeerInterceptor)
             .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
             .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES))
     }
@@ -183,18 +183,18 @@ impl Peers {
     ///
     /// # Errors
     /// As [`Peers::call`].
-    pub async fn ask<T, F, C>(&self, peer: &NodeName, call: C) -> Result<T, Refusal>
+    pub async fn call_with_probe<T, F, C>(&self, peer: &NodeName, call: C) -> Result<T, Refusal>
     where
         C: FnOnce(PeerClient) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {
         let link = self.link(peer).ok_or(Reason::UnknownNode)?;
-        self.call_unless(link.pulse.hangs(link.channel.clone()), peer, call).await
+        self.call_unless(link.liveness.wait_until_hung(link.channel.clone()), peer, call).await
     }
 
     async fn call_unless<T, F, C>(
         &self,
-        hangs: impl Future<Output = ()>,
+        hung: impl Future<Output = ()>,
         peer: &NodeName,
         call: C,
     ) -> Result<T, Refusal>
@@ -207,47 +207,47 @@ impl Peers {
         if left.is_zero() {
             return Err(Reason::Deadline.into());
         }
-        let away = || Refusal::new(Reason::Signers).with("node", peer.as_str());
+        let unreachable = || Refusal::new(Reason::Signers).with("node", peer.as_str());
         let begin = Instant::now();
         let outcome = tokio::select! {
             biased;
             outcome = tokio::time::timeout(CALL_TIMEOUT.min(left), call(self.service(peer)?)) => outcome,
-            () = hangs => {
-                self.note(peer, |s| s.reachable = false);
-                return Err(away());
+            () = hung => {
+                self.update_status(peer, |s| s.reachable = false);
+                return Err(unreachable());
             }
         };
-        let hurried = left < CALL_TIMEOUT;
+        let caller_deadline_first = left < CALL_TIMEOUT;
         match outcome {
             Ok(Ok(response)) => {
-                self.note(peer, |s| s.reachable = true);
-                self.answered(peer, begin);
+                self.update_status(peer, |s| s.reachable = true);
+                self.record_response(peer, begin);
                 Ok(response.into_inner())
             }
             Ok(Err(status)) => {
                 let refusal = reply::refusal_of(&status);
-                let late = matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded);
-                if hurried && late {
+                let timed_out = matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded);
+                if caller_deadline_first && timed_out {
                     return Err(Reason::Deadline.into());
                 }
                 let typed = tonic_types::StatusExt::get_details_error_info(&status).is_some();
-                self.note(peer, |s| s.reachable = typed);
+                self.update_status(peer, |s| s.reachable = typed);
                 if typed {
-                    self.answered(peer, begin);
+                    self.record_response(peer, begin);
                 }
-                if typed { Err(refusal.with("node", peer.as_str())) } else { Err(away()) }
+                if typed { Err(refusal.with("node", peer.as_str())) } else { Err(unreachable()) }
             }
-            Err(_) if hurried => Err(Reason::Deadline.into()),
+            Err(_) if caller_deadline_first => Err(Reason::Deadline.into()),
             Err(_) => {
-                self.note(peer, |s| s.reachable = false);
-                Err(away())
+                self.update_status(peer, |s| s.reachable = false);
+                Err(unreachable())
             }
         }
     }
 
-    fn answered(&self, peer: &NodeName, asked: Instant) {
+    fn record_response(&self, peer: &NodeName, sent_at: Instant) {
         if let Some(link) = self.link(peer) {
-            link.pulse.answered(asked);
+            link.liveness.record_response(sent_at);
         }
     }
 
@@ -268,7 +268,7 @@ impl Peers {
     pub fn load_fences(&self, store: &dyn Store) -> Result<(), StoreError> {
         for peer in &self.names() {
             let fenced = store.peer_head(peer)?.is_some_and(|h| h.fenced);
-            self.note(peer, |status| status.fenced = fenced);
+            self.update_status(peer, |status| status.fenced = fenced);
         }
         Ok(())
     }
@@ -277,8 +277,8 @@ impl Peers {
     ///
     /// # Errors
     /// `UNKNOWN_NODE` when the roster has no such peer.
-    pub fn last_greeting(&self, peer: &NodeName) -> Result<Arc<tokio::sync::Mutex<Option<LastGreeting>>>, Refusal> {
-        self.link(peer).map(|l| l.greeting.clone()).ok_or(Reason::UnknownNode.into())
+    pub fn last_heartbeat(&self, peer: &NodeName) -> Result<Arc<tokio::sync::Mutex<Option<LastHeartbeat>>>, Refusal> {
+        self.link(peer).map(|l| l.heartbeat.clone()).ok_or(Reason::UnknownNode.into())
     }
 
     /// Refuses a peer that is fenced.
@@ -297,22 +297,22 @@ impl Peers {
     /// randomly to spread the load.
     pub fn by_reachability(&self) -> Vec<NodeName> {
         let mut names = self.names();
-        let since = now().minus(HEARD_LATELY_MS);
+        let since = now().minus(RECENTLY_SEEN_MS);
         names.sort_by_cached_key(|n| {
             let status = self.status(n);
-            (!status.reachable, status.heard.is_none_or(|at| at < since), rand::random::<u32>())
+            (!status.reachable, status.last_seen.is_none_or(|at| at < since), rand::random::<u32>())
         });
         names
     }
 
     /// Updates a peer's status.
-    pub fn note(&self, peer: &NodeName, change: impl FnOnce(&mut PeerStatus)) {
+    pub fn update_status(&self, peer: &NodeName, change: impl FnOnce(&mut PeerStatus)) {
         if let Some(link) = self.link(peer) {
             let mut status = link.status.lock().unwrap_or_else(PoisonError::into_inner);
             let before = status.reachable;
             change(&mut status);
             if status.reachable {
-                status.heard = Some(now());
+                status.last_seen = Some(now());
             }
             if before != status.reachable {
                 tracing::info!(peer = %peer, reachable = status.reachable, "peer");
@@ -322,7 +322,7 @@ impl Peers {
 }
 
 /// The difference of two clocks in milliseconds.
-pub fn offset(theirs: UnixMillis, ours: UnixMillis) -> i64 {
+pub fn clock_offset(theirs: UnixMillis, ours: UnixMillis) -> i64 {
     i64::try_from(i128::from(theirs.0) - i128::from(ours.0)).unwrap_or(i64::MAX)
 }
 
@@ -339,7 +339,7 @@ pub fn channel(node: &RosterNode, address: &str, roster: &Arc<Roster>, tls: &Tls
     let (name, address, roster, tls) = (node.name.clone(), address.to_owned(), roster.clone(), tls.clone());
     let connector = tower::service_fn(move |_: http::Uri| {
         let (name, address, roster, tls) = (name.clone(), address.clone(), roster.clone(), tls.clone());
-        async move { tls.connect(&name, &address, &roster).await.map(Gathering::new).map(TokioIo::new) }
+        async move { tls.connect(&name, &address, &roster).await.map(CoalescingStream::new).map(TokioIo::new) }
     });
     Ok(endpoint.connect_with_connector_lazy(connector))
 }
@@ -349,9 +349,9 @@ mod tests {
     use super::*;
 
     /// Returns the timeout that is sent to a peer when the caller has `left` remaining.
-    async fn told(left: Duration) -> Duration {
+    async fn sent_timeout(left: Duration) -> Duration {
         deadline::run_until(Instant::now() + left, Arc::new(()), async {
-            deadline::from_headers(&prepared(tonic::Request::new(())).unwrap().into_parts().0.into_headers())
+            deadline::from_headers(&prepare_request(tonic::Request::new(())).unwrap().into_parts().0.into_headers())
         })
         .await
     }
@@ -359,22 +359,22 @@ mod tests {
     #[tokio::test]
     async fn peer_call_carries_the_callers_remaining_deadline() {
         let short = Duration::from_millis(900);
-        assert!(told(short).await <= short && told(short).await > short / 2);
-        assert_eq!(told(deadline::CALL_MAX).await, CALL_TIMEOUT);
-        assert_eq!(told(Duration::ZERO).await, Duration::ZERO);
+        assert!(sent_timeout(short).await <= short && sent_timeout(short).await > short / 2);
+        assert_eq!(sent_timeout(deadline::CALL_MAX).await, CALL_TIMEOUT);
+        assert_eq!(sent_timeout(Duration::ZERO).await, Duration::ZERO);
         // Background work has no caller's deadline.
-        let own = prepared(tonic::Request::new(())).unwrap();
+        let own = prepare_request(tonic::Request::new(())).unwrap();
         assert_eq!(deadline::from_headers(&own.into_parts().0.into_headers()), CALL_TIMEOUT);
     }
 
     #[tokio::test]
     async fn no_peer_is_called_after_the_caller_has_given_up() {
         let (peers, peer) = (Peers::default(), NodeName::parse("node-2").unwrap());
-        let asked = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
-        let refused = deadline::run_until(Instant::now(), Arc::new(()), asked).await.unwrap_err();
+        let call = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
+        let refused = deadline::run_until(Instant::now(), Arc::new(()), call).await.unwrap_err();
         assert_eq!(refused.reason, Reason::Deadline);
         // With time left, the call is attempted, and fails because there is no such peer.
-        let asked = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
-        assert_eq!(asked.await.unwrap_err().reason, Reason::UnknownNode);
+        let call = peers.call(&peer, |_| async { Err::<tonic::Response<()>, _>(tonic::Status::unknown("asked")) });
+        assert_eq!(call.await.unwrap_err().reason, Reason::UnknownNode);
     }
 }

@@ -11,7 +11,7 @@ mod slots;
 
 use crate::net::caller::Caller;
 use crate::net::deadline;
-use crate::net::turn::Took;
+use crate::net::turn::BurstTiming;
 use crate::watch::metrics::{Metrics, names};
 use crate::wire::reply;
 use pace::WORK_MAX;
@@ -33,16 +33,16 @@ pub const SESSIONS_MAX: usize = 64;
 const QUEUE_MAX: usize = 256;
 
 /// Maximum concurrent calls per client, including queued ones. This is half of the total capacity.
-const CALLS_OF_ONE_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
+const CALLS_PER_CLIENT_MAX: usize = (WORK_MAX + QUEUE_MAX) / 2;
 
 /// Maximum concurrent calls per peer. It allows a proposal or vote, a round and the result for every possible session.
-const CALLS_OF_A_PEER_MAX: usize = 4 * SESSIONS_MAX;
+const CALLS_PER_PEER_MAX: usize = 4 * SESSIONS_MAX;
 
 /// One signature.
 const SIGN: &str = "/tally.v1.SigningService/Sign";
 
 /// The calls that need protocol rounds, the HSM or both. All others are answered from memory or the store.
-const WORK: [&str; 19] = [
+const WORK_METHODS: [&str; 19] = [
     SIGN,
     "/tally.v1.KeyService/CreateKey",
     "/tally.v1.KeyService/ChangeShares",
@@ -77,10 +77,10 @@ pub struct Load {
 }
 
 /// A guard that adds one to a counter until it is dropped.
-struct Held(Arc<AtomicUsize>);
+struct CounterGuard(Arc<AtomicUsize>);
 
-impl Held {
-    fn below(count: &Arc<AtomicUsize>, max: usize) -> Option<Self> {
+impl CounterGuard {
+    fn try_acquire(count: &Arc<AtomicUsize>, max: usize) -> Option<Self> {
         let more = |n: usize| (n < max).then_some(n + 1);
         count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok().map(|_| Self(count.clone()))
     }
@@ -88,11 +88,11 @@ impl Held {
 
 /// The resources that a call holds until it ends: one unit of its caller's quota, and a work slot if it needs one.
 struct CallSlot {
-    _call: Held,
+    _call: CounterGuard,
     _work: Option<WorkSlot>,
 }
 
-impl Drop for Held {
+impl Drop for CounterGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -112,12 +112,12 @@ impl Load {
     }
 
     /// Records the timing of a session's CPU burst, which drives the concurrency limit.
-    pub fn turn_took(&self, took: Took) {
-        self.work.turn_took(took);
+    pub fn record_cpu_burst(&self, timing: BurstTiming) {
+        self.work.record_cpu_burst(timing);
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
-    pub fn room(&self) -> usize {
+    pub fn concurrency_limit(&self) -> usize {
         self.work.limit()
     }
 
@@ -148,15 +148,15 @@ impl Load {
     /// # Errors
     /// `OVERLOADED`, immediately, when the queue is also full.
     async fn take_slot(&self, caller: &str, path: &str) -> Result<CallSlot, Refusal> {
-        let max = if path.starts_with(PEER) { CALLS_OF_A_PEER_MAX } else { CALLS_OF_ONE_MAX };
-        let call = Held::below(&self.calls_of(caller), max).ok_or_else(|| self.shed(path))?;
-        if !WORK.contains(&path) {
+        let max = if path.starts_with(PEER) { CALLS_PER_PEER_MAX } else { CALLS_PER_CLIENT_MAX };
+        let call = CounterGuard::try_acquire(&self.calls_of(caller), max).ok_or_else(|| self.shed(path))?;
+        if !WORK_METHODS.contains(&path) {
             return Ok(CallSlot { _call: call, _work: None });
         }
         let work = match self.work.try_take(caller) {
-            Some(given) => given,
+            Some(slot) => slot,
             None => {
-                let _queued = Held::below(&self.queued, QUEUE_MAX).ok_or_else(|| self.shed(path))?;
+                let _queued = CounterGuard::try_acquire(&self.queued, QUEUE_MAX).ok_or_else(|| self.shed(path))?;
                 self.work.take(caller).await.ok_or(Reason::Bug)?
             }
         };
@@ -166,24 +166,24 @@ impl Load {
 
 /// Wraps a service: each call begins when there is a slot for it, and ends with the caller's deadline.
 #[derive(Clone)]
-pub struct Shedding(pub Arc<Load>);
+pub struct LoadShedLayer(pub Arc<Load>);
 
-/// See [`Shedding`].
+/// See [`LoadShedLayer`].
 #[derive(Clone)]
-pub struct Shedder<S> {
+pub struct LoadShedService<S> {
     inner: S,
     load: Arc<Load>,
 }
 
-impl<S> Layer<S> for Shedding {
-    type Service = Shedder<S>;
+impl<S> Layer<S> for LoadShedLayer {
+    type Service = LoadShedService<S>;
 
-    fn layer(&self, inner: S) -> Shedder<S> {
-        Shedder { inner, load: self.0.clone() }
+    fn layer(&self, inner: S) -> LoadShedService<S> {
+        LoadShedService { inner, load: self.0.clone() }
     }
 }
 
-impl<S, B> Service<http::Request<B>> for Shedder<S>
+impl<S, B> Service<http::Request<B>> for LoadShedService<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>> + Clone + Send + 'static,
     S::Future: Send,
@@ -207,16 +207,16 @@ where
         let path = request.uri().path().to_owned();
         let end = Instant::now() + deadline::from_headers(request.headers());
         Box::pin(async move {
-            let late = || Ok(reply::status(&Reason::Deadline.into()).into_http());
+            let timed_out = || Ok(reply::status(&Reason::Deadline.into()).into_http());
             let work = async {
                 match load.take_slot(&caller, &path).await {
                     // The caller's deadline passed before a slot became free.
-                    Ok(_) if Instant::now() >= end => late(),
+                    Ok(_) if Instant::now() >= end => timed_out(),
                     Ok(slot) => deadline::run_until(end, Arc::new(slot), inner.call(request)).await,
                     Err(refusal) => Ok(reply::status(&refusal).into_http()),
                 }
             };
-            tokio::time::timeout_at(end, work).await.unwrap_or_else(|_| late())
+            tokio::time::timeout_at(end, work).await.unwrap_or_else(|_| timed_out())
         })
     }
 }
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
     use futures_util::FutureExt as _;
 
-    const WORK_OF_ONE_MAX: usize = WORK_MAX / 4 * 3;
+    const WORK_PER_CLIENT_MAX: usize = WORK_MAX / 4 * 3;
     use tokio::task::JoinSet;
 
     fn load() -> Arc<Load> {
@@ -263,14 +263,14 @@ mod tests {
     async fn flooding_client_does_not_starve_other_clients_or_peers() {
         let load = load();
         let (_hog, refused) = flood(&load, "hog", SIGN, 1_000).await;
-        assert_eq!(refused, 1_000 - CALLS_OF_ONE_MAX);
-        assert_eq!(load.counts(), (CALLS_OF_ONE_MAX, CALLS_OF_ONE_MAX - WORK_OF_ONE_MAX));
+        assert_eq!(refused, 1_000 - CALLS_PER_CLIENT_MAX);
+        assert_eq!(load.counts(), (CALLS_PER_CLIENT_MAX, CALLS_PER_CLIENT_MAX - WORK_PER_CLIENT_MAX));
         // These calls are admitted immediately, ahead of the queued ones.
         let now = |caller, path| load.take_slot(caller, path).now_or_never().expect("this waits").map(drop);
         now("honest", SIGN).unwrap();
         now("node-2", "/tally.v1.PeerService/ProposeSign").unwrap();
         let (_peer, refused) = flood(&load, "node-2", "/tally.v1.PeerService/Deliver", 300).await;
-        assert_eq!(refused, 300 - CALLS_OF_A_PEER_MAX);
+        assert_eq!(refused, 300 - CALLS_PER_PEER_MAX);
     }
 
     #[tokio::test]
@@ -278,12 +278,12 @@ mod tests {
         let load = load();
         let (mut hogs, mut refused) = (Vec::new(), 0);
         for hog in ["a", "b", "c", "d"] {
-            let (tasks, more) = flood(&load, hog, SIGN, CALLS_OF_ONE_MAX).await;
+            let (tasks, more) = flood(&load, hog, SIGN, CALLS_PER_CLIENT_MAX).await;
             hogs.push(tasks);
             refused += more;
         }
         assert_eq!(load.counts(), (WORK_MAX + QUEUE_MAX, QUEUE_MAX));
-        assert_eq!(refused, 4 * CALLS_OF_ONE_MAX - WORK_MAX - QUEUE_MAX);
+        assert_eq!(refused, 4 * CALLS_PER_CLIENT_MAX - WORK_MAX - QUEUE_MAX);
         let now = |path| load.take_slot("honest", path).now_or_never().expect("this waits").map(drop);
         assert_eq!(now(SIGN).unwrap_err().reason, Reason::Overloaded);
         now("/tally.v1.FreezeService/Freeze").unwrap();
@@ -306,7 +306,7 @@ mod tests {
                 Ok::<_, std::convert::Infallible>(http::Response::new(Body::empty()))
             }
         });
-        let service = Shedding(load.clone()).layer(service);
+        let service = LoadShedLayer(load.clone()).layer(service);
         let call = async |time: &str| {
             let request = http::Request::post(SIGN).header("grpc-timeout", time).body(()).unwrap();
             let response = service.clone().call(request).await.unwrap();
@@ -315,7 +315,7 @@ mod tests {
         // The deadline has passed on arrival.
         assert_eq!(call("0n").await, Some(tonic::Code::DeadlineExceeded));
         // The deadline passes while the call waits for a slot.
-        let (busy, _) = flood(&load, "", SIGN, WORK_OF_ONE_MAX).await;
+        let (busy, _) = flood(&load, "", SIGN, WORK_PER_CLIENT_MAX).await;
         assert_eq!(call("20m").await, Some(tonic::Code::DeadlineExceeded));
         drop(busy);
         settle().await;
@@ -329,10 +329,10 @@ mod tests {
     #[tokio::test]
     async fn caller_that_leaves_the_queue_releases_its_slot() {
         let load = load();
-        let (_a, _) = flood(&load, "a", SIGN, WORK_OF_ONE_MAX).await;
-        let (_b, _) = flood(&load, "b", SIGN, WORK_OF_ONE_MAX).await;
+        let (_a, _) = flood(&load, "a", SIGN, WORK_PER_CLIENT_MAX).await;
+        let (_b, _) = flood(&load, "b", SIGN, WORK_PER_CLIENT_MAX).await;
         assert!(load.take_slot("c", SIGN).now_or_never().is_none());
-        assert_eq!(load.counts().1, 2 * WORK_OF_ONE_MAX - WORK_MAX);
+        assert_eq!(load.counts().1, 2 * WORK_PER_CLIENT_MAX - WORK_MAX);
         assert_eq!(load.calls_of("c").load(Ordering::Relaxed), 0);
     }
 }

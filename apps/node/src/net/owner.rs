@@ -10,12 +10,12 @@ use crate::net::caller::Caller;
 use crate::net::links;
 use crate::net::tls::Tls;
 use crate::net::vouched;
-use crate::wire::step::{Batch, PreparedStep};
+use crate::wire::step::{BatchGroup, PreparedBatch};
 use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tally_domain::Digest;
-use tally_domain::ports::store::Step;
+use tally_domain::ports::store::WriteBatch;
 use tally_domain::roster::{Roster, RosterNode};
 use tally_proto::v1;
 use tally_proto::v1::replica_service_client::ReplicaServiceClient;
@@ -29,25 +29,25 @@ use tower::ServiceExt as _;
 const CONNECTIONS: usize = 8;
 
 /// Maximum write batches in one call, and maximum size of one batch. The owner does larger work itself.
-pub const BATCH_STEPS_MAX: usize = 64;
-pub const STEP_BYTES_MAX: usize = 32 * 1024;
+pub const BATCHES_PER_CALL_MAX: usize = 64;
+pub const BATCH_BYTES_MAX: usize = 32 * 1024;
 
 /// The encryption context of write batches.
-pub const STEPS: &[u8] = b"tally/v1/steps";
+pub const BATCHES_CONTEXT: &[u8] = b"tally/v1/steps";
 
 /// Returns the encryption context of the response to these encrypted write batches.
-pub fn answer_context(sealed: &[u8]) -> Vec<u8> {
+pub fn response_context(sealed: &[u8]) -> Vec<u8> {
     [b"tally/v1/steps-taken", &Digest::of(sealed).0[..]].concat()
 }
 
-type Waiting = (PreparedStep, oneshot::Sender<()>);
+type QueuedBatch = (PreparedBatch, oneshot::Sender<()>);
 
 /// The link to one owner.
 pub struct OwnerLink {
     key: Arc<JournalKey>,
     calls: Vec<Channel>,
     next: AtomicUsize,
-    steps: mpsc::Sender<Waiting>,
+    batches: mpsc::Sender<QueuedBatch>,
 }
 
 impl OwnerLink {
@@ -63,23 +63,23 @@ impl OwnerLink {
         key: Arc<JournalKey>,
     ) -> anyhow::Result<Self> {
         let channel = || links::channel(node, address, roster, tls);
-        let (steps, waiting) = mpsc::channel(4 * BATCH_STEPS_MAX);
-        tokio::spawn(send(channel()?, key.clone(), waiting));
+        let (batches, waiting) = mpsc::channel(4 * BATCHES_PER_CALL_MAX);
+        tokio::spawn(send_loop(channel()?, key.clone(), waiting));
         let calls = (0..CONNECTIONS).map(|_| channel()).collect::<Result<_, _>>()?;
-        Ok(Self { key, calls, next: AtomicUsize::new(0), steps })
+        Ok(Self { key, calls, next: AtomicUsize::new(0), batches })
     }
 
     /// Asks the owner to commit a write batch prepared at `revision`. Returns whether it is known to be durable.
-    pub async fn commit(&self, step: &Step, revision: u64) -> bool {
-        let Some(step) = PreparedStep::of(step, revision).filter(|step| step.encoded_len() <= STEP_BYTES_MAX) else {
+    pub async fn commit(&self, batch: &WriteBatch, revision: u64) -> bool {
+        let Some(batch) = PreparedBatch::of(batch, revision).filter(|batch| batch.encoded_len() <= BATCH_BYTES_MAX) else {
             return false;
         };
-        let (durable, told) = oneshot::channel();
-        self.steps.send((step, durable)).await.is_ok() && told.await.is_ok()
+        let (durable, ack) = oneshot::channel();
+        self.batches.send((batch, durable)).await.is_ok() && ack.await.is_ok()
     }
 
     /// Forwards a call to the owner on behalf of `caller`. Returns `None` if the owner is unreachable.
-    pub async fn pass_on(&self, caller: &Caller, mut call: http::Request<Body>) -> Option<http::Response<Body>> {
+    pub async fn forward(&self, caller: &Caller, mut call: http::Request<Body>) -> Option<http::Response<Body>> {
         call.headers_mut().insert(vouched::HEADER, vouched::header(&self.key, caller)?);
         let channel = self.calls.get(self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS)?.clone();
         channel.oneshot(call).await.ok()
@@ -87,23 +87,23 @@ impl OwnerLink {
 }
 
 /// Sends one call at a time, with all write batches queued meanwhile. The owner commits them as one group.
-async fn send(channel: Channel, key: Arc<JournalKey>, mut waiting: mpsc::Receiver<Waiting>) {
+async fn send_loop(channel: Channel, key: Arc<JournalKey>, mut waiting: mpsc::Receiver<QueuedBatch>) {
     let mut gathered = Vec::new();
-    while waiting.recv_many(&mut gathered, BATCH_STEPS_MAX).await > 0 {
-        let (steps, answers): (Vec<_>, Vec<_>) = gathered.drain(..).filter(|(_, answer)| !answer.is_closed()).unzip();
-        let batch = Batch { time_ms: now().0, version: env!("CARGO_PKG_VERSION").into(), steps };
-        let taken = tokio::time::timeout(links::CALL_TIMEOUT, ask(channel.clone(), &key, &batch)).await;
-        for (answer, _) in
-            answers.into_iter().zip(taken.ok().flatten().unwrap_or_default()).filter(|(_, taken)| *taken == 1)
+    while waiting.recv_many(&mut gathered, BATCHES_PER_CALL_MAX).await > 0 {
+        let (batches, acks): (Vec<_>, Vec<_>) = gathered.drain(..).filter(|(_, ack)| !ack.is_closed()).unzip();
+        let group = BatchGroup { time_ms: now().0, version: env!("CARGO_PKG_VERSION").into(), batches };
+        let committed = tokio::time::timeout(links::CALL_TIMEOUT, commit_group(channel.clone(), &key, &group)).await;
+        for (ack, _) in
+            acks.into_iter().zip(committed.ok().flatten().unwrap_or_default()).filter(|(_, committed)| *committed == 1)
         {
-            let _gone = answer.send(());
+            let _gone = ack.send(());
         }
     }
 }
 
-async fn ask(channel: Channel, key: &JournalKey, batch: &Batch) -> Option<Vec<u8>> {
-    let sealed = key.seal(STEPS, batch.encode_to_vec()).ok()?;
-    let context = answer_context(&sealed);
-    let answer = ReplicaServiceClient::new(channel).commit_steps(v1::CommitStepsRequest { sealed }).await.ok()?;
-    key.open(&context, answer.into_inner().sealed)
+async fn commit_group(channel: Channel, key: &JournalKey, group: &BatchGroup) -> Option<Vec<u8>> {
+    let sealed = key.seal(BATCHES_CONTEXT, group.encode_to_vec()).ok()?;
+    let context = response_context(&sealed);
+    let response = ReplicaServiceClient::new(channel).commit_steps(v1::CommitStepsRequest { sealed }).await.ok()?;
+    key.open(&context, response.into_inner().sealed)
 }

@@ -22,40 +22,40 @@ pub async fn relay<T: Send + Sync + 'static>(
     owner: watch::Receiver<T>,
     target: fn(&T) -> Option<String>,
 ) {
-    let (room, mut passing) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
+    let (permits, mut relays) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), JoinSet::new());
     loop {
         let Ok((caller, _)) = listener.accept().await else {
             // Out of descriptors, most likely.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        while passing.try_join_next().is_some() {}
+        while relays.try_join_next().is_some() {}
         let mut owner = owner.clone();
-        let (Some(address), Ok(place)) = (target(&owner.borrow_and_update()), room.clone().try_acquire_owned()) else {
+        let (Some(address), Ok(permit)) = (target(&owner.borrow_and_update()), permits.clone().try_acquire_owned()) else {
             continue;
         };
-        passing.spawn(async move {
+        relays.spawn(async move {
             tokio::select! {
                 _ = owner.changed() => {}
-                ended = pass(caller, &address) => drop(ended.inspect_err(|error| tracing::debug!(%error, "a relayed connection failed"))),
+                result = relay_connection(caller, &address) => drop(result.inspect_err(|error| tracing::debug!(%error, "a relayed connection failed"))),
             }
-            drop(place);
+            drop(permit);
         });
     }
 }
 
-async fn pass(mut caller: TcpStream, address: &str) -> std::io::Result<()> {
+async fn relay_connection(mut caller: TcpStream, address: &str) -> std::io::Result<()> {
     let mut owner = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     caller.set_nodelay(true).and(owner.set_nodelay(true))?;
     let ((mut from_caller, mut to_caller), (mut from_owner, mut to_owner)) = (caller.split(), owner.split());
-    let asks = async {
+    let upstream = async {
         copy(&mut from_caller, &mut to_owner).await?;
         to_owner.shutdown().await?;
         std::future::pending().await
     };
     // The relay ends when the owner closes, so a caller cannot hold a slot with a half-open connection.
     tokio::select! {
-        broken = asks => broken,
-        answered = copy(&mut from_owner, &mut to_caller) => answered.map(drop),
+        result = upstream => result,
+        result = copy(&mut from_owner, &mut to_caller) => result.map(drop),
     }
 }

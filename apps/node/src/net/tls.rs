@@ -2,7 +2,7 @@
 
 use crate::config;
 use anyhow::{Context as _, anyhow, bail};
-use ends::Ends;
+use ends::CertExpiry;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -21,22 +21,22 @@ mod ends;
 
 use crate::net::caller::Caller;
 use crate::net::dial;
-use crate::net::expiry::Ending;
+use crate::net::expiry::ExpiringStream;
 
 /// This node's TLS server and client, with its current certificates. Open connections keep their original certificates.
 #[derive(Clone)]
 pub struct Tls {
     paths: config::Tls,
-    now: Arc<RwLock<Arc<Loaded>>>,
+    current: Arc<RwLock<Arc<TlsState>>>,
 }
 
-struct Loaded {
+struct TlsState {
     server: Arc<ServerConfig>,
     client: TlsConnector,
     chain: Vec<CertificateDer<'static>>,
-    verifier: Arc<dyn ClientCertVerifier>,
-    as_server: Arc<WebPkiServerVerifier>,
-    ends: Ends,
+    client_verifier: Arc<dyn ClientCertVerifier>,
+    server_verifier: Arc<WebPkiServerVerifier>,
+    expiry: CertExpiry,
 }
 
 impl Tls {
@@ -45,7 +45,7 @@ impl Tls {
     /// # Errors
     /// When a file cannot be read or does not fit the others.
     pub fn load(paths: &config::Tls) -> anyhow::Result<Self> {
-        Ok(Self { paths: paths.clone(), now: Arc::new(RwLock::new(Arc::new(Loaded::read(paths)?))) })
+        Ok(Self { paths: paths.clone(), current: Arc::new(RwLock::new(Arc::new(TlsState::read(paths)?))) })
     }
 
     /// Reloads the certificate files for new connections. The new certificate must be acceptable to peers now: it must
@@ -56,7 +56,7 @@ impl Tls {
     pub fn reload(&self, roster: &Roster, name: &NodeName) -> anyhow::Result<()> {
         let new = Self::load(&self.paths)?;
         new.check(roster, roster.node(name).context("this node is no longer in the roster")?)?;
-        *self.now.write().unwrap_or_else(PoisonError::into_inner) = new.loaded();
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = new.loaded();
         Ok(())
     }
 
@@ -65,44 +65,44 @@ impl Tls {
     /// # Errors
     /// A message for the operator.
     pub fn check(&self, roster: &Roster, node: &RosterNode) -> anyhow::Result<()> {
-        let (shown, loaded) = (self.paths.cert.display(), self.loaded());
+        let (path_name, loaded) = (self.paths.cert.display(), self.loaded());
         if !node.has_tls_key(&self.spki_sha256()?) {
             bail!(
-                "the key of {shown} is not the one that the roster names for this node; have the certificate renewed for the \
+                "the key of {path_name} is not the one that the roster names for this node; have the certificate renewed for the \
                  old key, or have a bundle add the new key first (`tally policy nodes`)"
             );
         }
-        let (own, between) = loaded.chain.split_first().context("no certificate")?;
-        let checked = loaded.verifier.verify_client_cert(own, between, UnixTime::now());
+        let (own, intermediates) = loaded.chain.split_first().context("no certificate")?;
+        let checked = loaded.client_verifier.verify_client_cert(own, intermediates, UnixTime::now());
         checked.map(drop).map_err(|error| {
-            anyhow!("{shown} is not valid now under {}: {} ({error})", self.paths.ca.display(), todo(&error))
+            anyhow!("{path_name} is not valid now under {}: {} ({error})", self.paths.ca.display(), advice(&error))
         })?;
         if Caller::of(own).node(roster).is_none_or(|named| named.name != node.name) {
             bail!(
-                "{shown} does not name this node: it needs exactly one URI among its alternative names, \
+                "{path_name} does not name this node: it needs exactly one URI among its alternative names, \
                  spiffe://{}/node/{}; have it reissued for the same key",
                 roster.cluster,
                 node.name
             );
         }
         let name = server_name(&node.address).context("this node's address in the roster is not valid")?;
-        let reached = loaded.as_server.verify_server_cert(own, between, &name, &[], UnixTime::now());
-        reached.map(drop).map_err(|error| {
+        let host_check = loaded.server_verifier.verify_server_cert(own, intermediates, &name, &[], UnixTime::now());
+        host_check.map(drop).map_err(|error| {
             anyhow!(
-                "{shown} is not for {}, this node's address in the roster: have it reissued for the same key, with \
+                "{path_name} is not for {}, this node's address in the roster: have it reissued for the same key, with \
                  that host among its alternative names ({error})",
                 node.address
             )
         })
     }
 
-    fn loaded(&self) -> Arc<Loaded> {
-        self.now.read().unwrap_or_else(PoisonError::into_inner).clone()
+    fn loaded(&self) -> Arc<TlsState> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// When the present certificates expire.
-    pub fn ends(&self) -> Ends {
-        self.loaded().ends
+    pub fn expiry(&self) -> CertExpiry {
+        self.loaded().expiry
     }
 
     /// The configuration for accepting connections.
@@ -130,15 +130,15 @@ impl Tls {
         peer: &NodeName,
         address: &str,
         roster: &Roster,
-    ) -> std::io::Result<Ending<TlsStream<TcpStream>>> {
+    ) -> std::io::Result<ExpiringStream<TlsStream<TcpStream>>> {
         let named = roster.node(peer).map_or(address, |node| &node.address);
         let (name, loaded) = (server_name(named).map_err(std::io::Error::other)?, self.loaded());
         let addresses: Vec<_> = tokio::net::lookup_host(address).await?.collect();
-        let stream = dial::first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
+        let stream = dial::connect_first(addresses.into_iter(), |tcp| loaded.client.connect(name.clone(), tcp)).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|c| c.first());
-        let called = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
-        match called.node(roster) {
-            Some(node) if node.name == *peer => Ok(Ending::new(stream, called, loaded.ends.own, self.clone())),
+        let remote = certificate.map_or_else(Caller::unknown, |c| Caller::of(c));
+        match remote.node(roster) {
+            Some(node) if node.name == *peer => Ok(ExpiringStream::new(stream, remote, loaded.expiry.own, self.clone())),
             _ => Err(std::io::Error::other("the node at that address does not match the roster")),
         }
     }
@@ -152,7 +152,7 @@ fn server_name(address: &str) -> Result<ServerName<'static>, rustls::pki_types::
     ServerName::try_from(host.to_owned())
 }
 
-impl Loaded {
+impl TlsState {
     fn read(paths: &config::Tls) -> anyhow::Result<Self> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
@@ -164,24 +164,24 @@ impl Loaded {
         }
         let roots = Arc::new(roots);
         let chain = certificates(&paths.cert, "cert")?;
-        let ends = Ends::of(&chain, &authorities, &provider);
+        let expiry = CertExpiry::of(&chain, &authorities, &provider);
         check_private(&paths.key)?;
         let key = || {
             PrivateKeyDer::from_pem_file(&paths.key)
                 .with_context(|| format!("cannot read the private key {}", paths.key.display()))
         };
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+        let client_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .context("cannot use the certificate authority to verify clients")?;
-        let as_server = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+        let server_verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .context("cannot use the certificate authority to verify nodes")?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .context("TLS 1.3 is not available")?
-            .with_client_cert_verifier(verifier.clone())
+            .with_client_cert_verifier(client_verifier.clone())
             .with_single_cert(chain.clone(), key()?)
-            .context(NO_PAIR)?;
+            .context(KEY_MISMATCH)?;
         server.alpn_protocols = vec![b"h2".to_vec()];
         // A resumed session takes over the certificates of the one before it, and rustls does not check them again:
         // callers with expired certificates could go on making connections.
@@ -192,25 +192,25 @@ impl Loaded {
             .context("TLS 1.3 is not available")?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain.clone(), key()?)
-            .context(NO_PAIR)?;
+            .context(KEY_MISMATCH)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
         client.resumption = Resumption::disabled();
         Ok(Self {
             server: Arc::new(server),
             client: TlsConnector::from(Arc::new(client)),
             chain,
-            verifier,
-            as_server,
-            ends,
+            client_verifier,
+            server_verifier,
+            expiry,
         })
     }
 }
 
-const NO_PAIR: &str =
+const KEY_MISMATCH: &str =
     "the node's TLS certificate and private key do not match: `cert` and `key` under [tls] must belong together";
 
 /// Returns advice for the operator about a certificate that peers would reject.
-fn todo(error: &rustls::Error) -> &'static str {
+fn advice(error: &rustls::Error) -> &'static str {
     use rustls::{CertificateError as Bad, Error};
     match error {
         Error::InvalidCertificate(Bad::Expired | Bad::ExpiredContext { .. }) => {
@@ -231,23 +231,23 @@ fn todo(error: &rustls::Error) -> &'static str {
 
 /// Whether only its owner, or the service that root has given it to, can read a file.
 pub fn is_private(mode: u32, owner: u32) -> bool {
-    mode & 0o077 == 0 || tally_domain::secret::is_handed_over(mode, owner)
+    mode & 0o077 == 0 || tally_domain::secret::is_managed_credential(mode, owner)
 }
 
 /// Checks that only its owner can read a private key.
 pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
-    let shown = path.display();
+    let path_name = path.display();
     let metadata = std::fs::metadata(path)
-        .with_context(|| format!("cannot read {shown}; put the key there, or correct the path in the configuration"))?;
+        .with_context(|| format!("cannot read {path_name}; put the key there, or correct the path in the configuration"))?;
     if !is_private(metadata.mode(), metadata.uid()) {
         // Check for a wrong path first, because advice to run `chmod` would not help then.
         let start = std::fs::read(path).unwrap_or_default();
-        let has = |words: &str| start.windows(words.len()).any(|at| at == words.as_bytes());
+        let has = |marker: &str| start.windows(marker.len()).any(|at| at == marker.as_bytes());
         if has("-----BEGIN") && !has("PRIVATE KEY-----") {
-            bail!("{shown} holds no private key; correct the path in the configuration");
+            bail!("{path_name} holds no private key; correct the path in the configuration");
         }
-        bail!("{shown} holds a private key but others can read it; run: chmod 0400 {shown}");
+        bail!("{path_name} holds a private key but others can read it; run: chmod 0400 {path_name}");
     }
     Ok(())
 }
@@ -257,12 +257,12 @@ pub fn check_private(path: &std::path::Path) -> anyhow::Result<()> {
 /// # Errors
 /// A message for the operator.
 pub fn certificates(path: &std::path::Path, field: &str) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let shown = path.display();
+    let path_name = path.display();
     let all: Vec<_> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect).with_context(|| {
-        format!("cannot read the certificates {shown}; put the PEM file there, or correct `{field}` under [tls]")
+        format!("cannot read the certificates {path_name}; put the PEM file there, or correct `{field}` under [tls]")
     })?;
     if all.is_empty() {
-        bail!("{shown} holds no certificate; set `{field}` under [tls] to a PEM file with at least one certificate");
+        bail!("{path_name} holds no certificate; set `{field}` under [tls] to a PEM file with at least one certificate");
     }
     Ok(all)
 }

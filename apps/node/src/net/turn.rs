@@ -5,44 +5,44 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
 /// A burst that is queued and has not started.
-pub struct Turn(Instant);
+pub struct QueuedBurst(Instant);
 
 /// A burst that has begun, on the thread that began it.
-pub struct Running {
-    asked: Instant,
-    spent_before: Duration,
+pub struct RunningBurst {
+    queued_at: Instant,
+    cpu_time_before: Duration,
 }
 
 /// How long bursts took.
 #[derive(Debug, Default, Clone, Copy)]
-pub struct Took {
+pub struct BurstTiming {
     /// Time on a processor.
     pub ran: Duration,
     /// Time waiting for a processor.
     pub waited: Duration,
 }
 
-impl Turn {
+impl QueuedBurst {
     /// Marks a burst as queued now.
-    pub fn begin() -> Self {
+    pub fn new() -> Self {
         Self(Instant::now())
     }
 
     /// Begins the burst on this thread.
-    pub fn runs(self) -> Running {
-        Running { asked: self.0, spent_before: spent() }
+    pub fn start(self) -> RunningBurst {
+        RunningBurst { queued_at: self.0, cpu_time_before: thread_cpu_time() }
     }
 }
 
-impl Running {
+impl RunningBurst {
     /// Ends the burst.
-    pub fn ends(self) -> Took {
-        let ran = spent().saturating_sub(self.spent_before);
-        Took { ran, waited: self.asked.elapsed().saturating_sub(ran) }
+    pub fn finish(self) -> BurstTiming {
+        let ran = thread_cpu_time().saturating_sub(self.cpu_time_before);
+        BurstTiming { ran, waited: self.queued_at.elapsed().saturating_sub(ran) }
     }
 }
 
 /// The processor time that this thread has used.
-fn spent() -> Duration {
+fn thread_cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }

@@ -11,21 +11,21 @@ use tower::{Layer, Service};
 
 /// Wraps a service.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct TypedErrors;
+pub struct TypedErrorsLayer;
 
-/// See [`TypedErrors`].
+/// See [`TypedErrorsLayer`].
 #[derive(Debug, Clone)]
-pub struct Typed<S>(S);
+pub struct TypedErrorsService<S>(S);
 
-impl<S> Layer<S> for TypedErrors {
-    type Service = Typed<S>;
+impl<S> Layer<S> for TypedErrorsLayer {
+    type Service = TypedErrorsService<S>;
 
-    fn layer(&self, inner: S) -> Typed<S> {
-        Typed(inner)
+    fn layer(&self, inner: S) -> TypedErrorsService<S> {
+        TypedErrorsService(inner)
     }
 }
 
-impl<S, B> Service<http::Request<B>> for Typed<S>
+impl<S, B> Service<http::Request<B>> for TypedErrorsService<S>
 where
     S: Service<http::Request<B>, Response = http::Response<Body>>,
     S::Future: Send + 'static,
@@ -40,9 +40,9 @@ where
     }
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let answer = self.0.call(request);
+        let future = self.0.call(request);
         Box::pin(async move {
-            let response = answer.await?;
+            let response = future.await?;
             Ok(match reason(response.headers()) {
                 Some(reason) => reply::status(&reason.into()).into_http(),
                 None => response,

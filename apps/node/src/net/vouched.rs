@@ -22,7 +22,7 @@ pub fn header(key: &JournalKey, caller: &Caller) -> Option<HeaderValue> {
 pub fn replace_caller<B>(mut call: Request<B>, own: &NodeName, key: Option<&JournalKey>) -> Request<B> {
     let Some(sealed) = call.headers_mut().remove(HEADER) else { return call };
     let sender =
-        call.extensions().get::<Caller>().filter(|sender| !sender.is_over()).and_then(Caller::certificate_name);
+        call.extensions().get::<Caller>().filter(|sender| !sender.is_expired()).and_then(Caller::certificate_name);
     let key = key.filter(|_| matches!(sender, Some(CertificateName::Node(_, name)) if name == own));
     let line = key.and_then(|key| key.open(CONTEXT, BASE64_STANDARD.decode(sealed).ok()?));
     let caller = line.and_then(|line| Caller::from_line(str::from_utf8(&line).ok()?));

@@ -10,5 +10,5 @@ pub struct Activity {
     /// `None` until the first search, and after a fault of its file.
     pub index: Mutex<Option<Index>>,
     /// When the index was last queried, in Unix milliseconds.
-    pub asked_at: AtomicU64,
+    pub queried_at: AtomicU64,
 }

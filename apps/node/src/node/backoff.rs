@@ -11,12 +11,12 @@ const WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 /// Whether an operation works, and when to try it again if it does not.
 #[derive(Debug, Default)]
 pub struct Backoff {
-    failing: Option<Failing>,
+    failing: Option<FailureState>,
 }
 
 #[derive(Debug)]
-struct Failing {
-    why: String,
+struct FailureState {
+    reason: String,
     wait: Duration,
     next: Instant,
 }
@@ -28,16 +28,16 @@ impl Backoff {
     }
 
     /// Records a failure. Returns `true` if the previous attempt succeeded or failed for a different reason.
-    pub fn failed(&mut self, why: &str, now: Instant) -> bool {
+    pub fn record_failure(&mut self, reason: &str, now: Instant) -> bool {
         let before = self.failing.take();
         let wait = before.as_ref().map_or(WAIT_FIRST, |failing| failing.wait.saturating_mul(2).min(WAIT_MAX));
-        let is_news = before.is_none_or(|failing| failing.why != why);
-        self.failing = Some(Failing { why: why.into(), wait, next: now + wait });
-        is_news
+        let is_new = before.is_none_or(|failing| failing.reason != reason);
+        self.failing = Some(FailureState { reason: reason.into(), wait, next: now + wait });
+        is_new
     }
 
     /// Records a success. Returns whether the previous attempt failed.
-    pub fn worked(&mut self) -> bool {
+    pub fn record_success(&mut self) -> bool {
         self.failing.take().is_some()
     }
 }
@@ -49,20 +49,20 @@ mod tests {
     #[test]
     fn failures_are_retried_with_growing_backoff_and_reported_once() {
         let (mut backoff, start) = (Backoff::default(), Instant::now());
-        assert!(backoff.is_due(start) && !backoff.worked());
-        let (mut now, mut tries, mut told) = (start, 0, 0);
+        assert!(backoff.is_due(start) && !backoff.record_success());
+        let (mut now, mut tries, mut reported) = (start, 0, 0);
         while now < start + Duration::from_secs(3_600) {
             if backoff.is_due(now) {
                 tries += 1;
-                told += u32::from(backoff.failed("away", now));
+                reported += u32::from(backoff.record_failure("away", now));
                 assert!(!backoff.is_due(now) && backoff.is_due(now + WAIT_MAX));
             }
             now += WAIT_FIRST;
         }
         // The 8 waits of 2, 4, .. 256 s total 510 s. The rest of the hour passes in waits of five minutes.
-        assert_eq!((tries, told), (19, 1));
-        assert!(backoff.failed("another reason", now), "another reason is news");
-        assert!(backoff.worked() && !backoff.worked());
-        assert!(backoff.is_due(now) && backoff.failed("away", now) && backoff.is_due(now + WAIT_FIRST));
+        assert_eq!((tries, reported), (19, 1));
+        assert!(backoff.record_failure("another reason", now), "another reason is news");
+        assert!(backoff.record_success() && !backoff.record_success());
+        assert!(backoff.is_due(now) && backoff.record_failure("away", now) && backoff.is_due(now + WAIT_FIRST));
     }
 }

@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::key::KeyRecord;
 use tally_domain::{Digest, KeyName, NodeName, UnixMillis};
-use tally_medium::{Medium, Stamp};
+use tally_medium::{BackupDir, FileStamp};
 use tally_recovery::drill::Receipt;
 use tally_recovery::{Backup, Kind, Label, RecoveryKey, share};
 
 /// Where a node with `[recovery]` backs up.
-pub struct Target {
+pub struct BackupTarget {
     /// The backup directory.
-    pub medium: Medium,
+    pub backup_dir: BackupDir,
     /// Its recovery key.
     pub key: RecoveryKey,
 }
 
 /// A backup that has been read from the backup directory.
 #[derive(Debug, Clone)]
-pub struct Stored {
+pub struct StoredBackup {
     /// The name of its file.
     pub file: String,
     /// SHA-256 of the file.
     pub digest: Digest,
     /// When it was made.
-    pub made: UnixMillis,
+    pub created_at: UnixMillis,
     /// Identifies the item that is backed up.
     pub label: Label,
     /// The ID of the recovery key that decrypts it.
@@ -34,50 +34,50 @@ pub struct Stored {
     pub record: Option<Arc<KeyRecord>>,
 }
 
-impl Stored {
+impl StoredBackup {
     /// Describes the backup in a file.
     pub fn of(file: String, backup: &Backup) -> Self {
         let (label, record) = (backup.label.clone(), share::record(backup).ok().map(Arc::new));
-        Self { file, digest: backup.digest(), made: backup.made, label, recovery_key: backup.recovery_key, record }
+        Self { file, digest: backup.digest(), created_at: backup.created_at, label, recovery_key: backup.recovery_key, record }
     }
 }
 
 /// Something that this node must back up.
 #[derive(Debug, Clone)]
-pub struct Item {
+pub struct BackupItem {
     /// The key's name.
     pub name: String,
     /// Its epoch or version.
     pub version: u64,
     /// Whether it is backed up.
-    pub state: State,
+    pub state: BackupItemState,
 }
 
 /// The backup state of an item. The variants are ordered worst first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum State {
+pub enum BackupItemState {
     /// The item needs a backup and has none.
-    Missing { why: String },
+    Missing { reason: String },
     /// The HSM does not allow the key to be exported.
-    CannotLeave { why: String },
+    NotExportable { reason: String },
     /// The backup file has been written and read back.
-    BackedUp { made: UnixMillis },
+    BackedUp { created_at: UnixMillis },
 }
 
 /// A backup file that the node no longer needs, but that can still be decrypted.
 #[derive(Debug, Clone)]
-pub struct Old {
+pub struct ObsoleteBackup {
     /// Its name.
     pub file: String,
     /// The reason why it is obsolete.
-    pub why: String,
+    pub reason: String,
     /// Why it must stay for now; `None` if it may be destroyed.
-    pub keep: Option<String>,
+    pub retain_reason: Option<String>,
 }
 
 /// How much of a share's backup a node has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Has {
+pub enum BackupCoverage {
     /// Nothing.
     Nothing,
     /// Only the share, which is enough to recover the key offline.
@@ -92,37 +92,37 @@ pub struct PeerBackups {
     /// Its recovery key, if it has one.
     pub recovery_key: Option<Digest>,
     /// By name and epoch: the keys that it has listed, and those that were active here when it was asked.
-    pub keys: HashMap<(String, u32), Has>,
+    pub keys: HashMap<(String, u32), BackupCoverage>,
 }
 
 /// The mutable backup state.
 #[derive(Default)]
-pub struct Known {
+pub struct BackupInventory {
     /// Each file in the backup directory, with its backup or the reason why it is not a valid backup of this node.
-    pub files: BTreeMap<String, (Stamp, Result<Stored, String>)>,
+    pub files: BTreeMap<String, (FileStamp, Result<StoredBackup, String>)>,
     /// Whether the backup directory has been listed since startup.
     pub listed: bool,
     /// The reason why the backup directory is unusable.
     pub fault: Option<String>,
     /// The last drill.
-    pub drill: (Stamp, Option<Receipt>),
+    pub drill: (FileStamp, Option<Receipt>),
     /// The reason why the drill's receipt is unreadable. The drill then counts as failed.
     pub drill_fault: Option<String>,
     /// The error of the last failed attempt to back up each share.
     pub failed: HashMap<KeyName, String>,
     /// The status reported by the tasks that back up items other than shares.
-    pub reported: BTreeMap<Kind, (Vec<Item>, Vec<Old>)>,
+    pub reported: BTreeMap<Kind, (Vec<BackupItem>, Vec<ObsoleteBackup>)>,
     /// The peers' reports.
     pub peers: BTreeMap<NodeName, PeerBackups>,
 }
 
 /// A node's backups.
 pub struct Backups {
-    target: Option<Arc<Target>>,
-    known: Mutex<Known>,
+    target: Option<Arc<BackupTarget>>,
+    inventory: Mutex<BackupInventory>,
     /// Held while a file is written or read, until the outcome is recorded. A hung backup directory therefore blocks
     /// only one thread.
-    pub busy: Arc<tokio::sync::Mutex<()>>,
+    pub io_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Backups {
@@ -133,13 +133,13 @@ impl Backups {
     /// When the key cannot be read.
     pub fn new(config: &Config) -> anyhow::Result<Self> {
         let target = config.recovery.as_ref().map(|recovery| {
-            anyhow::Ok(Arc::new(Target { medium: Medium::at(&recovery.medium), key: recovery.read_key(config.mode)? }))
+            anyhow::Ok(Arc::new(BackupTarget { backup_dir: BackupDir::at(&recovery.medium), key: recovery.read_key(config.mode)? }))
         });
-        Ok(Self { target: target.transpose()?, known: Mutex::default(), busy: Arc::default() })
+        Ok(Self { target: target.transpose()?, inventory: Mutex::default(), io_lock: Arc::default() })
     }
 
     /// Returns the backup directory and recovery key, or `None` without `[recovery]`.
-    pub fn target(&self) -> Option<&Arc<Target>> {
+    pub fn target(&self) -> Option<&Arc<BackupTarget>> {
         self.target.as_ref()
     }
 
@@ -149,27 +149,27 @@ impl Backups {
     }
 
     /// Locks the mutable state. Call no other method while the guard is held.
-    pub fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn inventory(&self) -> MutexGuard<'_, BackupInventory> {
+        self.inventory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The backup with this label, under the present recovery key.
-    pub fn find(&self, label: &Label) -> Option<Stored> {
+    pub fn find(&self, label: &Label) -> Option<StoredBackup> {
         self.file(&label.file_name(self.key_id()?))
     }
 
     /// The backup in this file.
-    pub fn file(&self, file: &str) -> Option<Stored> {
-        self.known().files.get(file)?.1.clone().ok()
+    pub fn file(&self, file: &str) -> Option<StoredBackup> {
+        self.inventory().files.get(file)?.1.clone().ok()
     }
 
     /// Returns this node's backups in the backup directory, under any recovery key.
-    pub fn files(&self) -> Vec<Stored> {
-        self.known().files.values().filter_map(|(_, stored)| stored.clone().ok()).collect()
+    pub fn files(&self) -> Vec<StoredBackup> {
+        self.inventory().files.values().filter_map(|(_, stored)| stored.clone().ok()).collect()
     }
 
     /// Records all items of one kind that need a backup, and that kind's obsolete files.
-    pub fn report(&self, kind: Kind, items: Vec<Item>, old: Vec<Old>) {
-        self.known().reported.insert(kind, (items, old));
+    pub fn report(&self, kind: Kind, items: Vec<BackupItem>, obsolete: Vec<ObsoleteBackup>) {
+        self.inventory().reported.insert(kind, (items, obsolete));
     }
 }

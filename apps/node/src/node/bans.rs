@@ -26,24 +26,24 @@ impl Bans {
     }
 
     /// Whether a peer is banned for a key.
-    pub fn has(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.one_of(key, std::slice::from_ref(peer)).is_some()
+    pub fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
+        self.find_banned(key, std::slice::from_ref(peer)).is_some()
     }
 
     /// One of these peers that is banned for a key.
-    pub fn one_of(&self, key: &KeyName, peers: &[NodeName]) -> Option<NodeName> {
+    pub fn find_banned(&self, key: &KeyName, peers: &[NodeName]) -> Option<NodeName> {
         find(&self.0.borrow(), key, peers)
     }
 
     /// Waits until one of these peers is banned for a key.
-    pub async fn will_have(&self, key: &KeyName, peers: &[NodeName]) -> NodeName {
-        let mut news = self.0.subscribe();
+    pub async fn wait_for_ban(&self, key: &KeyName, peers: &[NodeName]) -> NodeName {
+        let mut updates = self.0.subscribe();
         loop {
-            let found = find(&news.borrow_and_update(), key, peers);
+            let found = find(&updates.borrow_and_update(), key, peers);
             if let Some(peer) = found {
                 return peer;
             }
-            if news.changed().await.is_err() {
+            if updates.changed().await.is_err() {
                 // Does not happen: `self` holds the sender for as long as this borrows it.
                 std::future::pending::<()>().await;
             }
@@ -53,9 +53,9 @@ impl Bans {
     /// Bans a peer, in force when this returns.
     pub fn put(&self, ban: BanRow) {
         self.0.send_if_modified(|bans| {
-            let new = !bans.iter().any(|known| (&known.key, &known.peer) == (&ban.key, &ban.peer));
+            let new = !bans.iter().any(|existing| (&existing.key, &existing.peer) == (&ban.key, &ban.peer));
             if new {
-                tracing::error!(key = %ban.key, peer = %ban.peer, what = ban.what, "the peer is banned for this key");
+                tracing::error!(key = %ban.key, peer = %ban.peer, what = ban.check, "the peer is banned for this key");
                 bans.push(ban);
             }
             new

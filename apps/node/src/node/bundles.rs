@@ -7,27 +7,27 @@ use tally_policy::Bundle;
 
 /// Maximum cached successor bundles. Membership changes that wait for operators' consent are rechecked every few
 /// seconds, and few compete.
-const FOLLOWERS_MAX: usize = 4;
+const SUCCESSORS_MAX: usize = 4;
 
 /// The active bundle and the in-memory state of proposed ones.
 pub struct Bundles {
     active: RwLock<Arc<Bundle>>,
     /// The last bundles that were verified as successors of the active one. Seeing, voting for and activating a bundle
     /// each need it, soon after each other.
-    follower: Mutex<VecDeque<Follower>>,
+    successor: Mutex<VecDeque<Successor>>,
     /// The bundle states that each peer has acknowledged since startup.
     acknowledged: Mutex<HashSet<(AnnouncedState, NodeName)>>,
     /// Forks that have been logged since this start: each is logged once.
     forks: Mutex<BTreeSet<Digest>>,
     /// Held while a bundle, vote or veto is checked and written, so that it is written once even if several peers send
     /// it.
-    learning: tokio::sync::Mutex<()>,
+    write_lock: tokio::sync::Mutex<()>,
     /// Held while a peer is asked for newer active bundles: tasks that wait for it need not ask again.
-    catching_up: tokio::sync::Mutex<()>,
+    catch_up_lock: tokio::sync::Mutex<()>,
 }
 
-struct Follower {
-    after: Digest,
+struct Successor {
+    predecessor: Digest,
     /// Digest of the signed envelope. The bundle's own digest does not cover the signatures.
     envelope: Digest,
     bundle: Arc<Bundle>,
@@ -47,11 +47,11 @@ impl Bundles {
     pub fn new(active: Arc<Bundle>) -> Self {
         Self {
             active: RwLock::new(active),
-            follower: Mutex::default(),
+            successor: Mutex::default(),
             acknowledged: Mutex::default(),
             forks: Mutex::default(),
-            learning: tokio::sync::Mutex::default(),
-            catching_up: tokio::sync::Mutex::default(),
+            write_lock: tokio::sync::Mutex::default(),
+            catch_up_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -68,28 +68,28 @@ impl Bundles {
 
     /// The bundle in this envelope, if it was already verified as a successor of the active one. Its validity period
     /// was not checked.
-    pub fn follower(&self, envelope: Digest) -> Option<Arc<Bundle>> {
-        let after = self.active().digest();
-        let last = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
-        last.iter().find(|f| (f.after, f.envelope) == (after, envelope)).map(|f| f.bundle.clone())
+    pub fn successor(&self, envelope: Digest) -> Option<Arc<Bundle>> {
+        let predecessor = self.active().digest();
+        let cache = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.iter().find(|f| (f.predecessor, f.envelope) == (predecessor, envelope)).map(|f| f.bundle.clone())
     }
 
-    /// Caches a bundle whose admin signatures and number were verified as a successor of `after`.
-    pub fn note_follower(&self, after: Digest, envelope: Digest, bundle: Arc<Bundle>) {
-        let mut last = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
-        last.retain(|f| f.after == after && f.envelope != envelope);
-        last.push_front(Follower { after, envelope, bundle });
-        last.truncate(FOLLOWERS_MAX);
+    /// Caches a bundle whose admin signatures and number were verified as a successor of `predecessor`.
+    pub fn cache_successor(&self, predecessor: Digest, envelope: Digest, bundle: Arc<Bundle>) {
+        let mut cache = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.retain(|f| f.predecessor == predecessor && f.envelope != envelope);
+        cache.push_front(Successor { predecessor, envelope, bundle });
+        cache.truncate(SUCCESSORS_MAX);
     }
 
     /// Takes the lock that serializes the recording of bundles, votes and vetoes.
-    pub async fn learning(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.learning.lock().await
+    pub async fn write_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.write_lock.lock().await
     }
 
     /// Takes the lock that serializes fetching newer active bundles from peers.
-    pub async fn catching_up(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.catching_up.lock().await
+    pub async fn catch_up_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.catch_up_lock.lock().await
     }
 
     /// Records a fork. Returns whether it is new since startup.
@@ -103,7 +103,7 @@ impl Bundles {
     }
 
     /// Notes that a peer has acknowledged this state of a bundle.
-    pub fn note_acknowledged(&self, state: AnnouncedState, peer: &NodeName) {
+    pub fn record_ack(&self, state: AnnouncedState, peer: &NodeName) {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert((state, peer.clone()));
     }
 }

@@ -17,31 +17,31 @@ const HASHES_MAX: usize = 1 << 15;
 #[derive(Default)]
 pub struct Checkpoints {
     /// The last one, if there is any.
-    pub last: tokio::sync::Mutex<Option<Signed>>,
-    end: Mutex<LogEnd>,
+    pub last: tokio::sync::Mutex<Option<CheckpointState>>,
+    tail: Mutex<LogTail>,
 }
 
 impl Checkpoints {
     /// The last leaves and frontiers that the checkpoints cover.
-    pub fn end(&self) -> MutexGuard<'_, LogEnd> {
-        self.end.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn tail(&self) -> MutexGuard<'_, LogTail> {
+        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A checkpoint, with the state from which the next one is computed.
-pub struct Signed {
+pub struct CheckpointState {
     /// Merkle frontier over the leaves that the checkpoint covers.
     pub frontier: Frontier,
     /// The number of those leaves and the signed note; none if the log has no checkpoint yet.
     pub note: Option<(u64, String)>,
     /// How many times a signed note has been handed out since startup.
-    pub shown: u64,
+    pub sequence: u64,
 }
 
 /// A cache of the log's tail. Every heartbeat proves that the log extends an earlier checkpoint, and would otherwise
 /// reread and hash thousands of leaves.
 #[derive(Default)]
-pub struct LogEnd {
+pub struct LogTail {
     /// The frontiers of the latest checkpoints.
     frontiers: VecDeque<Frontier>,
     /// The hashes of the contiguous leaves that end at `size`.
@@ -49,7 +49,7 @@ pub struct LogEnd {
     size: u64,
 }
 
-impl LogEnd {
+impl LogTail {
     /// Appends leaves to `frontier`, and keeps their hashes and the new frontier.
     pub fn append(&mut self, frontier: &mut Frontier, hashes: Vec<Digest>) {
         if frontier.size() != self.size {
@@ -70,8 +70,8 @@ impl LogEnd {
 
     /// The hashes of these leaves, if all are kept.
     pub fn hashes(&self, leaves: &Range<u64>) -> Option<Vec<Digest>> {
-        let place = |leaf: u64| self.hashes.len().checked_sub(usize::try_from(self.size.checked_sub(leaf)?).ok()?);
-        let (from, to) = (place(leaves.start)?, place(leaves.end)?);
+        let position = |leaf: u64| self.hashes.len().checked_sub(usize::try_from(self.size.checked_sub(leaf)?).ok()?);
+        let (from, to) = (position(leaves.start)?, position(leaves.end)?);
         (from <= to).then(|| self.hashes.range(from..to).copied().collect())
     }
 }
@@ -93,20 +93,20 @@ mod tests {
     #[test]
     fn log_tail_cache_returns_exactly_the_appended_data_or_none() {
         // A node that starts with 5 leaves.
-        let (mut end, mut last) = (LogEnd::default(), frontier(5));
+        let (mut tail, mut last) = (LogTail::default(), frontier(5));
         for from in (5..45_005).step_by(150) {
-            end.append(&mut last, hashes(from..from + 150));
+            tail.append(&mut last, hashes(from..from + 150));
         }
         let (size, oldest) = (45_005, 45_005 - HASHES_MAX as u64);
         assert_eq!(last, frontier(size));
-        assert_eq!(end.frontier(size - 300), Some(frontier(size - 300)));
-        assert_eq!((end.frontier(size - 1), end.frontier(155)), (None, None));
-        for kept in [oldest..size, oldest + 7..oldest + 9, size..size] {
-            assert_eq!(end.hashes(&kept), Some(hashes(kept)));
+        assert_eq!(tail.frontier(size - 300), Some(frontier(size - 300)));
+        assert_eq!((tail.frontier(size - 1), tail.frontier(155)), (None, None));
+        for cached in [oldest..size, oldest + 7..oldest + 9, size..size] {
+            assert_eq!(tail.hashes(&cached), Some(hashes(cached)));
         }
-        assert_eq!((end.hashes(&(oldest - 1..size)), end.hashes(&(oldest..size + 1))), (None, None));
+        assert_eq!((tail.hashes(&(oldest - 1..size)), tail.hashes(&(oldest..size + 1))), (None, None));
 
-        end.append(&mut frontier(size + 2), hashes(size + 2..size + 3));
-        assert_eq!(end.hashes(&(size + 1..size + 3)), None, "nothing is known across a gap");
+        tail.append(&mut frontier(size + 2), hashes(size + 2..size + 3));
+        assert_eq!(tail.hashes(&(size + 1..size + 3)), None, "nothing is known across a gap");
     }
 }

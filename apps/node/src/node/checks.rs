@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Store, StoreError};
 use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal, UnixMillis};
-use tally_signer::checks::below_bound;
+use tally_signer::checks::check_interruptions;
 use tokio::sync::{OwnedMutexGuard, watch};
 
 type Lock = Arc<tokio::sync::Mutex<()>>;
@@ -51,7 +51,7 @@ impl Checks {
             return Err(shutting_down());
         }
         let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        below_bound(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.times), key, me, peer)
+        check_interruptions(counts.get(&(key.clone(), peer.clone(), epoch)).map_or(0, |row| row.times), key, me, peer)
     }
 
     /// Blocks a peer until this node restarts or the key has new shares.
@@ -99,7 +99,7 @@ impl Checks {
     }
 
     /// Waits until a shutdown begins, and returns the refusal with which open sessions then end.
-    pub async fn will_stop(&self) -> Refusal {
+    pub async fn wait_for_shutdown(&self) -> Refusal {
         // Waiting cannot fail while `self` holds the sender.
         drop(self.stopping.subscribe().wait_for(|stopping| *stopping).await);
         shutting_down()
@@ -132,8 +132,8 @@ mod tests {
     #[test]
     fn one_check_runs_at_a_time_for_each_key_and_peer() {
         let checks = Checks::default();
-        let lock = |of, peers: &[&str]| {
-            checks.lock(&key(of), &peers.iter().copied().map(node).collect::<Vec<_>>()).now_or_never()
+        let lock = |key_name, peers: &[&str]| {
+            checks.lock(&key(key_name), &peers.iter().copied().map(node).collect::<Vec<_>>()).now_or_never()
         };
         let running = lock("hot", &["c", "b"]).unwrap();
         assert!(lock("hot", &["b"]).is_none() && lock("hot", &["a", "c"]).is_none());
@@ -146,7 +146,7 @@ mod tests {
     fn a_block_covers_one_key_peer_and_epoch() {
         let checks = Checks::default();
         checks.block(&key("hot"), Epoch(1), &node("b"), UnixMillis(0));
-        let allows = |of, epoch, peer| checks.allow(&key(of), Epoch(epoch), &node("a"), &node(peer)).is_ok();
+        let allows = |key_name, epoch, peer| checks.allow(&key(key_name), Epoch(epoch), &node("a"), &node(peer)).is_ok();
         assert!(!allows("hot", 1, "b"));
         assert!(allows("hot", 2, "b") && allows("hot", 1, "c") && allows("cold", 1, "b"));
     }
@@ -155,9 +155,9 @@ mod tests {
     fn a_shutdown_refuses_new_checks_and_waits_for_open_ones() {
         let checks = Checks::default();
         checks.open().unwrap();
-        assert!(checks.will_stop().now_or_never().is_none());
+        assert!(checks.wait_for_shutdown().now_or_never().is_none());
         assert_eq!(checks.stop(), 1);
-        assert!(checks.will_stop().now_or_never().is_some());
+        assert!(checks.wait_for_shutdown().now_or_never().is_some());
         assert!(checks.open().is_err() && checks.allow(&key("hot"), Epoch(1), &node("a"), &node("b")).is_err());
         assert!(checks.all_closed().now_or_never().is_none());
         checks.close();

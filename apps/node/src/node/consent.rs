@@ -31,7 +31,7 @@ fn path(config: &Config, subject: &str) -> PathBuf {
 ///
 /// # Errors
 /// A message for the operator.
-pub fn give(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
+pub fn record(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
     let dir = &config.data_dir;
     let has_run = dir.join("tally.db").try_exists();
     let has_run =
@@ -42,21 +42,21 @@ pub fn give(config: &Config, subject: &str, text: &str) -> anyhow::Result<()> {
         dir.display()
     );
     let path = path(config, subject);
-    let draft = path.with_extension(format!("{}.tmp", std::process::id()));
+    let temp_path = path.with_extension(format!("{}.tmp", std::process::id()));
     let write = || -> std::io::Result<()> {
-        let mut file = File::create(&draft)?;
+        let mut file = File::create(&temp_path)?;
         // The directory keeps others out. The node must read the file even if root has written it.
         file.set_permissions(Permissions::from_mode(0o644))?;
         writeln!(file, "{}\n{text}", now().plus(VALID_DAYS * DAY_MS).0)?;
         file.sync_all()?;
-        std::fs::rename(&draft, &path)?;
+        std::fs::rename(&temp_path, &path)?;
         File::open(dir)?.sync_all()
     };
     write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// The text of the consent on a subject, if there is one that still holds.
-pub fn given(config: &Config, subject: &str) -> Option<String> {
+pub fn read(config: &Config, subject: &str) -> Option<String> {
     let content = std::fs::read_to_string(path(config, subject)).ok()?;
     let (until, text) = content.split_once('\n')?;
     (now() < UnixMillis(until.parse().ok()?)).then(|| text.trim_end().to_owned())

@@ -4,40 +4,40 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
-use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_PIECE_BYTES};
+use tally_domain::detached::{CONTENT_MAX_BYTES, ContentId, ContentRef, UPLOAD_CHUNK_BYTES};
 use tally_domain::{ClientId, NodeName, Reason, Refusal};
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 
 /// How long an upload is kept after its last chunk: longer than a client tries to send one request.
-const UPLOAD_LIFE: Duration = Duration::from_secs(60);
+const UPLOAD_TTL: Duration = Duration::from_secs(60);
 
 /// Memory for all uploads, and for those of one client, so that one client leaves room for others.
-const ALL_MAX_BYTES: usize = 8 * CONTENT_MAX_BYTES;
-const OF_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
+const TOTAL_MAX_BYTES: usize = 8 * CONTENT_MAX_BYTES;
+const PER_CLIENT_MAX_BYTES: usize = 2 * CONTENT_MAX_BYTES;
 
 /// The minimum size that an upload is counted as, which bounds the number of uploads.
-const COUNTED_MIN_BYTES: usize = UPLOAD_PIECE_BYTES / 4;
+const COUNTED_MIN_BYTES: usize = UPLOAD_CHUNK_BYTES / 4;
 
 /// Maximum large requests decoded or decided concurrently. Each takes a core and about ten times its size in memory.
-const TURNS: usize = 2;
+const DECODE_PERMITS: usize = 2;
 
 /// Detached content that is not in the log yet.
 #[derive(Default)]
 pub struct Contents {
     uploads: Mutex<HashMap<ContentId, Upload>>,
-    fetching: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
+    fetch_locks: Mutex<HashMap<NodeName, Arc<tokio::sync::Mutex<()>>>>,
     /// Held from the lookup in the log until the write, so that each content is logged once.
-    pub logging: tokio::sync::Mutex<()>,
+    pub log_lock: tokio::sync::Mutex<()>,
     /// Held while a large request is processed.
-    pub turns: Turns,
+    pub decode_permits: DecodePermits,
 }
 
-/// See [`TURNS`].
-pub struct Turns(pub Semaphore);
+/// See [`DECODE_PERMITS`].
+pub struct DecodePermits(pub Semaphore);
 
-impl Default for Turns {
+impl Default for DecodePermits {
     fn default() -> Self {
-        Self(Semaphore::new(TURNS))
+        Self(Semaphore::new(DECODE_PERMITS))
     }
 }
 
@@ -45,15 +45,15 @@ struct Upload {
     client: ClientId,
     size: usize,
     bytes: Vec<u8>,
-    touched: Instant,
+    updated_at: Instant,
     /// Whether a call has read the upload. If so, it can be evicted for new uploads.
     used: bool,
 }
 
 /// A chunk of a client's upload.
-pub struct Piece<'a> {
+pub struct UploadChunk<'a> {
     /// The whole content.
-    pub of: ContentRef,
+    pub content: ContentRef,
     /// Where the chunk begins.
     pub offset: u64,
     /// Its bytes.
@@ -66,21 +66,21 @@ impl Contents {
     /// # Errors
     /// `OVERLOADED` when a new upload does not fit. `MALFORMED` when the complete content has the wrong size or hash,
     /// which also drops the upload.
-    pub fn put(&self, id: ContentId, client: &ClientId, piece: &Piece<'_>, now: Instant) -> Result<usize, Refusal> {
-        let (mut uploads, size) = (self.uploads(), piece.of.size());
+    pub fn put(&self, id: ContentId, client: &ClientId, chunk: &UploadChunk<'_>, now: Instant) -> Result<usize, Refusal> {
+        let (mut uploads, size) = (self.uploads(), chunk.content.size());
         let mut bytes = match uploads.remove(&id) {
             Some(upload) => upload.bytes,
-            None => make_room(&mut uploads, client, size)?,
+            None => allocate(&mut uploads, client, size)?,
         };
-        if piece.offset == bytes.len() as u64 && !piece.bytes.is_empty() {
-            bytes.extend_from_slice(piece.bytes);
-            if bytes.len() >= size && !piece.of.matches(&bytes) {
+        if chunk.offset == bytes.len() as u64 && !chunk.bytes.is_empty() {
+            bytes.extend_from_slice(chunk.bytes);
+            if bytes.len() >= size && !chunk.content.matches(&bytes) {
                 let detail = "the uploaded chunks do not match the declared size or SHA-256; send the content again from offset 0";
                 return Err(Refusal::malformed("sha256").with("detail", detail));
             }
         }
         let received = bytes.len();
-        uploads.insert(id, Upload { client: client.clone(), size, bytes, touched: now, used: false });
+        uploads.insert(id, Upload { client: client.clone(), size, bytes, updated_at: now, used: false });
         Ok(received)
     }
 
@@ -93,20 +93,20 @@ impl Contents {
     }
 
     /// Drops an upload that the log has.
-    pub fn forget(&self, id: ContentId) {
+    pub fn remove(&self, id: ContentId) {
         self.uploads().remove(&id);
     }
 
     /// Drops expired uploads.
     pub fn expire(&self, now: Instant) {
-        self.uploads().retain(|_, upload| now.duration_since(upload.touched) < UPLOAD_LIFE);
+        self.uploads().retain(|_, upload| now.duration_since(upload.updated_at) < UPLOAD_TTL);
     }
 
     /// Takes the lock for fetching from a peer. One fetch at a time per peer bounds memory, and a slow peer delays no
     /// other.
-    pub async fn fetch_from(&self, peer: &NodeName) -> OwnedMutexGuard<()> {
+    pub async fn fetch_lock(&self, peer: &NodeName) -> OwnedMutexGuard<()> {
         let lock =
-            self.fetching.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default().clone();
+            self.fetch_locks.lock().unwrap_or_else(PoisonError::into_inner).entry(peer.clone()).or_default().clone();
         lock.lock_owned().await
     }
 
@@ -116,11 +116,11 @@ impl Contents {
 }
 
 /// Allocates the buffer for a new upload if it fits, evicting used uploads if necessary.
-fn make_room(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: usize) -> Result<Vec<u8>, Refusal> {
+fn allocate(uploads: &mut HashMap<ContentId, Upload>, client: &ClientId, size: usize) -> Result<Vec<u8>, Refusal> {
     let fits = |uploads: &HashMap<ContentId, Upload>| {
         let counted = |upload: &Upload| upload.size.max(COUNTED_MIN_BYTES);
         let own: usize = uploads.values().filter(|upload| upload.client == *client).map(counted).sum();
-        own + size <= OF_CLIENT_MAX_BYTES && uploads.values().map(counted).sum::<usize>() + size <= ALL_MAX_BYTES
+        own + size <= PER_CLIENT_MAX_BYTES && uploads.values().map(counted).sum::<usize>() + size <= TOTAL_MAX_BYTES
     };
     if !fits(uploads) {
         uploads.retain(|_, upload| !upload.used);
@@ -140,8 +140,8 @@ mod tests {
     fn uploads_are_bounded_for_each_client_and_for_all_until_they_are_used_or_expire() {
         let (contents, now) = (Contents::default(), Instant::now());
         let id = |n| ContentId(Digest([n; 32]));
-        let put = |n, client, of, bytes| {
-            let put = contents.put(id(n), &ClientId::parse(client).unwrap(), &Piece { of, offset: 0, bytes }, now);
+        let put = |n, client, content, bytes| {
+            let put = contents.put(id(n), &ClientId::parse(client).unwrap(), &UploadChunk { content, offset: 0, bytes }, now);
             put.map_err(|refusal| refusal.reason)
         };
         let largest = ContentRef::new(Digest([0; 32]), CONTENT_MAX_BYTES as u64).unwrap();
@@ -152,9 +152,9 @@ mod tests {
         for (n, client) in (2..).zip(["a", "b", "b", "c", "c", "d", "d"]) {
             assert_eq!(begin(n, client), Ok(0));
         }
-        contents.expire(now + UPLOAD_LIFE / 2);
+        contents.expire(now + UPLOAD_TTL / 2);
         assert_eq!(begin(9, "e"), Err(Reason::Overloaded));
-        contents.expire(now + UPLOAD_LIFE);
+        contents.expire(now + UPLOAD_TTL);
         assert_eq!(begin(9, "e"), Ok(0));
     }
 }

@@ -12,19 +12,19 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub struct Epochs {
     /// Serializes epoch switches, so that memory is updated in the same order as the disk.
-    pub switching: tokio::sync::Mutex<()>,
-    changing: Mutex<HashMap<KeyName, Arc<tokio::sync::Mutex<()>>>>,
+    pub switch_lock: tokio::sync::Mutex<()>,
+    key_locks: Mutex<HashMap<KeyName, Arc<tokio::sync::Mutex<()>>>>,
     /// For each key, when its follow-up work is due, and the highest epoch that a peer has claimed.
     due: Mutex<BTreeMap<KeyName, (Instant, Option<Epoch>)>>,
     reshared: Mutex<HashMap<KeyName, Arc<[EpochRow]>>>,
     /// This node's last vote for each key, and when it was first given.
-    backed: Mutex<HashMap<KeyName, (Backed, Instant)>>,
+    last_vote: Mutex<HashMap<KeyName, (VotedChange, Instant)>>,
     leading: Mutex<HashSet<(KeyName, RequestId)>>,
 }
 
 /// A change that this node has voted for.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Backed {
+pub struct VotedChange {
     /// Its request.
     pub request: RequestId,
     /// The epoch that it starts from.
@@ -36,9 +36,9 @@ pub struct Backed {
 }
 
 /// A guard. Until it is dropped, this node reports that it leads the last step of a change.
-pub struct Leading<'a>(&'a Epochs, (KeyName, RequestId));
+pub struct LeaderGuard<'a>(&'a Epochs, (KeyName, RequestId));
 
-impl Drop for Leading<'_> {
+impl Drop for LeaderGuard<'_> {
     fn drop(&mut self) {
         self.0.leading.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.1);
     }
@@ -46,38 +46,38 @@ impl Drop for Leading<'_> {
 
 impl Epochs {
     /// Begins to lead the last step of a change.
-    pub fn lead(&self, key: &KeyName, request: RequestId) -> Leading<'_> {
+    pub fn lead(&self, key: &KeyName, request: RequestId) -> LeaderGuard<'_> {
         self.leading.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), request));
-        Leading(self, (key.clone(), request))
+        LeaderGuard(self, (key.clone(), request))
     }
 
-    /// See [`Leading`].
-    pub fn leads(&self, key: &KeyName, request: RequestId) -> bool {
+    /// See [`LeaderGuard`].
+    pub fn is_leading(&self, key: &KeyName, request: RequestId) -> bool {
         self.leading.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), request))
     }
 
     /// Records a vote. Repeating the same vote does not reset its age.
-    pub fn back(&self, key: &KeyName, change: Backed) {
-        let mut backed = self.backed.lock().unwrap_or_else(PoisonError::into_inner);
-        if backed.get(key).is_none_or(|(known, _)| *known != change) {
-            backed.insert(key.clone(), (change, Instant::now()));
+    pub fn record_vote(&self, key: &KeyName, change: VotedChange) {
+        let mut last_votes = self.last_vote.lock().unwrap_or_else(PoisonError::into_inner);
+        if last_votes.get(key).is_none_or(|(previous, _)| *previous != change) {
+            last_votes.insert(key.clone(), (change, Instant::now()));
         }
     }
 
     /// Returns this node's last vote for a key, if it is no older than `within`.
-    pub fn backed(&self, key: &KeyName, within: Duration) -> Option<Backed> {
-        let backed = self.backed.lock().unwrap_or_else(PoisonError::into_inner);
-        backed.get(key).filter(|(_, at)| at.elapsed() <= within).map(|(change, _)| change.clone())
+    pub fn last_vote(&self, key: &KeyName, within: Duration) -> Option<VotedChange> {
+        let last_votes = self.last_vote.lock().unwrap_or_else(PoisonError::into_inner);
+        last_votes.get(key).filter(|(_, at)| at.elapsed() <= within).map(|(change, _)| change.clone())
     }
 
     /// Returns the per-key lock for sessions, votes and the destruction of sealing keys. Two attempts at one epoch
     /// share a sealing key, so these must not overlap.
-    pub fn lock_of(&self, key: &KeyName) -> Arc<tokio::sync::Mutex<()>> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner).entry(key.clone()).or_default().clone()
+    pub fn key_lock(&self, key: &KeyName) -> Arc<tokio::sync::Mutex<()>> {
+        self.key_locks.lock().unwrap_or_else(PoisonError::into_inner).entry(key.clone()).or_default().clone()
     }
 
     /// Schedules follow-up work on a key after a delay. `claimed` is an epoch that a peer reports having.
-    pub fn look_at(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
+    pub fn schedule(&self, key: &KeyName, after: Duration, claimed: Option<Epoch>) {
         let at = Instant::now() + after;
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = due.entry(key.clone()).or_insert((at, claimed));
@@ -100,7 +100,7 @@ impl Epochs {
         if let Some(rows) = all.get(key) {
             return Ok(rows.clone());
         }
-        let rows = store.key_epochs(key)?.into_iter().filter(|row| row.ask_until().is_some()).collect();
+        let rows = store.key_epochs(key)?.into_iter().filter(|row| row.query_until().is_some()).collect();
         Ok(all.entry(key.clone()).or_insert(rows).clone())
     }
 
@@ -117,14 +117,14 @@ impl Epochs {
     ) -> Result<Vec<KeyRecord>, Refusal> {
         let reshared = self.reshared(key, store)?;
         let Some(any) = reshared.first() else { return Ok(Vec::new()) };
-        let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.claim.at);
+        let first_seen = store.request(&any.record.tenant, &request)?.map(|row| row.reserved_id.at);
         // An ID that a peer reported is older than its local row.
-        let first_seen = if store.bound_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
-        Ok(reshared.iter().filter(|row| first_seen <= row.ask_until()).map(|row| row.record.clone()).collect())
+        let first_seen = if store.inherited_request((&any.record.tenant, &request))?.is_some() { None } else { first_seen };
+        Ok(reshared.iter().filter(|row| first_seen <= row.query_until()).map(|row| row.record.clone()).collect())
     }
 
     /// Invalidates the cache of [`Self::reshared`] for a key.
-    pub fn changed(&self, key: &KeyName) {
+    pub fn invalidate(&self, key: &KeyName) {
         self.reshared.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
     }
 }

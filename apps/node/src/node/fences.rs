@@ -6,25 +6,25 @@ use prost::Message as _;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::ports::store::{Store, StoreError, Write};
-use tally_domain::restored::LastLeaf;
+use tally_domain::restored::LastLogEntry;
 use tally_domain::roster::Roster;
 use tally_domain::{Digest, NodeName};
-use tally_signer::fence::{self, Kept, Signed};
+use tally_signer::fence::{self, PeerRecord, SignedState};
 
 /// The rollback detection state for one peer.
 #[derive(Default)]
-pub struct PeerMemory {
+pub struct PeerFenceState {
     /// The part that is stored and survives a restart.
-    pub kept: Kept,
+    pub record: PeerRecord,
     /// The number of this node's audit log entries that the peer last reported having seen.
-    pub has_seen: u64,
+    pub seen_entries: u64,
     /// Digest of the peer's own signatures that this node last sent back to it.
-    pub given: Option<Digest>,
+    pub echoed: Option<Digest>,
     /// Digest of this node's own signatures that the peer last sent back, while this node lacks some of what they
     /// cover.
-    pub lacks: Option<Digest>,
+    pub lost_state: Option<Digest>,
     /// The peer fences this node, and its release is too old to prove why with signatures.
     pub refuses: bool,
     unsaved: bool,
@@ -32,7 +32,7 @@ pub struct PeerMemory {
 
 /// The rollback detection state for all peers.
 pub struct Fences {
-    peers: Mutex<HashMap<NodeName, PeerMemory>>,
+    peers: Mutex<HashMap<NodeName, PeerFenceState>>,
     nodes: AtomicUsize,
 }
 
@@ -42,14 +42,14 @@ impl Fences {
     /// # Errors
     /// When the store cannot be read.
     pub fn load(store: &dyn Store, me: &NodeName, roster: &Roster) -> Result<Self, StoreError> {
-        let known = |peer: &NodeName| -> Result<PeerMemory, StoreError> {
-            let kept = store.peer_kept(peer)?.map_or(Ok(Kept::default()), |bytes| Kept::decode(bytes.as_slice()));
-            let kept =
-                kept.map_err(|_| StoreError::Damaged { what: format!("cannot decode the stored record of {peer}") })?;
-            Ok(PeerMemory { kept, ..PeerMemory::default() })
+        let load_peer = |peer: &NodeName| -> Result<PeerFenceState, StoreError> {
+            let record = store.peer_state(peer)?.map_or(Ok(PeerRecord::default()), |bytes| PeerRecord::decode(bytes.as_slice()));
+            let record =
+                record.map_err(|_| StoreError::Damaged { detail: format!("cannot decode the stored record of {peer}") })?;
+            Ok(PeerFenceState { record, ..PeerFenceState::default() })
         };
         let others = roster.nodes.iter().map(|n| &n.name).filter(|name| *name != me);
-        let peers = others.map(|name| Ok((name.clone(), known(name)?))).collect::<Result<_, StoreError>>()?;
+        let peers = others.map(|name| Ok((name.clone(), load_peer(name)?))).collect::<Result<_, StoreError>>()?;
         Ok(Self { peers: Mutex::new(peers), nodes: roster.nodes.len().into() })
     }
 
@@ -63,84 +63,84 @@ impl Fences {
         self.nodes.store(nodes, Ordering::Relaxed);
     }
 
-    fn peers(&self) -> MutexGuard<'_, HashMap<NodeName, PeerMemory>> {
+    fn peers(&self) -> MutexGuard<'_, HashMap<NodeName, PeerFenceState>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads or updates a peer's state. Changes to the stored part reach the disk with this node's next write batch.
-    pub fn with_peer<T>(&self, peer: &NodeName, look: impl FnOnce(&mut PeerMemory) -> T) -> T {
+    pub fn with_peer<T>(&self, peer: &NodeName, access: impl FnOnce(&mut PeerFenceState) -> T) -> T {
         let mut peers = self.peers();
-        let known = peers.entry(peer.clone()).or_default();
-        let before = known.kept.clone();
-        let seen = look(known);
-        known.unsaved |= known.kept != before;
-        seen
+        let state = peers.entry(peer.clone()).or_default();
+        let before = state.record.clone();
+        let result = access(state);
+        state.unsaved |= state.record != before;
+        result
     }
 
     /// Keeps the signed log position that came with a vote, a partial signature or a result, if it is the peer's
     /// highest. The signature is verified only on use, because a peer that sends a false one harms only itself.
-    pub fn keep_leaf(&self, peer: &NodeName, leaf: Option<Statement>) {
-        let index = |leaf: &Statement| LastLeaf::read_unverified(leaf).map(|leaf| leaf.index);
-        let Some((new, leaf)) = leaf.and_then(|leaf| Some((index(&leaf)?, leaf))) else { return };
+    pub fn record_last_entry(&self, peer: &NodeName, entry: Option<SignedMessage>) {
+        let index = |entry: &SignedMessage| LastLogEntry::read_unverified(entry).map(|entry| entry.index);
+        let Some((new, entry)) = entry.and_then(|entry| Some((index(&entry)?, entry))) else { return };
         let mut peers = self.peers();
-        let Some(known) = peers.get_mut(peer) else { return };
-        if known.kept.signed.leaf.as_ref().and_then(index).is_none_or(|old| new > old) {
-            known.kept.signed.leaf = Some(leaf);
-            known.unsaved = true;
+        let Some(state) = peers.get_mut(peer) else { return };
+        if state.record.signed.entry.as_ref().and_then(index).is_none_or(|old| new > old) {
+            state.record.signed.entry = Some(entry);
+            state.unsaved = true;
         }
     }
 
     /// Passes all unsaved changes to `queue`, which adds them to a write batch and enqueues it. The lock is held
     /// meanwhile, so that changes are queued in order.
-    pub fn saving<T>(&self, queue: impl FnOnce(Vec<Write>) -> T) -> (T, Vec<NodeName>) {
+    pub fn with_unsaved<T>(&self, queue: impl FnOnce(Vec<Write>) -> T) -> (T, Vec<NodeName>) {
         let mut peers = self.peers();
-        let kept = |(peer, known): (&NodeName, &mut PeerMemory)| {
-            std::mem::take(&mut known.unsaved).then(|| (peer.clone(), known.kept.encode_to_vec()))
+        let take_unsaved = |(peer, state): (&NodeName, &mut PeerFenceState)| {
+            std::mem::take(&mut state.unsaved).then(|| (peer.clone(), state.record.encode_to_vec()))
         };
-        let unsaved: Vec<_> = peers.iter_mut().filter_map(kept).collect();
+        let unsaved: Vec<_> = peers.iter_mut().filter_map(take_unsaved).collect();
         let names = unsaved.iter().map(|(peer, _)| peer.clone()).collect();
-        let queued = queue(unsaved.into_iter().map(|(node, kept)| Write::PeerKept { node, kept }).collect());
+        let queued = queue(unsaved.into_iter().map(|(node, take_unsaved)| Write::PeerState { node, state: take_unsaved }).collect());
         (queued, names)
     }
 
     /// Marks peers as unsaved again after the store has rejected the write batch with their changes.
-    pub fn not_saved(&self, peers: &[NodeName]) {
-        let mut known = self.peers();
-        peers.iter().for_each(|peer| known.entry(peer.clone()).or_default().unsaved = true);
+    pub fn mark_unsaved(&self, peers: &[NodeName]) {
+        let mut states = self.peers();
+        peers.iter().for_each(|peer| states.entry(peer.clone()).or_default().unsaved = true);
     }
 
     /// Records that a peer holds this node's signatures over state that this node has lost. If that peer's operator had
     /// already accepted this node, it has been restored again, and all earlier acceptances are void.
-    pub fn found_ahead(&self, peer: &NodeName, signed: &Signed) {
+    pub fn record_rollback(&self, peer: &NodeName, signed: &SignedState) {
         let mut peers = self.peers();
-        let again = peers.get(peer).is_some_and(|known| known.kept.agrees);
-        for (name, known) in peers.iter_mut() {
-            let before = (known.kept.ahead, known.kept.agrees);
+        let restored_again = peers.get(peer).is_some_and(|state| state.record.has_accepted);
+        for (name, state) in peers.iter_mut() {
+            let before = (state.record.ahead, state.record.has_accepted);
             if name == peer {
-                known.kept.ahead = true;
-                known.lacks = Some(digest(signed));
+                state.record.ahead = true;
+                state.lost_state = Some(digest(signed));
             }
-            known.kept.agrees &= !again;
-            known.unsaved |= before != (known.kept.ahead, known.kept.agrees);
+            state.record.has_accepted &= !restored_again;
+            state.unsaved |= before != (state.record.ahead, state.record.has_accepted);
         }
     }
 
     /// Whether this node may take part in anything.
     pub fn may_resume(&self) -> bool {
         let mut peers = self.peers();
-        let may = peers.values().all(|known| !known.refuses)
-            && fence::may_resume(peers.values().map(|known| &known.kept), self.nodes.load(Ordering::Relaxed));
-        if may && peers.values().all(|known| !known.kept.ahead) {
+        let allowed = peers.values().all(|state| !state.refuses)
+            && fence::may_resume(peers.values().map(|state| &state.record), self.nodes.load(Ordering::Relaxed));
+        if allowed && peers.values().all(|state| !state.record.ahead) {
             // Acceptances count for one restore: after another one, operators must accept this node again.
-            for known in peers.values_mut().filter(|known| known.kept.agrees) {
-                (known.kept.agrees, known.unsaved) = (false, true);
+            for state in peers.values_mut().filter(|state| state.record.has_accepted) {
+                (state.record.has_accepted, state.unsaved) = (false, true);
             }
         }
-        may
+        allowed
     }
 }
 
 /// Identifies a set of signatures that is sent back to the node that made them.
-pub fn digest(signed: &Signed) -> Digest {
+pub fn digest(signed: &SignedState) -> Digest {
     Digest::of(&signed.encode_to_vec())
 }

@@ -11,20 +11,20 @@ pub type Waiter = (KeyName, oneshot::Sender<()>);
 
 /// The state shared between requests and the backup task.
 #[derive(Default)]
-pub struct HomeBackups {
+pub struct HsmBackups {
     waiting: Mutex<Vec<Waiter>>,
     complete_at: AtomicU64,
     /// Wakes the task.
-    pub work: Notify,
+    pub wake: Notify,
 }
 
-impl HomeBackups {
+impl HsmBackups {
     /// Returns a receiver that completes when the backup directory has all of the key's currently stored data.
     pub fn wait(&self, key: &KeyName) -> oneshot::Receiver<()> {
-        let (answer, answered) = oneshot::channel();
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((key.clone(), answer));
-        self.work.notify_one();
-        answered
+        let (sender, receiver) = oneshot::channel();
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push((key.clone(), sender));
+        self.wake.notify_one();
+        receiver
     }
 
     /// Takes the requests that have begun to wait.
@@ -33,7 +33,7 @@ impl HomeBackups {
     }
 
     /// Records that the backup directory has every change before this time.
-    pub fn note_complete(&self, at: UnixMillis) {
+    pub fn record_complete(&self, at: UnixMillis) {
         self.complete_at.store(at.0, Ordering::Relaxed);
     }
 

@@ -10,14 +10,14 @@ use tally_domain::{HsmKeyRecord, KeyName, Material, NodeName, Reason, Refusal, T
 
 /// A key in an HSM as this node knows it.
 #[derive(Debug, Clone)]
-pub struct HsmHeld {
+pub struct HsmKeyEntry {
     /// The key's record.
     pub record: Arc<HsmKeyRecord>,
     /// The quorum certificate, once a majority of nodes has signed the record.
     pub certificate: Option<Arc<HsmKeyCertificate>>,
 }
 
-impl HsmHeld {
+impl HsmKeyEntry {
     /// Active, and able to sign, once a majority of nodes has confirmed the key's name; pending until then.
     pub fn state(&self) -> KeyState {
         if self.certificate.is_some() { KeyState::Active } else { KeyState::Pending }
@@ -32,9 +32,9 @@ impl HsmHeld {
 /// All keys in HSMs.
 #[derive(Default)]
 pub struct HsmKeys {
-    held: RwLock<HashMap<KeyName, HsmHeld>>,
+    entries: RwLock<HashMap<KeyName, HsmKeyEntry>>,
     /// Which peers have answered the announcement of an active key since this start.
-    answered: Mutex<HashSet<(KeyName, NodeName)>>,
+    acknowledged: Mutex<HashSet<(KeyName, NodeName)>>,
 }
 
 impl HsmKeys {
@@ -53,49 +53,49 @@ impl HsmKeys {
     }
 
     /// Notes a key or its certificate, after it is durable.
-    pub fn put(&self, record: HsmKeyRecord, certificate: Option<HsmKeyCertificate>) -> HsmHeld {
-        let held = HsmHeld { record: Arc::new(record), certificate: certificate.map(Arc::new) };
-        let mut all = self.held.write().unwrap_or_else(PoisonError::into_inner);
-        match all.get(&held.record.name) {
+    pub fn put(&self, record: HsmKeyRecord, certificate: Option<HsmKeyCertificate>) -> HsmKeyEntry {
+        let entry = HsmKeyEntry { record: Arc::new(record), certificate: certificate.map(Arc::new) };
+        let mut all = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        match all.get(&entry.record.name) {
             // The certificate that was noted first is durable, too: keep it.
-            Some(known) if known.certificate.is_some() => known.clone(),
+            Some(existing) if existing.certificate.is_some() => existing.clone(),
             _ => {
-                all.insert(held.record.name.clone(), held.clone());
-                held
+                all.insert(entry.record.name.clone(), entry.clone());
+                entry
             }
         }
     }
 
     /// One key.
-    pub fn get(&self, name: &KeyName) -> Option<HsmHeld> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    pub fn get(&self, name: &KeyName) -> Option<HsmKeyEntry> {
+        self.entries.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
     /// One key, if it belongs to this tenant.
-    pub fn of(&self, tenant: &Tenant, name: &KeyName) -> Option<HsmHeld> {
-        self.get(name).filter(|held| held.record.tenant == *tenant)
+    pub fn get_for_tenant(&self, tenant: &Tenant, name: &KeyName) -> Option<HsmKeyEntry> {
+        self.get(name).filter(|entry| entry.record.tenant == *tenant)
     }
 
     /// All keys by name.
-    pub fn all(&self) -> Vec<HsmHeld> {
-        let held = self.held.read().unwrap_or_else(PoisonError::into_inner);
-        let mut all: Vec<HsmHeld> = held.values().cloned().collect();
+    pub fn all(&self) -> Vec<HsmKeyEntry> {
+        let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
+        let mut all: Vec<HsmKeyEntry> = entries.values().cloned().collect();
         all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
         all
     }
 
     /// Whether a peer has answered the announcement of an active key.
-    pub fn has_answered(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), peer.clone()))
+    pub fn has_acknowledged(&self, key: &KeyName, peer: &NodeName) -> bool {
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).contains(&(key.clone(), peer.clone()))
     }
 
     /// Forgets a peer's responses, so that every key is announced to it again.
     pub fn forget(&self, peer: &NodeName) {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by)| by != peer);
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).retain(|(_, by)| by != peer);
     }
 
     /// Notes that a peer has answered the announcement of an active key.
-    pub fn note_answered(&self, key: &KeyName, peer: &NodeName) {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), peer.clone()));
+    pub fn record_ack(&self, key: &KeyName, peer: &NodeName) {
+        self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner).insert((key.clone(), peer.clone()));
     }
 }

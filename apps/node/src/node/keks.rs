@@ -12,7 +12,7 @@ pub struct Keks {
     versions: RwLock<HashMap<KeyName, Arc<Vec<KekVersion>>>>,
     /// Keys, wrapped by the transfer key, whose presence in the standby HSM has not been confirmed since startup.
     untransferred: Mutex<BTreeMap<KekId, Transfer>>,
-    changing: tokio::sync::Mutex<()>,
+    change_lock: tokio::sync::Mutex<()>,
 }
 
 /// A key to be copied to the standby HSM.
@@ -60,24 +60,24 @@ impl Keks {
         let mut all = self.versions.write().unwrap_or_else(PoisonError::into_inner);
         let versions = Arc::make_mut(all.entry(kek.clone()).or_default());
         match versions.iter_mut().find(|v| v.number == version.number) {
-            Some(known) => *known = version,
+            Some(existing) => *existing = version,
             None => versions.push(version),
         }
     }
 
     /// Takes the lock that serializes changes of versions, so that each sees the result of the previous one.
-    pub async fn change(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.changing.lock().await
+    pub async fn change_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.change_lock.lock().await
     }
 
-    /// Returns a key that the standby HSM is not known to hold, from a KEK for which `may` returns `true`.
-    pub fn untransferred(&self, may: impl Fn(&KeyName) -> bool) -> Option<Transfer> {
+    /// Returns a key that the standby HSM is not known to hold, from a KEK for which `is_eligible` returns `true`.
+    pub fn untransferred(&self, is_eligible: impl Fn(&KeyName) -> bool) -> Option<Transfer> {
         let untransferred = self.untransferred.lock().unwrap_or_else(PoisonError::into_inner);
-        untransferred.values().find(|transfer| may(&transfer.kek)).cloned()
+        untransferred.values().find(|transfer| is_eligible(&transfer.kek)).cloned()
     }
 
     /// Removes a key from the transfer queue, because the standby HSM holds it or never will.
-    pub fn note_transferred(&self, id: KekId) {
+    pub fn mark_transferred(&self, id: KekId) {
         self.untransferred.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     }
 }

@@ -4,91 +4,91 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use tally_domain::digest::TaggedHash;
-use tally_domain::key::end::{EndState, KeyEndCertificate, KeyEndVote};
+use tally_domain::key::end::{RetirementState, RetirementCertificate, RetirementVote};
 use tally_domain::ports::store::Store;
 use tally_domain::{Digest, KeyName, NodeName, Reason, Refusal};
 
 /// The latest certified retirement or destruction of a key.
 #[derive(Clone)]
-pub struct Ended {
+pub struct RetiredKey {
     /// This node's progress in carrying it out.
-    pub state: EndState,
+    pub state: RetirementState,
     /// The content of the certified vote.
-    pub vote: KeyEndVote,
+    pub vote: RetirementVote,
     /// The quorum certificate.
-    pub certificate: KeyEndCertificate,
+    pub certificate: RetirementCertificate,
 }
 
 /// All retired and destroyed keys.
 #[derive(Default)]
-pub struct KeyEnds {
-    ended: RwLock<BTreeMap<KeyName, Arc<Ended>>>,
+pub struct KeyRetirements {
+    retired: RwLock<BTreeMap<KeyName, Arc<RetiredKey>>>,
     /// Each peer's digest when its certificates were last fetched. It never equals this node's if one was skipped.
     fetched: RwLock<BTreeMap<NodeName, Digest>>,
     /// Held while a certificate is checked and written, so that it is logged once even if several peers send it.
-    pub learning: tokio::sync::Mutex<()>,
+    pub write_lock: tokio::sync::Mutex<()>,
     /// Held while a secret is erased. It is a separate lock, so that a slow HSM does not delay retirements.
-    pub erasing: tokio::sync::Mutex<()>,
+    pub erase_lock: tokio::sync::Mutex<()>,
 }
 
-impl KeyEnds {
+impl KeyRetirements {
     /// Reads all from the store.
     ///
     /// # Errors
     /// When a stored row cannot be read, or does not match its quorum certificate.
     pub fn load(store: &dyn Store) -> Result<Self, Refusal> {
-        let ends = Self::default();
-        for row in store.key_ends()? {
-            let certificate = KeyEndCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
+        let retirements = Self::default();
+        for row in store.key_retirements()? {
+            let certificate = RetirementCertificate::decode(row.certificate.as_slice()).map_err(|_| Reason::Tampered)?;
             let vote = certificate.claimed().map_err(|_| Reason::Tampered)?;
-            if vote.key != row.key || vote.end.certified() != row.state.min(EndState::Destroying) {
+            if vote.key != row.key || vote.stage.certified() != row.state.min(RetirementState::Destroying) {
                 return Err(Reason::Tampered.into());
             }
-            ends.put(Ended { state: row.state, vote, certificate });
+            retirements.put(RetiredKey { state: row.state, vote, certificate });
         }
-        Ok(ends)
+        Ok(retirements)
     }
 
     /// Records a key's new state, after it is durable.
-    pub fn put(&self, ended: Ended) {
-        self.ended.write().unwrap_or_else(PoisonError::into_inner).insert(ended.vote.key.clone(), Arc::new(ended));
+    pub fn put(&self, retired: RetiredKey) {
+        self.retired.write().unwrap_or_else(PoisonError::into_inner).insert(retired.vote.key.clone(), Arc::new(retired));
     }
 
     /// One key, if it is retired or destroyed.
-    pub fn get(&self, key: &KeyName) -> Option<Arc<Ended>> {
-        self.ended.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+    pub fn get(&self, key: &KeyName) -> Option<Arc<RetiredKey>> {
+        self.retired.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }
 
     /// Returns this node's progress in retiring or destroying a key.
-    pub fn state(&self, key: &KeyName) -> Option<EndState> {
-        self.get(key).map(|ended| ended.state)
+    pub fn state(&self, key: &KeyName) -> Option<RetirementState> {
+        self.get(key).map(|retired| retired.state)
     }
 
     /// Whether a key with this name but a record other than `record` was retired or destroyed.
-    pub fn is_of_other(&self, key: &KeyName, record: Digest) -> bool {
-        self.get(key).is_some_and(|ended| ended.vote.record != record)
+    pub fn is_other_key(&self, key: &KeyName, record: Digest) -> bool {
+        self.get(key).is_some_and(|retired| retired.vote.record != record)
     }
 
     /// Whether a peer with this digest may have certificates that this node has not seen.
-    pub fn has_news(&self, peer: &NodeName, digest: Digest) -> bool {
+    pub fn needs_fetch(&self, peer: &NodeName, digest: Digest) -> bool {
         digest != self.digest()
             && self.fetched.read().unwrap_or_else(PoisonError::into_inner).get(peer) != Some(&digest)
     }
 
     /// Notes that this node has seen all certificates behind a peer's digest.
-    pub fn note_fetched(&self, peer: &NodeName, digest: Digest) {
+    pub fn mark_fetched(&self, peer: &NodeName, digest: Digest) {
         self.fetched.write().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), digest);
     }
 
     /// Returns all retired and destroyed keys, ordered by name.
-    pub fn all(&self) -> Vec<Arc<Ended>> {
-        self.ended.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    pub fn all(&self) -> Vec<Arc<RetiredKey>> {
+        self.retired.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
     /// Returns a digest that is equal on all nodes that know the same retirements and destructions.
     pub fn digest(&self) -> Digest {
-        let add = |hash: TaggedHash, ended: &Arc<Ended>| {
-            hash.field(ended.vote.key.as_str().as_bytes()).field(ended.vote.end.as_str().as_bytes())
+        let add = |hash: TaggedHash, retired: &Arc<RetiredKey>| {
+            hash.field(retired.vote.key.as_str().as_bytes()).field(retired.vote.stage.as_str().as_bytes())
         };
         self.all().iter().fold(TaggedHash::new("tally/v1/key-ends"), add).finish()
     }

@@ -13,21 +13,21 @@ use tally_signer::shares::check_epoch;
 
 /// A key as this node holds it.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct KeyEntry {
     /// The key's record.
     pub record: Arc<KeyRecord>,
     /// The key's state: only an active key signs.
     pub state: KeyState,
 }
 
-type OpenShare = (Epoch, Arc<KeyShare>);
+type DecryptedShare = (Epoch, Arc<KeyShare>);
 
 /// All keys of this node.
 #[derive(Default)]
 pub struct Keys {
-    held: RwLock<HashMap<KeyName, Held>>,
+    entries: RwLock<HashMap<KeyName, KeyEntry>>,
     /// `None` for a share that must not be kept any more.
-    shares: RwLock<HashMap<KeyName, Option<OpenShare>>>,
+    shares: RwLock<HashMap<KeyName, Option<DecryptedShare>>>,
 }
 
 impl Keys {
@@ -46,31 +46,31 @@ impl Keys {
 
     /// Notes a key or its new state, after it is durable.
     pub fn put(&self, record: KeyRecord, state: KeyState) {
-        let held = Held { record: Arc::new(record), state };
-        self.held.write().unwrap_or_else(PoisonError::into_inner).insert(held.record.name.clone(), held);
+        let entry = KeyEntry { record: Arc::new(record), state };
+        self.entries.write().unwrap_or_else(PoisonError::into_inner).insert(entry.record.name.clone(), entry);
     }
 
     /// Notes the record of a key that this node has not stored, unless it has learnt of the key meanwhile.
-    pub fn put_unless_known(&self, record: KeyRecord) -> Held {
-        let mut all = self.held.write().unwrap_or_else(PoisonError::into_inner);
-        all.entry(record.name.clone()).or_insert(Held { record: Arc::new(record), state: KeyState::Active }).clone()
+    pub fn put_if_absent(&self, record: KeyRecord) -> KeyEntry {
+        let mut all = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        all.entry(record.name.clone()).or_insert(KeyEntry { record: Arc::new(record), state: KeyState::Active }).clone()
     }
 
     /// Records a key's new epoch, after it is durable, and drops the old epoch's decrypted share.
     pub fn switch(&self, record: &KeyRecord) {
         self.put(record.clone(), KeyState::Active);
         let mut shares = self.shares.write().unwrap_or_else(PoisonError::into_inner);
-        shares.retain(|name, open| *name != record.name || open.is_none());
+        shares.retain(|name, share| *name != record.name || share.is_none());
     }
 
     /// One key.
-    pub fn get(&self, name: &KeyName) -> Option<Held> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    pub fn get(&self, name: &KeyName) -> Option<KeyEntry> {
+        self.entries.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 
     /// All keys by name.
-    pub fn all(&self) -> Vec<Held> {
-        let mut all: Vec<Held> = self.held.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+    pub fn all(&self) -> Vec<KeyEntry> {
+        let mut all: Vec<KeyEntry> = self.entries.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
         all.sort_by(|a, b| a.record.name.cmp(&b.record.name));
         all
     }
@@ -105,27 +105,27 @@ impl Keys {
 
     /// Drops the decrypted share of a retired key, including one that the HSM is decrypting now. A running session
     /// drops its own copy when the store rejects its next write.
-    pub fn close(&self, name: &KeyName) {
+    pub fn drop_share(&self, name: &KeyName) {
         self.shares.write().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), None);
     }
 
     /// Like [`Self::share`], but always reads and decrypts the stored share, and does not cache it.
     ///
     /// # Errors
-    /// [`NoShare`].
+    /// [`ShareError`].
     pub async fn unseal(
         &self,
         record: &KeyRecord,
         me: &NodeName,
         store: &dyn Store,
         hsm: &dyn Hsm,
-    ) -> Result<KeyShare, NoShare> {
-        let party = record.party(me).ok_or(NoShare::Missing)?;
-        let bytes = open(record, me, store, hsm).await?;
+    ) -> Result<KeyShare, ShareError> {
+        let party = record.party(me).ok_or(ShareError::Missing)?;
+        let bytes = decrypt_share(record, me, store, hsm).await?;
         match KeyShare::from_bytes(&bytes) {
             Ok(share) if share.matches(record, party) => Ok(share),
-            Err(_) if BareShare::from_bytes(record, party, &bytes).is_ok() => Err(NoShare::Hollow),
-            Ok(_) | Err(_) => Err(NoShare::Damaged),
+            Err(_) if BareShare::from_bytes(record, party, &bytes).is_ok() => Err(ShareError::FromBackup),
+            Ok(_) | Err(_) => Err(ShareError::Damaged),
         }
     }
 
@@ -133,27 +133,27 @@ impl Keys {
     /// deal new shares.
     ///
     /// # Errors
-    /// [`NoShare`].
-    pub async fn bare(
+    /// [`ShareError`].
+    pub async fn unseal_bare(
         &self,
         record: &KeyRecord,
         me: &NodeName,
         store: &dyn Store,
         hsm: &dyn Hsm,
-    ) -> Result<BareShare, NoShare> {
-        let party = record.party(me).ok_or(NoShare::Missing)?;
-        BareShare::from_bytes(record, party, &open(record, me, store, hsm).await?).map_err(|_| NoShare::Damaged)
+    ) -> Result<BareShare, ShareError> {
+        let party = record.party(me).ok_or(ShareError::Missing)?;
+        BareShare::from_bytes(record, party, &decrypt_share(record, me, store, hsm).await?).map_err(|_| ShareError::Damaged)
     }
 }
 
 /// Decrypts the share of an active or prepared record with the HSM.
-async fn open(record: &KeyRecord, me: &NodeName, store: &dyn Store, hsm: &dyn Hsm) -> Result<SecretBytes, NoShare> {
-    let sealed = sealed_share(record, store).map_err(NoShare::Store)?;
+async fn decrypt_share(record: &KeyRecord, me: &NodeName, store: &dyn Store, hsm: &dyn Hsm) -> Result<SecretBytes, ShareError> {
+    let sealed = sealed_share(record, store).map_err(ShareError::Store)?;
     if sealed.is_empty() {
-        return Err(NoShare::Missing);
+        return Err(ShareError::Missing);
     }
     let id = SealingKeyId::of(&record.name, record.epoch, &record.request_id);
-    hsm.open(id, record.share_aad(me).0.to_vec(), sealed).await.map_err(NoShare::Token)
+    hsm.unseal(id, record.share_aad(me).0.to_vec(), sealed).await.map_err(ShareError::Hsm)
 }
 
 fn sealed_share(record: &KeyRecord, store: &dyn Store) -> Result<Vec<u8>, Refusal> {
@@ -162,32 +162,32 @@ fn sealed_share(record: &KeyRecord, store: &dyn Store) -> Result<Vec<u8>, Refusa
         return Ok(key.sealed_share);
     }
     let epoch = store.key_epochs(&record.name)?.into_iter().find(|row| row.record == *record);
-    Ok(epoch.and_then(|row| row.open_share().map(<[u8]>::to_vec)).ok_or(Reason::KeyChanging)?)
+    Ok(epoch.and_then(|row| row.pending_share().map(<[u8]>::to_vec)).ok_or(Reason::KeyChanging)?)
 }
 
 /// The reason why a share is unusable.
 #[derive(Debug)]
-pub enum NoShare {
+pub enum ShareError {
     /// The store cannot read the share, or has the key with another record.
     Store(Refusal),
     /// The HSM fails to decrypt the share.
-    Token(HsmError),
+    Hsm(HsmError),
     /// The share does not match the key's record.
     Damaged,
     /// This node knows the key and holds no share of it.
     Missing,
     /// The share comes from a backup, and cannot sign.
-    Hollow,
+    FromBackup,
 }
 
-impl From<NoShare> for Refusal {
-    fn from(no: NoShare) -> Self {
-        match no {
-            NoShare::Store(refusal) => refusal,
-            NoShare::Token(error) => reply::of_hsm(&error),
-            NoShare::Damaged => Reason::Tampered.into(),
-            NoShare::Missing => Reason::NoShare.into(),
-            NoShare::Hollow => Reason::HollowShare.into(),
+impl From<ShareError> for Refusal {
+    fn from(share_error: ShareError) -> Self {
+        match share_error {
+            ShareError::Store(refusal) => refusal,
+            ShareError::Hsm(error) => reply::from_hsm_error(&error),
+            ShareError::Damaged => Reason::Tampered.into(),
+            ShareError::Missing => Reason::NoShare.into(),
+            ShareError::FromBackup => Reason::HollowShare.into(),
         }
     }
 }

@@ -5,74 +5,74 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use tally_domain::claim::{Claimant, Claims, LineMemory};
-use tally_domain::ports::store::{Step, Store, StoreError, Write};
-use tally_domain::{Charge, LineId, UnixMillis};
-use tally_signer::claims::Room;
+use tally_domain::claim::{Claimant, Reservations, BucketLedger};
+use tally_domain::ports::store::{WriteBatch, Store, StoreError, Write};
+use tally_domain::{Charge, BucketId, UnixMillis};
+use tally_signer::claims::FreeBudget;
 
 /// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.
-const LINES_MAX: usize = 256;
+const BUCKETS_MAX: usize = 256;
 
 /// The cached limit buckets.
 #[derive(Default)]
-pub struct Lines(Mutex<HashMap<LineId, Line>>);
+pub struct BucketCache(Mutex<HashMap<BucketId, CachedBucket>>);
 
 /// A limit bucket's reservations, and its remaining budget once a leader has searched it.
-struct Line {
-    memory: LineMemory,
-    room: Option<Room>,
+struct CachedBucket {
+    state: BucketLedger,
+    budget: Option<FreeBudget>,
 }
 
 /// The reservations in a write batch, to be added to the cache once the batch is durable.
-pub struct Taking(Vec<(Claimant, Claims)>);
+pub struct BatchReservations(Vec<(Claimant, Reservations)>);
 
-impl Lines {
-    /// Calls `look` with a bucket's reservations.
+impl BucketCache {
+    /// Calls `read` with a bucket's reservations.
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn look<T>(
+    pub fn with_bucket<T>(
         &self,
         store: &dyn Store,
-        line: LineId,
-        look: impl FnOnce(&LineMemory) -> T,
+        bucket: BucketId,
+        read: impl FnOnce(&BucketLedger) -> T,
     ) -> Result<T, StoreError> {
-        Ok(look(&known(&mut self.lock(), store, line)?.memory))
+        Ok(read(&get_or_load(&mut self.lock(), store, bucket)?.state))
     }
 
-    /// Calls `look` with a bucket's reservations and its remaining budget at `at`.
+    /// Calls `read` with a bucket's reservations and its remaining budget at `at`.
     ///
     /// # Errors
     /// When the store cannot be read.
-    pub fn room<T>(
+    pub fn with_budget<T>(
         &self,
         store: &dyn Store,
         charge: &Charge,
         at: UnixMillis,
-        look: impl FnOnce(&LineMemory, &mut Room) -> T,
+        read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
     ) -> Result<T, StoreError> {
-        let mut lines = self.lock();
-        let Line { memory, room } = known(&mut lines, store, charge.line)?;
+        let mut buckets = self.lock();
+        let CachedBucket { state, budget } = get_or_load(&mut buckets, store, charge.bucket)?;
         let mut free =
-            room.take().filter(|room| room.is_of(charge, at)).unwrap_or_else(|| Room::of(memory, charge, at));
-        free.advance(memory, at);
-        Ok(look(memory, room.insert(free)))
+            budget.take().filter(|budget| budget.is_valid_for(charge, at)).unwrap_or_else(|| FreeBudget::of(state, charge, at));
+        free.advance(state, at);
+        Ok(read(state, budget.insert(free)))
     }
 
     /// Adds the reservations of a durable write batch to the cache.
-    pub fn note(&self, taking: Taking) {
-        let mut lines = self.lock();
-        for (by, claims) in taking.0 {
-            for claim in claims.lines() {
-                let Some(Line { memory, room }) = lines.get_mut(&claim.line()) else { continue };
-                match memory.consider(&by, claim, claims.issued_at()) {
+    pub fn apply(&self, reserved: BatchReservations) {
+        let mut buckets = self.lock();
+        for (by, reservations) in reserved.0 {
+            for reservation in reservations.buckets() {
+                let Some(CachedBucket { state, budget }) = buckets.get_mut(&reservation.bucket()) else { continue };
+                match state.evaluate(&by, reservation, reservations.issued_at()) {
                     Ok(voted) => {
-                        memory.keep(voted.clone(), claim.window_ms());
-                        room.iter_mut().for_each(|room| room.note(&voted));
+                        state.record(voted.clone(), reservation.window_ms());
+                        budget.iter_mut().for_each(|budget| budget.record(&voted));
                     }
                     // The store accepted a reservation that the cache would reject. The cache is wrong, so the bucket
                     // must be reread.
-                    Err(_) => drop(lines.remove(&claim.line())),
+                    Err(_) => drop(buckets.remove(&reservation.bucket())),
                 }
             }
         }
@@ -83,34 +83,34 @@ impl Lines {
         self.lock().clear();
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<LineId, Line>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<BucketId, CachedBucket>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns a bucket from the cache or the store. The caller holds the cache's lock, so that a reservation written
 /// during the read is added afterwards and not missed.
-fn known<'a>(
-    lines: &'a mut HashMap<LineId, Line>,
+fn get_or_load<'a>(
+    buckets: &'a mut HashMap<BucketId, CachedBucket>,
     store: &dyn Store,
-    line: LineId,
-) -> Result<&'a mut Line, StoreError> {
-    if lines.len() >= LINES_MAX && !lines.contains_key(&line) {
-        lines.clear();
+    bucket: BucketId,
+) -> Result<&'a mut CachedBucket, StoreError> {
+    if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&bucket) {
+        buckets.clear();
     }
-    Ok(match lines.entry(line) {
-        Entry::Occupied(known) => known.into_mut(),
-        Entry::Vacant(unknown) => unknown.insert(Line { memory: store.line(&line)?, room: None }),
+    Ok(match buckets.entry(bucket) {
+        Entry::Occupied(cached) => cached.into_mut(),
+        Entry::Vacant(vacant) => vacant.insert(CachedBucket { state: store.bucket(&bucket)?, budget: None }),
     })
 }
 
-impl Taking {
+impl BatchReservations {
     /// Collects the reservations in a write batch.
-    pub fn of(step: &Step) -> Self {
-        let claims = step.writes.iter().filter_map(|write| match write {
-            Write::Claim { by, claims, .. } => Some((by.clone(), claims.clone())),
+    pub fn of(batch: &WriteBatch) -> Self {
+        let reservations = batch.writes.iter().filter_map(|write| match write {
+            Write::ReserveBudget { claimant: by, reservations, .. } => Some((by.clone(), reservations.clone())),
             _ => None,
         });
-        Self(claims.collect())
+        Self(reservations.collect())
     }
 }

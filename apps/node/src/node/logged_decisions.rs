@@ -6,14 +6,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tally_audit::event::Verdict;
 use tally_domain::dsse::content_digest;
 use tally_domain::{Digest, Reason, Refusal, RequestId, Tenant};
-use tally_signer::admit::{Opened, verdict};
+use tally_signer::admit::{VerifiedIntent, verdict};
 
 /// Maximum requests tracked, which take a few megabytes. The decision on an evicted request is logged again.
 const REQUESTS_MAX: usize = 10_000;
 
 /// The last logged decisions about requests.
 #[derive(Default)]
-pub struct LoggedDecisions(Mutex<HashMap<(Tenant, RequestId), Last>>);
+pub struct LoggedDecisions(Mutex<HashMap<(Tenant, RequestId), LastDecisions>>);
 
 /// Everything that distinguishes one decision from another.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,24 +25,24 @@ pub struct Decision {
     missing: BTreeMap<String, String>,
 }
 
-struct Last {
+struct LastDecisions {
     permit: Option<Decision>,
     last: Decision,
 }
 
 impl Decision {
     /// A decision about an intent.
-    pub fn of(opened: &Opened, outcome: Result<&str, &Refusal>) -> Self {
+    pub fn of(verified: &VerifiedIntent, outcome: Result<&str, &Refusal>) -> Self {
         let missing = match outcome {
             // Each approval changes what is missing, and so the decision.
             Err(refusal) if refusal.reason == Reason::ApprovalsRequired => refusal.metadata.clone(),
             _ => BTreeMap::new(),
         };
         Self {
-            intent: opened.digest(),
-            bundle: opened.bundle(),
+            intent: verified.digest(),
+            bundle: verified.bundle(),
             verdict: verdict(outcome),
-            approvals: opened.approvals().iter().map(content_digest).collect(),
+            approvals: verified.approvals().iter().map(content_digest).collect(),
             missing,
         }
     }
@@ -51,7 +51,7 @@ impl Decision {
         matches!(self.verdict, Verdict::Permitted { .. })
     }
 
-    fn found_no_room(&self) -> bool {
+    fn hit_limit(&self) -> bool {
         matches!(&self.verdict, Verdict::Refused { reason, .. } if reason == Reason::VelocityLimit.as_str())
     }
 }
@@ -59,49 +59,49 @@ impl Decision {
 impl LoggedDecisions {
     /// Whether a decision differs from the last one logged. A permitted request that hit a limit is permitted again on
     /// each retry, before the limit is checked. That repeated permit does not count as new.
-    pub fn is_news(&self, opened: &Opened, decision: &Decision) -> bool {
-        self.is_news_of(&name(opened), decision)
+    pub fn is_new(&self, verified: &VerifiedIntent, decision: &Decision) -> bool {
+        self.is_new_for(&name(verified), decision)
     }
 
     /// Whether the last logged decision is a denial by a velocity limit.
-    pub fn had_no_room(&self, opened: &Opened) -> bool {
-        self.had_no_room_for(&name(opened))
+    pub fn last_hit_limit(&self, verified: &VerifiedIntent) -> bool {
+        self.last_hit_limit_for(&name(verified))
     }
 
     /// Notes a decision that is on the disk.
-    pub fn note(&self, opened: &Opened, decision: Decision) {
-        self.note_of(name(opened), decision);
+    pub fn record(&self, verified: &VerifiedIntent, decision: Decision) {
+        self.record_for(name(verified), decision);
     }
 
-    fn is_news_of(&self, name: &(Tenant, RequestId), decision: &Decision) -> bool {
+    fn is_new_for(&self, name: &(Tenant, RequestId), decision: &Decision) -> bool {
         let all = self.all();
-        let Some(known) = all.get(name) else { return true };
-        let again = known.last == *decision;
-        let before_room = decision.is_permit() && known.permit.as_ref() == Some(decision) && known.last.found_no_room();
-        !(again || before_room)
+        let Some(previous) = all.get(name) else { return true };
+        let is_repeat = previous.last == *decision;
+        let is_repeated_permit = decision.is_permit() && previous.permit.as_ref() == Some(decision) && previous.last.hit_limit();
+        !(is_repeat || is_repeated_permit)
     }
 
-    fn had_no_room_for(&self, name: &(Tenant, RequestId)) -> bool {
-        self.all().get(name).is_some_and(|known| known.last.found_no_room())
+    fn last_hit_limit_for(&self, name: &(Tenant, RequestId)) -> bool {
+        self.all().get(name).is_some_and(|previous| previous.last.hit_limit())
     }
 
-    fn note_of(&self, name: (Tenant, RequestId), decision: Decision) {
+    fn record_for(&self, name: (Tenant, RequestId), decision: Decision) {
         let mut all = self.all();
         if all.len() >= REQUESTS_MAX && !all.contains_key(&name) {
             all.clear();
         }
-        let before = all.remove(&name).and_then(|known| known.permit);
+        let before = all.remove(&name).and_then(|previous| previous.permit);
         let permit = if decision.is_permit() { Some(decision.clone()) } else { before };
-        all.insert(name, Last { permit, last: decision });
+        all.insert(name, LastDecisions { permit, last: decision });
     }
 
-    fn all(&self) -> MutexGuard<'_, HashMap<(Tenant, RequestId), Last>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<(Tenant, RequestId), LastDecisions>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn name(opened: &Opened) -> (Tenant, RequestId) {
-    (opened.intent().tenant.clone(), opened.intent().request_id)
+fn name(verified: &VerifiedIntent) -> (Tenant, RequestId) {
+    (verified.intent().tenant.clone(), verified.intent().request_id)
 }
 
 #[cfg(test)]
@@ -127,19 +127,19 @@ mod tests {
         let written = LoggedDecisions::default();
         let permit = |bundle, approvals: &[u8]| decision(Verdict::Permitted { rule: "r".into() }, bundle, approvals);
         let full = decision(refused(Reason::VelocityLimit), 1, &[]);
-        let tell = |n: u8, decision: &Decision| {
-            let is_news = written.is_news_of(&name(n), decision);
-            if is_news {
-                written.note_of(name(n), decision.clone());
+        let log_if_new = |n: u8, decision: &Decision| {
+            let is_new = written.is_new_for(&name(n), decision);
+            if is_new {
+                written.record_for(name(n), decision.clone());
             }
-            is_news
+            is_new
         };
-        assert!(tell(1, &permit(1, &[])) && !tell(1, &permit(1, &[])) && tell(2, &permit(1, &[])));
-        assert!(tell(1, &permit(2, &[])) && tell(1, &permit(2, &[7])), "another bundle, another approval");
-        assert!(tell(2, &full) && written.had_no_room_for(&name(2)));
+        assert!(log_if_new(1, &permit(1, &[])) && !log_if_new(1, &permit(1, &[])) && log_if_new(2, &permit(1, &[])));
+        assert!(log_if_new(1, &permit(2, &[])) && log_if_new(1, &permit(2, &[7])), "another bundle, another approval");
+        assert!(log_if_new(2, &full) && written.last_hit_limit_for(&name(2)));
         // The request is repeatedly permitted and then denied by the limit.
-        assert!(!tell(2, &permit(1, &[])) && !tell(2, &full) && tell(2, &permit(2, &[])) && tell(2, &full));
+        assert!(!log_if_new(2, &permit(1, &[])) && !log_if_new(2, &full) && log_if_new(2, &permit(2, &[])) && log_if_new(2, &full));
         let denied = decision(refused(Reason::PolicyDenied), 1, &[]);
-        assert!(tell(1, &denied) && tell(1, &permit(2, &[7])) && tell(1, &denied), "a verdict that changes is news");
+        assert!(log_if_new(1, &denied) && log_if_new(1, &permit(2, &[7])) && log_if_new(1, &denied), "a verdict that changes is news");
     }
 }

@@ -2,27 +2,27 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
-use tally_domain::LineId;
+use tally_domain::BucketId;
 
 /// Buckets whose names have been stored since startup. A limit has a few, or one per destination.
 #[derive(Default)]
-pub struct NamedLines(Mutex<BTreeSet<LineId>>);
+pub struct NamedBuckets(Mutex<BTreeSet<BucketId>>);
 
 /// Maximum buckets tracked. Beyond that, names are stored again, which is harmless.
 const NAMED_MAX: usize = 10_000;
 
-impl NamedLines {
+impl NamedBuckets {
     /// Whether a bucket's name is stored.
-    pub fn has(&self, line: &LineId) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(line)
+    pub fn contains(&self, bucket: &BucketId) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(bucket)
     }
 
     /// Records that a bucket's name is stored. Returns `true` the first time.
-    pub fn note(&self, line: LineId) -> bool {
-        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if lines.len() >= NAMED_MAX {
-            lines.clear();
+    pub fn insert(&self, bucket: BucketId) -> bool {
+        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if buckets.len() >= NAMED_MAX {
+            buckets.clear();
         }
-        lines.insert(line)
+        buckets.insert(bucket)
     }
 }

@@ -5,7 +5,7 @@ use tally_domain::UnixMillis;
 
 /// How a reload ended.
 #[derive(Debug, Clone)]
-pub struct Reloaded {
+pub struct ReloadOutcome {
     /// When it ended.
     pub at: UnixMillis,
     /// The error that kept the previous files in use, or `None` on success.
@@ -14,16 +14,16 @@ pub struct Reloaded {
 
 /// The last reload.
 #[derive(Default)]
-pub struct LastReload(Mutex<Option<Reloaded>>);
+pub struct LastReload(Mutex<Option<ReloadOutcome>>);
 
 impl LastReload {
     /// Returns the outcome of the last reload since startup, if any.
-    pub fn get(&self) -> Option<Reloaded> {
+    pub fn get(&self) -> Option<ReloadOutcome> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Records the outcome of a reload.
-    pub fn note(&self, reloaded: Reloaded) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(reloaded);
+    pub fn record(&self, outcome: ReloadOutcome) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
     }
 }

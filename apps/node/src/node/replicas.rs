@@ -8,13 +8,13 @@ use tally_replica::{JournalKey, Ownership};
 /// This process's role.
 pub enum Replication {
     /// The node has no other replica.
-    Alone,
+    Standalone,
     /// This replica runs the node.
     Owner {
         /// Its lease.
         ownership: Arc<Ownership>,
         /// The number of write batches that it has committed for followers.
-        steps_of_followers: AtomicU64,
+        follower_batches: AtomicU64,
     },
     /// This replica attempts simple calls on its copy of the store. A call that fails for any reason is forwarded to
     /// the owner.

@@ -5,9 +5,9 @@ pub use crate::wire::SessionKey;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_signer::claims::ClaimConflict;
+use tally_signer::claims::BucketConflict;
 use tally_signer::session::Members;
 use tokio::sync::mpsc;
 
@@ -17,9 +17,9 @@ const INBOX_MAX: usize = 48;
 
 /// A session's handshake message may arrive before its proposal. These constants bound the age, number and size of such
 /// early messages.
-const STRAY_AGE_MAX: Duration = Duration::from_secs(5);
-const STRAYS_MAX: usize = 256;
-const STRAY_BYTES_MAX: usize = 256;
+const EARLY_AGE_MAX: Duration = Duration::from_secs(5);
+const EARLY_MESSAGES_MAX: usize = 256;
+const EARLY_BYTES_MAX: usize = 256;
 
 /// An event in a session's inbox.
 #[derive(Debug)]
@@ -29,9 +29,9 @@ pub enum Inbound {
     /// A message to this member could not be delivered.
     Unreachable(NodeName),
     /// A voter outside the signer set S has voted.
-    Vote(Statement),
+    Vote(SignedMessage),
     /// A voter outside the signer set S refuses to vote, with its reason and the conflicting reservations.
-    NoVote(NodeName, Refusal, Vec<ClaimConflict>),
+    NoVote(NodeName, Refusal, Vec<BucketConflict>),
 }
 
 /// All sessions of this node.
@@ -40,18 +40,18 @@ pub struct Sessions(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    open: HashMap<SessionKey, Open>,
-    strays: Vec<Stray>,
+    open: HashMap<SessionKey, OpenSession>,
+    early: Vec<EarlyMessage>,
 }
 
-struct Open {
+struct OpenSession {
     members: Members,
     inbox: mpsc::Sender<Inbound>,
 }
 
-impl Open {
+impl OpenSession {
     /// Takes a message from a member. The index that it claims must be the one of the node on the channel (S-3.20).
-    fn take(&self, from: NodeName, claimed: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
+    fn receive(&self, from: NodeName, claimed: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
         let index = self.members.party(&from).ok_or(Reason::UnknownNode)?;
         if u32::from(index.get()) != claimed {
             return Err(Refusal::new(Reason::ProtocolViolation)
@@ -63,7 +63,7 @@ impl Open {
     }
 }
 
-struct Stray {
+struct EarlyMessage {
     session: SessionKey,
     from: NodeName,
     index: u32,
@@ -72,7 +72,7 @@ struct Stray {
 }
 
 /// An open session; closed on drop.
-pub struct Seat {
+pub struct SessionHandle {
     sessions: Arc<Sessions>,
     /// The session's ID.
     pub key: SessionKey,
@@ -87,7 +87,7 @@ impl Sessions {
     ///
     /// # Errors
     /// `OVERLOADED` when there are too many, `MALFORMED` when the id is taken.
-    pub fn open(self: &Arc<Self>, key: SessionKey, members: &Members) -> Result<Seat, Refusal> {
+    pub fn open(self: &Arc<Self>, key: SessionKey, members: &Members) -> Result<SessionHandle, Refusal> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.open.len() >= SESSIONS_MAX {
             return Err(Reason::Overloaded.into());
@@ -96,16 +96,16 @@ impl Sessions {
             return Err(Refusal::new(Reason::Malformed).with("field", "session"));
         }
         let (outbox, inbox) = mpsc::channel(INBOX_MAX);
-        let (mine, others) = std::mem::take(&mut state.strays).into_iter().partition(|s| s.session == key);
-        state.strays = others;
-        let open = Open { members: members.clone(), inbox: outbox.clone() };
-        for stray in mine as Vec<Stray> {
+        let (matching, others) = std::mem::take(&mut state.early).into_iter().partition(|s| s.session == key);
+        state.early = others;
+        let open = OpenSession { members: members.clone(), inbox: outbox.clone() };
+        for message in matching as Vec<EarlyMessage> {
             // An invalid handshake is rejected here as it would have been on arrival. The sender no longer waits for a
             // response.
-            let _ = open.take(stray.from, stray.index, stray.bytes);
+            let _ = open.receive(message.from, message.index, message.bytes);
         }
         state.open.insert(key, open);
-        Ok(Seat { sessions: self.clone(), key, inbox, outbox })
+        Ok(SessionHandle { sessions: self.clone(), key, inbox, outbox })
     }
 
     /// Delivers a member's message.
@@ -117,12 +117,12 @@ impl Sessions {
     pub fn deliver(&self, key: SessionKey, from: NodeName, index: u32, bytes: Vec<u8>) -> Result<(), Refusal> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(open) = state.open.get(&key) {
-            return open.take(from, index, bytes);
+            return open.receive(from, index, bytes);
         }
         let now = Instant::now();
-        state.strays.retain(|s| now.duration_since(s.since) < STRAY_AGE_MAX);
-        if bytes.len() <= STRAY_BYTES_MAX && state.strays.len() < STRAYS_MAX {
-            state.strays.push(Stray { session: key, from, index, bytes, since: now });
+        state.early.retain(|s| now.duration_since(s.since) < EARLY_AGE_MAX);
+        if bytes.len() <= EARLY_BYTES_MAX && state.early.len() < EARLY_MESSAGES_MAX {
+            state.early.push(EarlyMessage { session: key, from, index, bytes, since: now });
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ impl Sessions {
     }
 }
 
-impl Drop for Seat {
+impl Drop for SessionHandle {
     fn drop(&mut self) {
         self.sessions.0.lock().unwrap_or_else(PoisonError::into_inner).open.remove(&self.key);
     }

@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 /// Interval between tests of a healthy share. An HSM decrypts it in milliseconds, and shares are lost through human
 /// action, on a scale of hours.
-const AGAIN: Duration = Duration::from_secs(60 * 60);
+const RETEST_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
 /// The last known state of one of this node's shares, and when to try it again.
-struct Tried {
+struct ShareTest {
     state: Option<ShareState>,
     next: Instant,
 }
@@ -22,24 +22,24 @@ struct Tried {
 /// The states of its shares that a peer has reported.
 pub struct PeerShares {
     /// The version of the peer's list.
-    pub list: u64,
+    pub list_version: u64,
     /// The state of each share; none if the peer does not know it.
     pub shares: HashMap<KeyName, Option<ShareState>>,
 }
 
 /// The states of this node's and its peers' shares.
 pub struct Shares {
-    own: RwLock<HashMap<KeyName, Tried>>,
+    own: RwLock<HashMap<KeyName, ShareTest>>,
     /// The version of the list in `own`. Peers fetch the list when it changes. It starts at a random value, so that a
     /// restarted node does not reuse a version for a different list.
-    list: AtomicU64,
+    list_version: AtomicU64,
     peers: Mutex<HashMap<NodeName, PeerShares>>,
 }
 
 impl Default for Shares {
     fn default() -> Self {
-        let list = AtomicU64::new(u64::from(rand::random::<u32>()) << 16 | 1);
-        Self { own: RwLock::default(), list, peers: Mutex::default() }
+        let list_version = AtomicU64::new(u64::from(rand::random::<u32>()) << 16 | 1);
+        Self { own: RwLock::default(), list_version, peers: Mutex::default() }
     }
 }
 
@@ -57,12 +57,12 @@ impl Shares {
 
     /// Returns whether a peer's list must be fetched, given the version that it announces. Older releases have no list
     /// and send 0.
-    pub fn is_news(&self, peer: &NodeName, list: u64) -> bool {
+    pub fn needs_fetch(&self, peer: &NodeName, list_version: u64) -> bool {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
-        if list == 0 {
+        if list_version == 0 {
             peers.remove(peer);
         }
-        list != 0 && peers.get(peer).is_none_or(|reported| reported.list != list)
+        list_version != 0 && peers.get(peer).is_none_or(|reported| reported.list_version != list_version)
     }
 
     /// Forgets a peer's report.
@@ -71,47 +71,47 @@ impl Shares {
     }
 
     /// Notes a peer's report.
-    pub fn note_reported(&self, peer: &NodeName, reported: PeerShares) {
+    pub fn record_report(&self, peer: &NodeName, reported: PeerShares) {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).insert(peer.clone(), reported);
     }
 
     /// Returns the version of this node's own list.
-    pub fn list(&self) -> u64 {
-        self.list.load(Ordering::Relaxed)
+    pub fn list_version(&self) -> u64 {
+        self.list_version.load(Ordering::Relaxed)
     }
 
     /// Makes peers ask for this node's list again.
-    pub fn changed(&self) {
-        self.list.fetch_add(1, Ordering::Relaxed);
+    pub fn bump_version(&self) {
+        self.list_version.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Forgets the state of a key's old shares. The list's new version alerts peers to the new epoch.
-    pub fn replaced(&self, key: &KeyName) {
+    pub fn mark_replaced(&self, key: &KeyName) {
         self.own.write().unwrap_or_else(PoisonError::into_inner).remove(key);
-        self.changed();
+        self.bump_version();
         for reported in self.peers.lock().unwrap_or_else(PoisonError::into_inner).values_mut() {
             reported.shares.remove(key);
-            reported.list = 0;
+            reported.list_version = 0;
         }
     }
 
     /// Whether a share is due to be tested.
     pub fn is_due(&self, key: &KeyName) -> bool {
         let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
-        own.get(key).is_none_or(|tried| tried.next <= Instant::now())
+        own.get(key).is_none_or(|test| test.next <= Instant::now())
     }
 
     /// Records the result of a test. If the HSM did not respond, the previous state stays.
-    pub fn note(&self, key: &KeyName, found: Option<ShareState>) {
-        let next = Instant::now() + if found == Some(ShareState::Opens) { AGAIN } else { timings().share_retry };
+    pub fn record_test(&self, key: &KeyName, found: Option<ShareState>) {
+        let next = Instant::now() + if found == Some(ShareState::Opens) { RETEST_INTERVAL } else { timings().share_retry };
         let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
-        let before = own.get(key).and_then(|tried| tried.state);
+        let before = own.get(key).and_then(|test| test.state);
         let state = found.or(before);
-        own.insert(key.clone(), Tried { state, next });
+        own.insert(key.clone(), ShareTest { state, next });
         if state == before {
             return;
         }
-        self.list.fetch_add(1, Ordering::Relaxed);
+        self.list_version.fetch_add(1, Ordering::Relaxed);
         match state {
             Some(lost) if lost.is_lost() => {
                 tracing::error!(key = %key, "this node {}: see `tally key show {key}` for the nodes that can still sign, and run `tally key repair`", lost.words());

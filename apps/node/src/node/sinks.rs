@@ -12,13 +12,13 @@ use tokio::sync::watch;
 pub struct Sinks {
     /// The sinks' own handle to the store.
     pub outbox: Arc<dyn Outbox>,
-    running: Mutex<Vec<Running>>,
+    running: Mutex<Vec<RunningSink>>,
 }
 
 /// A sink's thread.
-pub struct Running {
+pub struct RunningSink {
     /// The thread's latest status.
-    pub progress: watch::Receiver<Progress>,
+    pub progress: watch::Receiver<SinkProgress>,
     /// Tells it to stop.
     pub stop: watch::Sender<bool>,
     /// The thread.
@@ -27,7 +27,7 @@ pub struct Running {
 
 /// A sink's delivery status.
 #[derive(Debug, Clone)]
-pub struct Progress {
+pub struct SinkProgress {
     /// The sink.
     pub name: SinkName,
     /// Its kind.
@@ -37,12 +37,12 @@ pub struct Progress {
     /// The time of that event, if there is one.
     pub oldest: Option<UnixMillis>,
     /// The sink's current failure, if any.
-    pub trouble: Option<Trouble>,
+    pub failure: Option<SinkFailure>,
 }
 
 /// A sink that fails.
 #[derive(Debug, Clone)]
-pub struct Trouble {
+pub struct SinkFailure {
     /// When the consecutive failures began.
     pub since: UnixMillis,
     /// The last fault, for the operator. It has neither the path of the URL nor the body of an answer.
@@ -58,28 +58,28 @@ impl Sinks {
     }
 
     /// Returns each sink's status, in the order of the configuration.
-    pub fn progress(&self) -> Vec<Progress> {
-        let of = |sink: &Running| {
+    pub fn progress(&self) -> Vec<SinkProgress> {
+        let progress_of = |sink: &RunningSink| {
             let progress = sink.progress.borrow().clone();
             let since = progress.oldest.unwrap_or_else(crate::clock::now);
             let crashed =
-                || Trouble { since, fault: "its thread has crashed; see the node's log".into(), next_try: None };
-            Progress { trouble: sink.thread.is_finished().then(crashed).or(progress.trouble), ..progress }
+                || SinkFailure { since, fault: "its thread has crashed; see the node's log".into(), next_try: None };
+            SinkProgress { failure: sink.thread.is_finished().then(crashed).or(progress.failure), ..progress }
         };
-        self.running().iter().map(of).collect()
+        self.running().iter().map(progress_of).collect()
     }
 
     /// Adds a sink that has started.
-    pub fn add(&self, sink: Running) {
+    pub fn add(&self, sink: RunningSink) {
         self.running().push(sink);
     }
 
     /// Removes and returns all sinks, so that they can be stopped.
-    pub fn take(&self) -> Vec<Running> {
+    pub fn take(&self) -> Vec<RunningSink> {
         std::mem::take(&mut self.running())
     }
 
-    fn running(&self) -> MutexGuard<'_, Vec<Running>> {
+    fn running(&self) -> MutexGuard<'_, Vec<RunningSink>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,8 +10,8 @@ use tally_domain::ports::store::tokens::{DataKeyRow, DomainKekRow, IndexKeyRow, 
 use tally_domain::token::{DataKeyNumber, DomainState, Reuse, TokenDomain, VersionState};
 use tally_domain::{ClientId, KeyName, Reason, Refusal, SecretBytes, Subject};
 use tally_tokenization::Pan;
-use tally_tokenization::guard::{Guard, GuardLimits};
-use tally_tokenization::spec::{Checked, DomainSpec, Keeping, Mode};
+use tally_tokenization::guard::{EnumerationGuard, GuardLimits};
+use tally_tokenization::spec::{Checked, DomainSpec, Reversibility, Mode};
 use tokio::sync::Notify;
 
 /// The vault's store, and what this node caches of it.
@@ -19,23 +19,23 @@ pub struct Vaults {
     /// The durable part.
     pub store: Arc<dyn Vault>,
     /// Cached domains; a change of a domain removes it.
-    loaded: RwLock<HashMap<TokenDomain, Arc<Loaded>>>,
+    loaded: RwLock<HashMap<TokenDomain, Arc<LoadedDomain>>>,
     /// Data keys in memory.
     pub keys: DataKeys,
-    guard: Mutex<Guard>,
-    changing: tokio::sync::Mutex<()>,
+    guard: Mutex<EnumerationGuard>,
+    change_lock: tokio::sync::Mutex<()>,
     /// Wakes the vault's background maintenance.
-    pub work: Notify,
+    pub wake: Notify,
 }
 
 /// A token domain as stored, without its card tokens.
-pub struct Loaded {
+pub struct LoadedDomain {
     /// Its name.
     pub domain: TokenDomain,
     /// The domain's checked specification.
     pub checked: Checked,
     /// The domain's state.
-    pub doing: DomainState,
+    pub state: DomainState,
     /// Versions of its KEK.
     pub keks: Vec<DomainKekRow>,
     /// Versions of its data key.
@@ -44,7 +44,7 @@ pub struct Loaded {
     pub index_keys: Vec<IndexKeyRow>,
 }
 
-impl Loaded {
+impl LoadedDomain {
     /// The key's name, by which the domain is known in the cluster.
     pub fn name(&self) -> Result<KeyName, Refusal> {
         KeyName::parse(self.domain.name.as_str()).map_err(|_| Reason::Tampered.into())
@@ -53,8 +53,8 @@ impl Loaded {
     /// Where card numbers are encrypted; none for a one-way domain, which does not store them.
     pub fn mode(&self) -> Option<Mode> {
         match self.checked.spec().keeping {
-            Keeping::Reversible { mode, .. } => Some(mode),
-            Keeping::OneWay => None,
+            Reversibility::Reversible { mode, .. } => Some(mode),
+            Reversibility::OneWay => None,
         }
     }
 
@@ -63,7 +63,7 @@ impl Loaded {
     ///
     /// # Errors
     /// `SUBJECT_NOT_KEPT`.
-    pub fn keeps_subject(&self, subject: Option<&Subject>) -> Result<(), Refusal> {
+    pub fn check_subject(&self, subject: Option<&Subject>) -> Result<(), Refusal> {
         match (self.checked.spec().reuse, subject) {
             (Reuse::PerDomain, Some(_)) => Err(Reason::SubjectNotKept.into()),
             _ => Ok(()),
@@ -92,7 +92,7 @@ impl Loaded {
 
     /// The index keys under which new card numbers get a fingerprint.
     pub fn live_indexes(&self) -> impl Iterator<Item = &IndexKeyRow> {
-        self.index_keys.iter().filter(|key| matches!(key.state, VersionState::Current | VersionState::Filling))
+        self.index_keys.iter().filter(|key| matches!(key.state, VersionState::Current | VersionState::Backfilling))
     }
 }
 
@@ -105,9 +105,9 @@ impl Vaults {
             store,
             loaded: RwLock::default(),
             keys: DataKeys::default(),
-            guard: Mutex::new(Guard::new(GuardLimits::default(), SecretBytes::new(secret))),
-            changing: tokio::sync::Mutex::default(),
-            work: Notify::new(),
+            guard: Mutex::new(EnumerationGuard::new(GuardLimits::default(), SecretBytes::new(secret))),
+            change_lock: tokio::sync::Mutex::default(),
+            wake: Notify::new(),
         }
     }
 
@@ -115,9 +115,9 @@ impl Vaults {
     ///
     /// # Errors
     /// `TOKEN_DOMAIN_NOT_FOUND`; `STORAGE`, `TAMPERED`.
-    pub fn load(&self, domain: &TokenDomain) -> Result<Arc<Loaded>, Refusal> {
-        if let Some(known) = self.loaded.read().unwrap_or_else(PoisonError::into_inner).get(domain) {
-            return Ok(known.clone());
+    pub fn load(&self, domain: &TokenDomain) -> Result<Arc<LoadedDomain>, Refusal> {
+        if let Some(cached) = self.loaded.read().unwrap_or_else(PoisonError::into_inner).get(domain) {
+            return Ok(cached.clone());
         }
         // Read under the lock: otherwise a domain that was read before a change could be cached after `forget`.
         let mut all = self.loaded.write().unwrap_or_else(PoisonError::into_inner);
@@ -126,13 +126,13 @@ impl Vaults {
         Ok(loaded)
     }
 
-    fn read(&self, domain: &TokenDomain) -> Result<Loaded, Refusal> {
+    fn read(&self, domain: &TokenDomain) -> Result<LoadedDomain, Refusal> {
         let row = self.store.token_domain(domain)?.ok_or(Reason::DomainNotFound)?;
         let spec = DomainSpec::from_bytes(&row.record).map_err(|_| Reason::Tampered)?;
-        Ok(Loaded {
+        Ok(LoadedDomain {
             domain: domain.clone(),
             checked: spec.check().map_err(|_| Reason::Tampered)?,
-            doing: row.state,
+            state: row.state,
             keks: self.store.domain_keks(domain)?,
             data_keys: self.store.data_keys(domain)?,
             index_keys: self.store.index_keys(domain)?,
@@ -140,13 +140,13 @@ impl Vaults {
     }
 
     /// Drops a domain that has changed from the cache, its data keys first.
-    pub fn forget(&self, domain: &TokenDomain) {
-        self.keys.forget(domain);
+    pub fn invalidate(&self, domain: &TokenDomain) {
+        self.keys.purge(domain);
         self.loaded.write().unwrap_or_else(PoisonError::into_inner).remove(domain);
     }
 
     /// Drops a domain's record from the cache, so that it is read again; its data keys stay.
-    pub fn forget_record(&self, domain: &TokenDomain) {
+    pub fn invalidate_record(&self, domain: &TokenDomain) {
         self.loaded.write().unwrap_or_else(PoisonError::into_inner).remove(domain);
     }
 
@@ -156,17 +156,17 @@ impl Vaults {
     }
 
     /// Takes the lock that serializes changes of domains.
-    pub async fn change(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.changing.lock().await
+    pub async fn change_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.change_lock.lock().await
     }
 
     /// Counts a client's query that reveals something about a card number. Fails when the client has queried too many.
     ///
     /// # Errors
     /// `ENUMERATION_GUARD`.
-    pub fn ask(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
+    pub fn check_enumeration(&self, client: &ClientId, pan: &Pan) -> Result<(), Refusal> {
         let mut guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
-        guard.ask(client, pan, now()).map_err(|guarded| {
+        guard.check_query(client, pan, now()).map_err(|guarded| {
             tracing::warn!(client = %client, "the enumeration guard rejected a card number query");
             Refusal::new(Reason::EnumerationGuard).with("retry_at_ms", guarded.retry_at.0.to_string())
         })

@@ -7,34 +7,34 @@ use std::time::Duration;
 use tally_domain::ports::store::{BanRow, Write};
 use tally_domain::{Digest, KeyName, NodeName};
 use tally_proto::v1;
-use tally_signer::session::ban_step;
+use tally_signer::session::ban_batch;
 
 /// Pause between attempts to store a ban. A restart before the write loses the ban, but a session leaves its pending
 /// check on disk.
 const WRITE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Maximum bans in one heartbeat. More than a few bans point to a common cause.
-const TOLD_MAX: usize = 64;
+const REPORTED_MAX: usize = 64;
 
 /// Returns this node's bans, for a heartbeat.
-pub fn for_greeting(node: &Node) -> Vec<v1::ToldBan> {
+pub fn for_heartbeat(node: &Node) -> Vec<v1::ToldBan> {
     let out = |ban: BanRow| v1::ToldBan { key: ban.key.to_string(), node: ban.peer.to_string() };
-    node.bans.all().into_iter().take(TOLD_MAX).map(out).collect()
+    node.bans.all().into_iter().take(REPORTED_MAX).map(out).collect()
 }
 
 /// Parses the bans that a peer reports. They are only displayed, because no node may make others ban each other.
-pub fn heard(told: &[v1::ToldBan]) -> Vec<(KeyName, NodeName)> {
+pub fn parse_reported(reported: &[v1::ToldBan]) -> Vec<(KeyName, NodeName)> {
     let read = |ban: &v1::ToldBan| Some((KeyName::parse(&ban.key).ok()?, NodeName::parse(&ban.node).ok()?));
-    told.iter().take(TOLD_MAX).filter_map(read).collect()
+    reported.iter().take(REPORTED_MAX).filter_map(read).collect()
 }
 
 /// Writes a ban whose first write has failed, and retries for as long as it takes. `check` is the pending check of its
 /// session; a signature in one call has none.
-pub async fn write(node: Arc<Node>, ban: BanRow, check: Option<Digest>) {
+pub async fn write_until_stored(node: Arc<Node>, ban: BanRow, check: Option<Digest>) {
     loop {
-        let mut step = ban_step(ban.clone(), &node.boot, now());
-        step.writes.extend(check.map(|session| Write::CheckDone { session }));
-        match commit(&node, step).await {
+        let mut batch = ban_batch(ban.clone(), &node.boot, now());
+        batch.writes.extend(check.map(|session| Write::CheckDone { session }));
+        match commit(&node, batch).await {
             Ok(_) => return,
             Err(refusal) => {
                 tracing::error!(key = %ban.key, peer = %ban.peer, %refusal, "the ban is in force, but it is not on the disk yet");

@@ -8,42 +8,42 @@ use std::future::poll_fn;
 use std::task::Poll;
 use tally_domain::Intent;
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::WaitingRow;
+use tally_domain::ports::store::PendingApprovalRow;
 use tokio::sync::Semaphore;
 use tokio::task::block_in_place;
 
 tokio::task_local! {
     /// Set while offloaded work runs, so that nested work does not wait for a second semaphore permit.
-    static HAS_TURN: ();
+    static HAS_PERMIT: ();
 }
 
 /// Runs `work`, offloading it if the request has detached content.
-pub fn aside<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
-    aside_if(node, intent.detached.is_some(), work)
+pub fn offload<W: Future>(node: &Node, intent: &Intent, work: W) -> impl Future<Output = W::Output> {
+    offload_if(node, intent.detached.is_some(), work)
 }
 
 /// Like `aside`, for a request that is pending approval.
-pub fn aside_for_row<W: Future>(node: &Node, row: &WaitingRow, work: W) -> impl Future<Output = W::Output> {
-    let intent = Envelope::decode(row.intent.as_slice()).ok().and_then(|sealed| Intent::read_unverified(&sealed).ok());
-    aside_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
+pub fn offload_for_row<W: Future>(node: &Node, row: &PendingApprovalRow, work: W) -> impl Future<Output = W::Output> {
+    let intent = Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
+    offload_if(node, intent.is_some_and(|intent| intent.detached.is_some()), work)
 }
 
 /// Runs `work`, offloading it if `is_large`.
-pub fn aside_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
-    if is_large { Either::Left(by_turns(&node.contents.turns.0, Box::pin(work))) } else { Either::Right(work) }
+pub fn offload_if<W: Future>(node: &Node, is_large: bool, work: W) -> impl Future<Output = W::Output> {
+    if is_large { Either::Left(run_offloaded(&node.contents.decode_permits.0, Box::pin(work))) } else { Either::Right(work) }
 }
 
 /// Moves the thread's other tasks to another worker while `work` computes. The semaphore permit is held only during
 /// computation, never while waiting for a peer, so two nodes that lead large requests cannot deadlock.
-async fn by_turns<W: Future>(turns: &Semaphore, mut work: std::pin::Pin<Box<W>>) -> W::Output {
-    if HAS_TURN.try_with(|()| ()).is_ok() {
+async fn run_offloaded<W: Future>(permits: &Semaphore, mut work: std::pin::Pin<Box<W>>) -> W::Output {
+    if HAS_PERMIT.try_with(|()| ()).is_ok() {
         return work.await;
     }
-    let mut next_turn = Box::pin(turns.acquire());
+    let mut next_permit = Box::pin(permits.acquire());
     poll_fn(|context| {
-        let Poll::Ready(_turn) = next_turn.as_mut().poll(context) else { return Poll::Pending };
-        next_turn.set(turns.acquire());
-        block_in_place(|| HAS_TURN.sync_scope((), || work.as_mut().poll(context)))
+        let Poll::Ready(_turn) = next_permit.as_mut().poll(context) else { return Poll::Pending };
+        next_permit.set(permits.acquire());
+        block_in_place(|| HAS_PERMIT.sync_scope((), || work.as_mut().poll(context)))
     })
     .await
 }
@@ -54,14 +54,14 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn large_job_blocks_no_worker_and_holds_no_cpu_slot_while_waiting() {
-        static TURNS: Semaphore = Semaphore::const_new(1);
+        static PERMITS: Semaphore = Semaphore::const_new(1);
         let work = async {
-            let (say, hear) = std::sync::mpsc::sync_channel(1);
-            tokio::spawn(async move { say.send(TURNS.available_permits()) });
-            assert_eq!(hear.recv_timeout(std::time::Duration::from_secs(60)), Ok(0));
-            let other = tokio::spawn(by_turns(&TURNS, Box::pin(async { 7 })));
-            by_turns(&TURNS, Box::pin(other)).await.unwrap()
+            let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+            tokio::spawn(async move { sender.send(PERMITS.available_permits()) });
+            assert_eq!(receiver.recv_timeout(std::time::Duration::from_secs(60)), Ok(0));
+            let other = tokio::spawn(run_offloaded(&PERMITS, Box::pin(async { 7 })));
+            run_offloaded(&PERMITS, Box::pin(other)).await.unwrap()
         };
-        assert_eq!(tokio::spawn(by_turns(&TURNS, Box::pin(work))).await.unwrap(), 7);
+        assert_eq!(tokio::spawn(run_offloaded(&PERMITS, Box::pin(work))).await.unwrap(), 7);
     }
 }

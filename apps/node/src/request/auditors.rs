@@ -12,7 +12,7 @@ pub fn is_auditor(client: &RosterClient) -> bool {
 
 /// Checks that the caller of an open stream is still an auditor in the active bundle's roster: a stream outlives a
 /// bundle.
-pub fn still_auditor(node: &Node, caller: &Caller) -> Result<(), Refusal> {
+pub fn check_still_auditor(node: &Node, caller: &Caller) -> Result<(), Refusal> {
     // A follower's stream keeps the bundle that it began with.
     if node.check_owner().is_err()
         && node.store.active_bundle()?.is_none_or(|active| active.digest != node.bundle().digest())

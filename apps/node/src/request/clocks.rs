@@ -3,35 +3,35 @@
 use crate::node::{Node, now};
 use tally_audit::event::Origin;
 use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
-use tally_domain::time::{most_are_apart, offset_between, offset_words};
+use tally_domain::time::{median_offset, describe_offset, format_offset};
 use tally_domain::{NodeName, Reason, Refusal};
 
 /// Adds a clock diagnosis to an error about a request's validity period. If most nodes' clocks differ from this node's,
 /// this node's is wrong, and the reason becomes `CLOCK_SKEW`. Otherwise the error includes this node's time, so that
 /// the client can compare its own clock. The request is refused in either case.
-pub fn explained(node: &Node, refusal: Refusal, from: &Origin) -> Refusal {
+pub fn with_diagnosis(node: &Node, refusal: Refusal, from: &Origin) -> Refusal {
     match (refusal.reason, from) {
         (Reason::Expired | Reason::TooEarly, _) => {}
-        (Reason::ClockSkew, Origin::Peer(leader)) => return apart(node, refusal, leader),
+        (Reason::ClockSkew, Origin::Peer(leader)) => return with_leader_skew(node, refusal, leader),
         _ => return refusal,
     }
     let bundle = node.bundle();
-    let heard = bundle.roster().nodes.iter().map(|n| node.peers.status(&n.name));
-    let apart = most_are_apart(heard.filter(|seen| seen.incarnation.is_some()).map(|seen| seen.clock_offset_ms));
-    if apart.unsigned_abs() <= ISSUED_AT_TOLERANCE_MS {
+    let statuses = bundle.roster().nodes.iter().map(|n| node.peers.status(&n.name));
+    let skew = median_offset(statuses.filter(|status| status.incarnation.is_some()).map(|status| status.clock_offset_ms));
+    if skew.unsigned_abs() <= ISSUED_AT_TOLERANCE_MS {
         return refusal.with("node", node.name().as_str()).with("node_time_ms", now().0.to_string());
     }
-    let off = offset_words(apart.saturating_neg());
+    let offset_text = format_offset(skew.saturating_neg());
     Refusal::new(Reason::ClockSkew)
         .with("node", node.name().as_str())
-        .with("detail", format!("{}'s clock is {off}, by most nodes' clocks", node.name()))
+        .with("detail", format!("{}'s clock is {offset_text}, by most nodes' clocks", node.name()))
 }
 
 /// Adds the difference between this node's clock and the leader's, if it is larger than votes on limits permit.
-fn apart(node: &Node, refusal: Refusal, leader: &NodeName) -> Refusal {
+fn with_leader_skew(node: &Node, refusal: Refusal, leader: &NodeName) -> Refusal {
     let offset = node.peers.status(leader).clock_offset_ms;
     if offset.unsigned_abs() <= ISSUED_AT_TOLERANCE_MS {
         return refusal;
     }
-    refusal.with("clocks", offset_between(offset, leader.as_str(), node.name().as_str()))
+    refusal.with("clocks", describe_offset(offset, leader.as_str(), node.name().as_str()))
 }

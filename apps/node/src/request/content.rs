@@ -2,62 +2,62 @@
 //! fetches it from the peer that sent the intent. A node checks it against the hash that the client signed, writes it
 //! to its audit log once, and then always reads it from there.
 
-use super::aside_if;
+use super::offload_if;
 use crate::disk::commit;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::node::Node;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use tally_audit::event::{CONTENT_PIECE_BYTES, Event, Origin, What};
+use tally_audit::event::{CONTENT_CHUNK_BYTES, Event, Origin, EventBody};
 use tally_domain::detached::{ContentId, ContentRef};
 use tally_domain::dsse::Envelope;
-use tally_domain::ports::store::{Step, Write};
+use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{ClientId, Digest, Edition, Intent, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::{self, Opened};
+use tally_signer::admit::{self, VerifiedIntent};
 
 /// Content pieces in one response to a peer. Each piece is one audit log entry.
-const FETCH_PIECES: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_PIECE_BYTES;
+const FETCH_CHUNKS: usize = PEER_MESSAGE_MAX_BYTES / CONTENT_CHUNK_BYTES;
 
 /// Concurrent calls to a peer, with which the largest content takes eight round trips. Their 2 MiB must arrive within
 /// one call timeout, which needs a link of 4 Mbit/s.
-const FETCHES_AT_ONCE: usize = 8;
+const CONCURRENT_FETCHES: usize = 8;
 
 /// Verifies an intent. If the sender is a client, the intent must be its own. Attaches any detached content and makes
 /// sure that it is in the audit log.
 ///
 /// # Errors
-/// As [`admit::open`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
-pub async fn open_with_content(node: &Arc<Node>, envelope: Envelope, from: &Origin) -> Result<Opened, Refusal> {
-    let opened = admit::open(&node.bundle(), envelope)?;
+/// As [`admit::verify_intent`]; `CONTENT_MISSING`, `OVERSIZED`, `SIGNERS`, `STORAGE`, `TAMPERED`.
+pub async fn verify_with_content(node: &Arc<Node>, envelope: Envelope, from: &Origin) -> Result<VerifiedIntent, Refusal> {
+    let opened = admit::verify_intent(&node.bundle(), envelope)?;
     let intent = opened.intent();
     if matches!(from, Origin::Client(caller) if *caller != intent.client) {
         return Err(Reason::UnknownClient.into());
     }
-    let Some((named, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
-    aside_if(node, true, Box::pin(attach(node, opened, named, id, from))).await
+    let Some((content_ref, id)) = intent.detached.zip(intent.content_id()) else { return Ok(opened) };
+    offload_if(node, true, Box::pin(attach(node, opened, content_ref, id, from))).await
 }
 
 async fn attach(
     node: &Arc<Node>,
-    opened: Opened,
-    named: ContentRef,
+    opened: VerifiedIntent,
+    content_ref: ContentRef,
     id: ContentId,
     from: &Origin,
-) -> Result<Opened, Refusal> {
-    if node.store.content_leaf(&id)?.is_none() {
+) -> Result<VerifiedIntent, Refusal> {
+    if node.store.content_entry(&id)?.is_none() {
         check_edition(opened.edition())?;
         match from {
             // The client is redirected to the key's home node, and this node stores nothing of the request.
             Origin::Client(_) if has_other_home(node, opened.intent()) => {
-                node.contents.forget(id);
+                node.contents.remove(id);
                 return Ok(opened);
             }
             Origin::Client(_) => log(node, id, || node.contents.uploaded(id)).await?,
-            Origin::Peer(peer) => fetch(node, peer.clone(), named, id).await?,
+            Origin::Peer(peer) => fetch(node, peer.clone(), content_ref, id).await?,
         }
     }
-    opened.with_content(read(node, named, id)?).map_err(|_| Reason::Tampered.into())
+    opened.with_content(read(node, content_ref, id)?).map_err(|_| Reason::Tampered.into())
 }
 
 /// Refuses detached content under a bundle of the first edition, where nodes may run that do not read it.
@@ -71,7 +71,7 @@ pub fn check_edition(edition: Edition) -> Result<(), Refusal> {
 }
 
 fn has_other_home(node: &Node, intent: &Intent) -> bool {
-    node.hsm_keys.of(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *node.name())
+    node.hsm_keys.get_for_tenant(&intent.tenant, &intent.key).is_some_and(|held| held.record.home != *node.name())
 }
 
 /// Returns a copy of an intent with its detached content attached, for a policy query, or `None` if no content is
@@ -80,9 +80,9 @@ fn has_other_home(node: &Node, intent: &Intent) -> bool {
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
 pub fn attached(node: &Node, intent: &Intent, sender: &ClientId) -> Result<Option<Intent>, Refusal> {
-    let Some(named) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
-    let id = named.id(&intent.tenant, sender);
-    let content = node.contents.uploaded(id).map_or_else(|| read(node, named, id), Ok)?;
+    let Some(content_ref) = intent.detached.filter(|_| intent.content.is_empty()) else { return Ok(None) };
+    let id = content_ref.id(&intent.tenant, sender);
+    let content = node.contents.uploaded(id).map_or_else(|| read(node, content_ref, id), Ok)?;
     intent.clone().attach(content).map(Some).map_err(|_| Reason::Tampered.into())
 }
 
@@ -92,29 +92,29 @@ pub fn attached(node: &Node, intent: &Intent, sender: &ClientId) -> Result<Optio
 /// `MALFORMED`, `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
 pub fn on_fetch(node: &Node, request: &v1::FetchContentRequest) -> Result<v1::FetchContentResponse, Refusal> {
     let id = Digest::from_slice(&request.id).map(ContentId).ok_or_else(|| Refusal::malformed("id"))?;
-    Ok(v1::FetchContentResponse { pieces: read_pieces(node, id, request.first_piece, FETCH_PIECES)? })
+    Ok(v1::FetchContentResponse { pieces: read_chunks(node, id, request.first_piece, FETCH_CHUNKS)? })
 }
 
 /// A content from the log.
 ///
 /// # Errors
 /// `CONTENT_MISSING`, `STORAGE`, `TAMPERED`.
-pub(super) fn logged(node: &Node, named: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
-    Ok(Some(read(node, named, id)?).filter(|content| named.matches(content)).ok_or(Reason::Tampered)?)
+pub(super) fn read_verified(node: &Node, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    Ok(Some(read(node, content_ref, id)?).filter(|content| content_ref.matches(content)).ok_or(Reason::Tampered)?)
 }
 
 /// A content from the log; the caller checks its hash.
-fn read(node: &Node, named: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
-    read_pieces(node, id, 0, named.size().div_ceil(CONTENT_PIECE_BYTES))
+fn read(node: &Node, content_ref: ContentRef, id: ContentId) -> Result<Vec<u8>, Refusal> {
+    read_chunks(node, id, 0, content_ref.size().div_ceil(CONTENT_CHUNK_BYTES))
 }
 
 /// Up to `count` pieces of a content from the log, joined.
-fn read_pieces(node: &Node, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
-    let first_leaf = node.store.content_leaf(&id)?.ok_or(Reason::ContentMissing)?;
-    let mut bytes = Vec::with_capacity(count * CONTENT_PIECE_BYTES);
-    for leaf in node.store.leaves(first_leaf + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
-        match Event::from_leaf(&leaf).map_err(|_| Reason::Tampered)?.what {
-            What::Content { id: of, piece } if of == id => bytes.extend_from_slice(&piece),
+fn read_chunks(node: &Node, id: ContentId, first: u32, count: usize) -> Result<Vec<u8>, Refusal> {
+    let first_entry = node.store.content_entry(&id)?.ok_or(Reason::ContentMissing)?;
+    let mut bytes = Vec::with_capacity(count * CONTENT_CHUNK_BYTES);
+    for entry in node.store.log_entries(first_entry + u64::from(first), count.try_into().map_err(|_| Reason::Bug)?)? {
+        match Event::from_entry(&entry).map_err(|_| Reason::Tampered)?.body {
+            EventBody::Content { id: content_id, chunk } if content_id == id => bytes.extend_from_slice(&chunk),
             _ => break,
         }
     }
@@ -123,45 +123,45 @@ fn read_pieces(node: &Node, id: ContentId, first: u32, count: usize) -> Result<V
 
 /// Writes a content into the log, unless it is there.
 async fn log(node: &Arc<Node>, id: ContentId, content: impl FnOnce() -> Option<Vec<u8>>) -> Result<(), Refusal> {
-    let _logging = node.contents.logging.lock().await;
-    if node.store.content_leaf(&id)?.is_none() {
-        let leaf = |piece: &[u8]| node.leaf(What::Content { id, piece: piece.to_vec() });
-        let leaves = content().ok_or(Reason::ContentMissing)?.chunks(CONTENT_PIECE_BYTES).map(leaf).collect();
-        commit(node, Step { writes: vec![Write::IndexContent(id)], leaves }).await?;
+    let _logging = node.contents.log_lock.lock().await;
+    if node.store.content_entry(&id)?.is_none() {
+        let entry = |chunk: &[u8]| node.log_entry(EventBody::Content { id, chunk: chunk.to_vec() });
+        let entries = content().ok_or(Reason::ContentMissing)?.chunks(CONTENT_CHUNK_BYTES).map(entry).collect();
+        commit(node, WriteBatch { writes: vec![Write::IndexContent(id)], log_entries: entries }).await?;
     }
-    node.contents.forget(id);
+    node.contents.remove(id);
     Ok(())
 }
 
 /// Fetches content into the audit log. The fetch continues if the peer's call ends first, so that over a slow link the
 /// peer's retry finds the content here.
-async fn fetch(node: &Arc<Node>, peer: NodeName, named: ContentRef, id: ContentId) -> Result<(), Refusal> {
-    let (node, turn) = (node.clone(), node.contents.fetch_from(&peer).await);
-    if node.store.content_leaf(&id)?.is_some() {
+async fn fetch(node: &Arc<Node>, peer: NodeName, content_ref: ContentRef, id: ContentId) -> Result<(), Refusal> {
+    let (node, guard) = (node.clone(), node.contents.fetch_lock(&peer).await);
+    if node.store.content_entry(&id)?.is_some() {
         return Ok(());
     }
     let work = tokio::spawn(async move {
-        let _turn = turn;
-        let calls = named.size().div_ceil(FETCH_PIECES * CONTENT_PIECE_BYTES);
-        let answers = stream::iter((0..).step_by(FETCH_PIECES).take(calls)).map(|first_piece| {
+        let _turn = guard;
+        let calls = content_ref.size().div_ceil(FETCH_CHUNKS * CONTENT_CHUNK_BYTES);
+        let responses = stream::iter((0..).step_by(FETCH_CHUNKS).take(calls)).map(|first_piece| {
             let request = v1::FetchContentRequest { id: id.0.0.to_vec(), first_piece };
             node.peers.call(&peer, |mut p| async move { p.fetch_content(request).await })
         });
-        let fetched = answers.buffered(FETCHES_AT_ONCE).map_ok(|answer| answer.pieces).try_concat().await;
+        let fetched = responses.buffered(CONCURRENT_FETCHES).map_ok(|response| response.pieces).try_concat().await;
         // The client cannot fix this, so report this node as temporarily unavailable.
-        let away = |why: Reason| {
-            tracing::warn!(%peer, reason = why.as_str(), "cannot fetch a request's content");
+        let unavailable = |reason: Reason| {
+            tracing::warn!(%peer, reason = reason.as_str(), "cannot fetch a request's content");
             Refusal::new(Reason::Signers).with("detail", format!("the content did not arrive from {peer}"))
         };
-        let content = fetched.map_err(|refusal| away(refusal.reason))?;
+        let content = fetched.map_err(|refusal| unavailable(refusal.reason))?;
         let checked = async {
-            if named.matches(&content) {
+            if content_ref.matches(&content) {
                 log(&node, id, || Some(content)).await
             } else {
-                Err(away(Reason::ProtocolViolation))
+                Err(unavailable(Reason::ProtocolViolation))
             }
         };
-        aside_if(&node, true, checked).await
+        offload_if(&node, true, checked).await
     });
     work.await.map_err(|_| Reason::Bug)?
 }

@@ -1,25 +1,25 @@
 //! Logs each received intent and its decision, including denials, before the node responds.
 
 use super::clocks;
-use super::content::open_with_content;
+use super::content::verify_with_content;
 use crate::disk::commit;
 use crate::node::logged_decisions::Decision;
 use crate::node::{Node, now};
 use crate::watch::metrics::names::REFUSALS;
 use std::sync::Arc;
-use tally_audit::event::{LineStood, Origin, What};
+use tally_audit::event::{BucketSnapshot, Origin, EventBody};
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::ports::store::{ApprovalWrite, ReserveId, Step, WaitingRow, Write};
+use tally_domain::ports::store::{ApprovalWrite, ReserveId, WriteBatch, PendingApprovalRow, Write};
 use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
-use tally_signer::admit::{self, Opened, verdict};
+use tally_signer::admit::{self, VerifiedIntent, verdict};
 use tally_signer::hsm_sign;
-use tally_signer::key_end::EndKey;
-use tally_signer::request::Ask as _;
+use tally_signer::key_end::RetirementRequest;
+use tally_signer::request::Operation as _;
 use tally_signer::shares::ChangeShares;
 use tally_signer::tokens;
-use tally_signer::veto::while_active;
+use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap;
-use tally_tokenization::plain::{card_field, holds_card};
+use tally_tokenization::plain::{field_with_pan, contains_pan};
 
 /// Longest summary of a request in the log.
 const SUMMARY_MAX_CHARS: usize = 512;
@@ -27,70 +27,70 @@ const SUMMARY_MAX_CHARS: usize = 512;
 /// Verifies an intent that a client has sent, which must be its own. If that fails, logs the intent with the error.
 ///
 /// # Errors
-/// As [`open_with_content`].
-pub async fn open_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(Opened, Origin), Refusal> {
+/// As [`verify_with_content`].
+pub async fn verify_intent(node: &Arc<Node>, caller: ClientId, envelope: Envelope) -> Result<(VerifiedIntent, Origin), Refusal> {
     let origin = Origin::Client(caller);
-    match open_with_content(node, envelope.clone(), &origin).await {
+    match verify_with_content(node, envelope.clone(), &origin).await {
         Ok(opened) => {
             tracing::Span::current().record("request", opened.intent().request_id.to_string());
             Ok((opened, origin))
         }
-        Err(refusal) => Err(refuse_unopened(node, &envelope, origin, refusal).await),
+        Err(refusal) => Err(refuse_unverified(node, &envelope, origin, refusal).await),
     }
 }
 
 /// Logs an intent that failed verification, and returns the error. If the intent contains a card number, only the error
 /// is logged.
-pub async fn refuse_unopened(node: &Arc<Node>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
-    let received = What::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
+pub async fn refuse_unverified(node: &Arc<Node>, envelope: &Envelope, from: Origin, refusal: Refusal) -> Refusal {
+    let received = EventBody::IntentReceived { envelope: envelope.clone(), from, digest: content_digest(envelope) };
     let has_card = match Intent::read_unverified(envelope) {
-        Ok(intent) => card_field(&intent).is_some(),
-        Err(_) => holds_card(&envelope.payload),
+        Ok(intent) => field_with_pan(&intent).is_some(),
+        Err(_) => contains_pan(&envelope.payload),
     };
-    let failed = What::SessionFailed {
+    let failed = EventBody::SessionFailed {
         request_id: None,
-        what: refusal.reason.as_str().into(),
+        reason: refusal.reason.as_str().into(),
         culprit: None,
         missing: Vec::new(),
     };
     let received = Some(received).filter(|_| !has_card);
-    let leaves = received.into_iter().chain([failed]).map(|what| node.leaf(what)).collect();
-    match commit(node, Step { writes: Vec::new(), leaves }).await {
+    let log_entries = received.into_iter().chain([failed]).map(|body| node.log_entry(body)).collect();
+    match commit(node, WriteBatch { writes: Vec::new(), log_entries }).await {
         Ok(_) => refusal,
         Err(storage) => storage,
     }
 }
 
-/// Logs a permit and reserves the request ID for this intent. `also` holds other writes that must be durable before the
+/// Logs a permit and reserves the request ID for this intent. `extra_writes` holds other writes that must be durable before the
 /// work begins, and goes into the same write batch. `limits` returns the usage of the request's limits, for the log.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
 pub async fn log_permit_with_usage(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
     summary: &str,
-    also: Vec<Write>,
-    limits: impl FnOnce() -> Vec<LineStood>,
+    extra_writes: Vec<Write>,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    let step = permit_step(node, opened, from.clone(), rule, summary, also, limits);
-    commit_permit(node, opened, from, rule, step).await
+    let batch = permit_batch(node, opened, from.clone(), rule, summary, extra_writes, limits);
+    commit_permit(node, opened, from, rule, batch).await
 }
 
-/// Commits a write batch that contains a [`permit_step`]. Logs the conflict if the store rejects it.
+/// Commits a write batch that contains a [`permit_batch`]. Logs the conflict if the store rejects it.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `BUNDLE_MISMATCH`, `STORAGE`.
 pub async fn commit_permit(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
-    step: Step,
+    batch: WriteBatch,
 ) -> Result<(), Refusal> {
-    match commit(node, step).await {
+    match commit(node, batch).await {
         Ok(_) => {
             note_permit(node, opened, rule);
             Ok(())
@@ -103,28 +103,28 @@ pub async fn commit_permit(
 /// Builds the write batch of [`log_permit_with_usage`], for a caller that extends it and commits it with
 /// [`commit_permit`]. The store accepts it only while the deciding bundle is active. A permit that is already in the
 /// log is not logged again.
-pub fn permit_step(
+pub fn permit_batch(
     node: &Node,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     rule: &str,
     summary: &str,
-    also: Vec<Write>,
-    limits: impl FnOnce() -> Vec<LineStood>,
-) -> Step {
-    let writes = std::iter::once(reserve_id(opened)).chain(also).collect();
-    let leaves = match node.logged_decisions.is_news(opened, &Decision::of(opened, Ok(rule))) {
-        true => leaves(node, opened, from, Ok(rule), summary, limits()),
+    extra_writes: Vec<Write>,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
+) -> WriteBatch {
+    let writes = std::iter::once(reserve_id(opened)).chain(extra_writes).collect();
+    let log_entries = match node.logged_decisions.is_new(opened, &Decision::of(opened, Ok(rule))) {
+        true => log_entries(node, opened, from, Ok(rule), summary, limits()),
         false => Vec::new(),
     };
-    while_active(Step { writes, leaves }, opened.bundle())
+    while_bundle_active(WriteBatch { writes, log_entries }, opened.bundle())
 }
 
 /// Remembers that a permit is in the log.
-fn note_permit(node: &Node, opened: &Opened, rule: &str) {
+fn note_permit(node: &Node, opened: &VerifiedIntent, rule: &str) {
     let permit = Decision::of(opened, Ok(rule));
-    if node.logged_decisions.is_news(opened, &permit) {
-        node.logged_decisions.note(opened, permit);
+    if node.logged_decisions.is_new(opened, &permit) {
+        node.logged_decisions.record(opened, permit);
     }
 }
 
@@ -133,41 +133,41 @@ fn note_permit(node: &Node, opened: &Opened, rule: &str) {
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn log_room_found(
+pub async fn log_budget_available(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: &Origin,
     rule: &str,
     summary: impl FnOnce() -> String,
-    limits: impl FnOnce() -> Vec<LineStood>,
+    limits: impl FnOnce() -> Vec<BucketSnapshot>,
 ) -> Result<(), Refusal> {
-    if !node.logged_decisions.had_no_room(opened) {
+    if !node.logged_decisions.last_hit_limit(opened) {
         return Ok(());
     }
-    let leaves = leaves(node, opened, from.clone(), Ok(rule), &summary(), limits());
-    commit(node, while_active(Step { writes: Vec::new(), leaves }, opened.bundle())).await?;
-    node.logged_decisions.note(opened, Decision::of(opened, Ok(rule)));
+    let log_entries = log_entries(node, opened, from.clone(), Ok(rule), &summary(), limits());
+    commit(node, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await?;
+    node.logged_decisions.record(opened, Decision::of(opened, Ok(rule)));
     Ok(())
 }
 
 /// Logs a denial and still reserves the request ID, so that it does not become free for another intent. Returns the
 /// denial, or the error that prevented logging it.
-pub async fn log_refusal(node: &Arc<Node>, opened: &Opened, from: Origin, refusal: Refusal) -> Refusal {
+pub async fn log_refusal(node: &Arc<Node>, opened: &VerifiedIntent, from: Origin, refusal: Refusal) -> Refusal {
     log_refusal_with_usage(node, opened, from, refusal, Vec::new()).await
 }
 
 /// Like [`log_refusal`], for a request that exceeds a velocity limit. `limits` is the usage to log.
 pub async fn log_refusal_with_usage(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     refusal: Refusal,
-    limits: Vec<LineStood>,
+    limits: Vec<BucketSnapshot>,
 ) -> Refusal {
-    let refusal = clocks::explained(node, refusal, &from);
+    let refusal = clocks::with_diagnosis(node, refusal, &from);
     let intent = opened.intent();
     tracing::info!(reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "refused");
-    count(node, &refusal, &from);
+    count_refusal(node, &refusal, &from);
     let refuse = Write::Refuse {
         tenant: intent.tenant.clone(),
         request: intent.request_id,
@@ -175,14 +175,14 @@ pub async fn log_refusal_with_usage(
         at: now(),
     };
     let decision = Decision::of(opened, Err(&refusal));
-    let leaves = match node.logged_decisions.is_news(opened, &decision) {
-        true => leaves(node, opened, from.clone(), Err(&refusal), &summary(node, opened), limits),
+    let log_entries = match node.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(node, opened, from.clone(), Err(&refusal), &summary(node, opened), limits),
         false => Vec::new(),
     };
-    let step = Step { writes: vec![reserve_id(opened), refuse], leaves };
-    match commit(node, while_active(step, opened.bundle())).await {
+    let batch = WriteBatch { writes: vec![reserve_id(opened), refuse], log_entries };
+    match commit(node, while_bundle_active(batch, opened.bundle())).await {
         Ok(_) => {
-            node.logged_decisions.note(opened, decision);
+            node.logged_decisions.record(opened, decision);
             refusal
         }
         Err(changed) if changed.reason == Reason::BundleMismatch => changed,
@@ -192,7 +192,7 @@ pub async fn log_refusal_with_usage(
 
 /// Counts a refusal in the metrics. The labels are ids of the active bundle's rules and limits only: a peer's refusal
 /// may name anything.
-fn count(node: &Node, refusal: &Refusal, from: &Origin) {
+fn count_refusal(node: &Node, refusal: &Refusal, from: &Origin) {
     let bundle = node.bundle();
     let rule = || bundle.rules().map(|(id, _)| id).find(|id| refusal.metadata.get("rule").is_some_and(|r| r == id));
     let limit = bundle.limit_ids().find(|id| refusal.limit() == Some(id)).map(LimitId::as_str);
@@ -201,28 +201,28 @@ fn count(node: &Node, refusal: &Refusal, from: &Origin) {
     node.metrics.count(&REFUSALS, &[refusal.reason.as_str(), decided, from]);
 }
 
-/// Logs that a request is pending approval, and commits `step`, which stores it as pending. The caller returns
+/// Logs that a request is pending approval, and commits `batch`, which stores it as pending. The caller returns
 /// `missing` to the client.
 ///
 /// # Errors
 /// `REQUEST_ID_CONFLICT` when the id names another intent; `STORAGE`.
-pub async fn log_waiting(
+pub async fn log_pending(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     missing: &Refusal,
-    step: Step,
+    batch: WriteBatch,
 ) -> Result<(), Refusal> {
-    let writes = std::iter::once(reserve_id(opened)).chain(step.writes).collect();
+    let writes = std::iter::once(reserve_id(opened)).chain(batch.writes).collect();
     let decision = Decision::of(opened, Err(missing));
-    let mut leaves = match node.logged_decisions.is_news(opened, &decision) {
-        true => leaves(node, opened, from.clone(), Err(missing), &summary(node, opened), Vec::new()),
+    let mut log_entries = match node.logged_decisions.is_new(opened, &decision) {
+        true => log_entries(node, opened, from.clone(), Err(missing), &summary(node, opened), Vec::new()),
         false => Vec::new(),
     };
-    leaves.extend(step.leaves);
-    match commit(node, Step { writes, leaves }).await {
+    log_entries.extend(batch.log_entries);
+    match commit(node, WriteBatch { writes, log_entries }).await {
         Ok(()) => {
-            node.logged_decisions.note(opened, decision);
+            node.logged_decisions.record(opened, decision);
             Ok(())
         }
         Err(conflict) => Err(log_conflict(node, opened, from, conflict).await),
@@ -233,25 +233,25 @@ pub async fn log_waiting(
 ///
 /// # Errors
 /// `STORAGE`.
-pub async fn log_expired(node: &Arc<Node>, row: &WaitingRow) -> Result<(), Refusal> {
+pub async fn log_expired(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<(), Refusal> {
     let (tenant, request, reason) = (row.tenant.clone(), row.request, Reason::Expired.as_str().to_owned());
     let at = now();
     let refuse = Write::Refuse { tenant: tenant.clone(), request, reason: reason.clone(), at };
     let end = Write::Approval(ApprovalWrite::End { tenant, request, at });
-    let ended = What::SessionFailed { request_id: Some(request), what: reason, culprit: None, missing: Vec::new() };
-    commit(node, Step { writes: vec![end, refuse], leaves: vec![node.leaf(ended)] }).await.map(|_| ())
+    let ended = EventBody::SessionFailed { request_id: Some(request),  reason, culprit: None, missing: Vec::new() };
+    commit(node, WriteBatch { writes: vec![end, refuse], log_entries: vec![node.log_entry(ended)] }).await.map(|_| ())
 }
 
 /// The summary of a refused request, as far as this node can decode it.
-fn summary(node: &Node, opened: &Opened) -> String {
+fn summary(node: &Node, opened: &VerifiedIntent) -> String {
     if let Some(text) = wrap::describe(opened.intent()).or_else(|| tokens::describe(opened.intent())) {
         return text;
     }
-    if let Ok(ask) = node.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
-        return ask.summary(opened.intent(), &node.bundle());
+    if let Ok(operation) = node.with_key(&opened.intent().key, |key| ChangeShares::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &node.bundle());
     }
-    if let Ok(ask) = node.with_key(&opened.intent().key, |key| EndKey::read(opened.intent(), key)) {
-        return ask.summary(opened.intent(), &node.bundle());
+    if let Ok(operation) = node.with_key(&opened.intent().key, |key| RetirementRequest::read(opened.intent(), key)) {
+        return operation.summary(opened.intent(), &node.bundle());
     }
     if let Some(held) = node.hsm_keys.get(&opened.intent().key) {
         let subject = hsm_sign::subject(opened.clone(), &held.record, held.state());
@@ -263,16 +263,16 @@ fn summary(node: &Node, opened: &Opened) -> String {
 }
 
 /// Logs that a request ID could not be reserved, and returns the error.
-pub async fn log_conflict(node: &Arc<Node>, opened: &Opened, from: Origin, conflict: Refusal) -> Refusal {
-    let leaves = leaves(node, opened, from, Err(&conflict), "", Vec::new());
-    match commit(node, while_active(Step { writes: Vec::new(), leaves }, opened.bundle())).await {
+pub async fn log_conflict(node: &Arc<Node>, opened: &VerifiedIntent, from: Origin, conflict: Refusal) -> Refusal {
+    let log_entries = log_entries(node, opened, from, Err(&conflict), "", Vec::new());
+    match commit(node, while_bundle_active(WriteBatch { writes: Vec::new(), log_entries }, opened.bundle())).await {
         Ok(_) => conflict,
         Err(storage) => storage,
     }
 }
 
 /// Returns the write that reserves a request ID for an intent.
-pub fn reserve_id(opened: &Opened) -> Write {
+pub fn reserve_id(opened: &VerifiedIntent) -> Write {
     let intent = opened.intent();
     Write::ReserveId(ReserveId {
         tenant: intent.tenant.clone(),
@@ -286,25 +286,25 @@ pub fn reserve_id(opened: &Opened) -> Write {
 }
 
 /// Returns the audit log entry for a received intent.
-pub fn received(node: &Node, opened: &Opened, from: Origin) -> Vec<u8> {
-    node.leaf(What::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
+pub fn received(node: &Node, opened: &VerifiedIntent, from: Origin) -> Vec<u8> {
+    node.log_entry(EventBody::IntentReceived { envelope: opened.envelope().clone(), from, digest: opened.digest() })
 }
 
 /// Returns the audit log entries for an intent that was received and permitted.
-pub fn permit_leaves(node: &Node, opened: &Opened, from: Origin, rule: &str, summary: &str) -> Vec<Vec<u8>> {
-    leaves(node, opened, from, Ok(rule), summary, Vec::new())
+pub fn permit_entries(node: &Node, opened: &VerifiedIntent, from: Origin, rule: &str, summary: &str) -> Vec<Vec<u8>> {
+    log_entries(node, opened, from, Ok(rule), summary, Vec::new())
 }
 
-fn leaves(
+fn log_entries(
     node: &Node,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     from: Origin,
     outcome: Result<&str, &Refusal>,
     summary: &str,
-    limits: Vec<LineStood>,
+    limits: Vec<BucketSnapshot>,
 ) -> Vec<Vec<u8>> {
     let intent = opened.intent();
-    let decided = What::Decided {
+    let decided = EventBody::Decided {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
         intent_digest: opened.digest(),
@@ -313,5 +313,5 @@ fn leaves(
         summary: summary.chars().take(SUMMARY_MAX_CHARS).collect(),
         limits,
     };
-    vec![received(node, opened, from), node.leaf(decided)]
+    vec![received(node, opened, from), node.log_entry(decided)]
 }

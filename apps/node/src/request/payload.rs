@@ -2,7 +2,7 @@
 //! The stored result holds only the data needed for that, because a PSBT may be larger than a message between nodes and
 //! is already in the audit log.
 
-use super::{aside_if, content};
+use super::{offload_if, content};
 use crate::node::Node;
 use crate::wire;
 use prost::Message as _;
@@ -14,19 +14,19 @@ use tally_signer::result::SignResult;
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`, `CONTENT_MISSING`.
-pub async fn whole_result(node: &Node, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
-    let answer = wire::result_out(stored).map_err(|_| Reason::Tampered)?;
-    if answer.format.is_empty() {
-        return Ok(answer);
+pub async fn full_result(node: &Node, stored: &[u8]) -> Result<v1::SignResponse, Refusal> {
+    let response = wire::result_out(stored).map_err(|_| Reason::Tampered)?;
+    if response.format.is_empty() {
+        return Ok(response);
     }
     let result = SignResult::decode(stored).map_err(|_| Reason::Tampered)?;
     let source = result.source.as_ref().ok_or(Reason::Tampered)?;
-    let assembled = aside_if(node, source.detached().is_some(), async {
+    let assembled = offload_if(node, source.detached().is_some(), async {
         match source.detached() {
-            Some((named, id)) => result.assemble(&content::logged(node, named, id)?),
+            Some((content_ref, id)) => result.assemble(&content::read_verified(node, content_ref, id)?),
             None => result.assemble(&source.content),
         }
     });
     let assembled = assembled.await?;
-    Ok(v1::SignResponse { signed_payload: assembled.payload, final_transaction: assembled.transaction, ..answer })
+    Ok(v1::SignResponse { signed_payload: assembled.payload, final_transaction: assembled.transaction, ..response })
 }

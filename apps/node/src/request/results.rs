@@ -1,16 +1,16 @@
 //! Verifies and stores the results of requests that other nodes have completed.
 
-use super::{aside, decisions, open, stored_result};
+use super::{aside, decisions, verify_forwarded, stored_result};
 use crate::disk::commit;
-use crate::node::hsm_keys::HsmHeld;
-use crate::node::last_signed::Part;
+use crate::node::hsm_keys::HsmKeyEntry;
+use crate::node::last_signed::SigningRole;
 use crate::node::{Node, now};
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::{AttemptState, Step};
+use tally_domain::ports::store::{AttemptState, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
+use tally_signer::admit::VerifiedIntent;
 use tally_signer::hsm_sign;
 use tally_signer::member;
 use tally_signer::request::complete;
@@ -20,11 +20,11 @@ use tally_signer::request::complete;
 /// # Errors
 /// A [`Refusal`].
 pub async fn store_result(node: &Arc<Node>, peer: NodeName, request: v1::CompleteRequest) -> Result<(), Refusal> {
-    let opened = open(node, request.intent, &Origin::Peer(peer.clone())).await?;
-    aside(node, opened.intent(), store(node, &opened, peer, request.result)).await
+    let opened = verify_forwarded(node, request.intent, &Origin::Peer(peer.clone())).await?;
+    offload(node, opened.intent(), store(node, &opened, peer, request.result)).await
 }
 
-async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
+async fn store(node: &Arc<Node>, opened: &VerifiedIntent, peer: NodeName, result: Vec<u8>) -> Result<(), Refusal> {
     let origin = Origin::Peer(peer.clone());
     let intent = opened.intent();
     let _guard = node.inflight.take(&intent.tenant, intent.request_id).await;
@@ -33,19 +33,19 @@ async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8
     }
     if let Some(held) = node.hsm_keys.get(&intent.key) {
         if held.is_domain() {
-            return of_cards(node, opened, &peer, &held, result).await;
+            return store_card_result(node, opened, &peer, &held, result).await;
         }
-        return of_hsm(node, opened, origin, &held, &result).await;
+        return store_hsm_result(node, opened, origin, &held, &result).await;
     }
     let key = node.keys.get(&intent.key).map(|held| (held.record, held.state));
     let received =
-        Step { writes: vec![decisions::reserve_id(opened)], leaves: vec![decisions::received(node, opened, origin)] };
-    let step = member::result_step(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
-    commit(node, step).await?;
+        WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: vec![decisions::received(node, opened, origin)] };
+    let batch = member::result_batch(received, opened, key, &result, node.bundle().roster(), &node.boot, now())?;
+    commit(node, batch).await?;
     // A node that took part in a single-call signature receives the result here.
     let attempts = node.store.attempts(&intent.tenant, &intent.request_id)?;
     let released = attempts.last().is_some_and(|row| matches!(row.state, AttemptState::Released { .. }));
-    node.note_signed(&intent.key, if released { Part::Took } else { Part::Heard });
+    node.record_signature(&intent.key, if released { SigningRole::Participant } else { SigningRole::Observer });
     Ok(())
 }
 
@@ -53,18 +53,18 @@ async fn store(node: &Arc<Node>, opened: &Opened, peer: NodeName, result: Vec<u8
 ///
 /// # Errors
 /// A [`Refusal`].
-async fn of_hsm(
+async fn store_hsm_result(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     origin: Origin,
-    held: &HsmHeld,
+    held: &HsmKeyEntry,
     result: &[u8],
 ) -> Result<(), Refusal> {
     let subject = hsm_sign::subject(opened.clone(), &held.record, held.state())?;
-    let completed = hsm_sign::check_others(subject, result)?;
-    let leaves = vec![decisions::received(node, opened, origin)];
-    commit(node, Step { writes: vec![decisions::reserve_id(opened), completed.write(now())], leaves }).await?;
-    node.note_signed(&held.record.name, Part::Heard);
+    let completed = hsm_sign::verify_peer_result(subject, result)?;
+    let entries = vec![decisions::received(node, opened, origin)];
+    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), completed.write(now())], log_entries: entries }).await?;
+    node.record_signature(&held.record.name, SigningRole::Observer);
     Ok(())
 }
 
@@ -72,11 +72,11 @@ async fn of_hsm(
 ///
 /// # Errors
 /// `PROTOCOL_VIOLATION` when the peer is not the domain's home node; `STORAGE`.
-async fn of_cards(
+async fn store_card_result(
     node: &Arc<Node>,
-    opened: &Opened,
+    opened: &VerifiedIntent,
     peer: &NodeName,
-    held: &HsmHeld,
+    held: &HsmKeyEntry,
     result: Vec<u8>,
 ) -> Result<(), Refusal> {
     let intent = opened.intent();
@@ -84,6 +84,6 @@ async fn of_cards(
         return Err(Refusal::new(Reason::ProtocolViolation).with("round", "complete"));
     }
     let done = complete(intent, result, now());
-    let leaves = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
-    commit(node, Step { writes: vec![decisions::reserve_id(opened), done], leaves }).await.map(|_| ())
+    let entries = vec![decisions::received(node, opened, Origin::Peer(peer.clone()))];
+    commit(node, WriteBatch { writes: vec![decisions::reserve_id(opened), done], log_entries: entries }).await.map(|_| ())
 }

@@ -7,7 +7,7 @@ use tally_domain::{KeyName, Tenant};
 
 /// One in this many slots is reserved for the roster's tenants, in equal parts. The rest are first come, first served.
 /// No tenant can take all slots, but nearly all are usable when few tenants want any.
-const KEPT_ONE_IN: usize = 2;
+const RESERVED_ONE_IN: usize = 2;
 
 /// The tenant that owns a key, KEK or token domain, if this node knows it.
 pub fn owner(node: &Node, key: &KeyName) -> Option<Tenant> {
@@ -16,7 +16,7 @@ pub fn owner(node: &Node, key: &KeyName) -> Option<Tenant> {
 }
 
 /// The tenants that have clients.
-pub fn of(roster: &Roster) -> BTreeSet<Tenant> {
+pub fn in_roster(roster: &Roster) -> BTreeSet<Tenant> {
     roster.clients.iter().map(|client| client.tenant.clone()).collect()
 }
 
@@ -28,14 +28,14 @@ pub fn may_take<'a>(
     tenant: &Tenant,
     tenants: &BTreeSet<Tenant>,
 ) -> bool {
-    let mut of_each: BTreeMap<&Tenant, usize> = BTreeMap::new();
-    taken.into_iter().for_each(|holder| *of_each.entry(holder).or_default() += 1);
-    let all: usize = of_each.values().sum();
-    let has = |tenant: &Tenant| of_each.get(tenant).copied().unwrap_or_default();
-    let part = max / KEPT_ONE_IN / tenants.len().max(1);
+    let mut counts: BTreeMap<&Tenant, usize> = BTreeMap::new();
+    taken.into_iter().for_each(|holder| *counts.entry(holder).or_default() += 1);
+    let all: usize = counts.values().sum();
+    let used_by = |tenant: &Tenant| counts.get(tenant).copied().unwrap_or_default();
+    let quota = max / RESERVED_ONE_IN / tenants.len().max(1);
     let others = tenants.iter().filter(|other| *other != tenant);
-    let kept: usize = others.map(|other| part.saturating_sub(has(other))).sum();
-    all < max && (has(tenant) < part || all + kept < max)
+    let reserved: usize = others.map(|other| quota.saturating_sub(used_by(other))).sum();
+    all < max && (used_by(tenant) < quota || all + reserved < max)
 }
 
 #[cfg(test)]
@@ -47,18 +47,18 @@ mod tests {
     }
 
     /// Assigns slots to the tenants round-robin until none gets another. Returns each tenant's count.
-    fn taken_by(max: usize, askers: &[&str], all: &BTreeSet<Tenant>) -> Vec<usize> {
-        let askers: Vec<Tenant> = askers.iter().map(|name| Tenant::parse(name).unwrap()).collect();
+    fn taken_by(max: usize, requesters: &[&str], all: &BTreeSet<Tenant>) -> Vec<usize> {
+        let requesters: Vec<Tenant> = requesters.iter().map(|name| Tenant::parse(name).unwrap()).collect();
         let mut taken: Vec<&Tenant> = Vec::new();
         loop {
             let before = taken.len();
-            for asker in &askers {
-                if may_take(max, taken.iter().copied(), asker, all) {
-                    taken.push(asker);
+            for requester in &requesters {
+                if may_take(max, taken.iter().copied(), requester, all) {
+                    taken.push(requester);
                 }
             }
             if taken.len() == before {
-                return askers.iter().map(|asker| taken.iter().filter(|holder| **holder == asker).count()).collect();
+                return requesters.iter().map(|requester| taken.iter().filter(|holder| **holder == requester).count()).collect();
             }
         }
     }

@@ -2,33 +2,33 @@
 
 use crate::approval::{DecodedRequest, check_open, decode_row, stored_approvals};
 use crate::disk::commit;
-use crate::node::approvals::{RequestName, WhyNot};
+use crate::node::approvals::{RequestName, SigningFailure};
 use crate::node::{Node, now};
-use crate::request::{aside_for_row, decisions};
+use crate::request::{offload_for_row, decisions};
 use crate::timings::timings;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
-use tally_domain::ports::store::WaitingRow;
+use tally_domain::ports::store::PendingApprovalRow;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{NodeName, Refusal};
 use tally_signer::approval::ApprovalState;
 use tracing::Instrument as _;
 
 /// Maintains requests that wait for approvals: ends expired ones, asks again under a new bundle, signs approved ones.
-pub async fn maintain_waiting(node: &Arc<Node>) {
-    let rows = match node.store.all_waiting() {
+pub async fn maintain_pending(node: &Arc<Node>) {
+    let rows = match node.store.pending_approvals() {
         Ok(rows) => rows,
         Err(error) => {
             return tracing::warn!(reason = Refusal::from(error).reason.as_str(), "cannot read the requests that are pending approval");
         }
     };
-    node.approvals.keep(&rows.iter().map(name).collect::<Vec<_>>());
+    node.approvals.track_only(&rows.iter().map(name).collect::<Vec<_>>());
     for row in &rows {
         let outcome = if now() > row.expires_at.plus(CLOCK_TOLERANCE_MS) {
             decisions::log_expired(node, row).await
         } else if row.bundle != node.bundle().digest() {
-            aside_for_row(node, row, ask_anew(node, row)).await
+            offload_for_row(node, row, restart_approval(node, row)).await
         } else {
             Ok(())
         };
@@ -41,69 +41,69 @@ pub async fn maintain_waiting(node: &Arc<Node>) {
     }
 }
 
-fn name(row: &WaitingRow) -> RequestName {
+fn name(row: &PendingApprovalRow) -> RequestName {
     (row.tenant.clone(), row.request)
 }
 
 /// Asks for approvals again after a change of the bundle: those given under the former one are void.
-async fn ask_anew(node: &Arc<Node>, row: &WaitingRow) -> Result<(), Refusal> {
+async fn restart_approval(node: &Arc<Node>, row: &PendingApprovalRow) -> Result<(), Refusal> {
     if check_open(node, &row.tenant, row.request, &stored_approvals(node, &row.tenant, row.request)?).is_err() {
         return Ok(());
     }
-    let read = decode_row(node, row).await?;
-    let _learning = node.approvals.learning().await;
-    commit(node, read.question().wait(&node.bundle(), &row.owner, &node.boot, now())).await?;
-    node.approvals.changed(&name(row));
+    let decoded = decode_row(node, row).await?;
+    let _learning = node.approvals.write_lock().await;
+    commit(node, decoded.policy_query().pending_batch(&node.bundle(), &row.owner, &node.boot, now())).await?;
+    node.approvals.mark_changed(&name(row));
     Ok(())
 }
 
 /// Leads a request if it has enough approvals and it is this node's turn.
-pub async fn lead_if_approved(node: &Arc<Node>, row: &WaitingRow) {
+pub async fn lead_if_approved(node: &Arc<Node>, row: &PendingApprovalRow) {
     let name = name(row);
     if !node.approvals.is_review_due(&name) {
         return;
     }
     let review = async {
-        let read = decode_row(node, row).await?;
-        let said = stored_approvals(node, &row.tenant, row.request)?;
-        let open = check_open(node, &row.tenant, row.request, &said).is_ok();
-        let approved = open && read.question().approval_state(&node.bundle(), &said, now()) == ApprovalState::Approved;
-        Ok::<_, Refusal>((read, approved))
+        let decoded = decode_row(node, row).await?;
+        let approvals = stored_approvals(node, &row.tenant, row.request)?;
+        let open = check_open(node, &row.tenant, row.request, &approvals).is_ok();
+        let approved = open && decoded.policy_query().approval_state(&node.bundle(), &approvals, now()) == ApprovalState::Approved;
+        Ok::<_, Refusal>((decoded, approved))
     };
-    let (read, approved) = match aside_for_row(node, row, review).await {
-        Ok(looked) => looked,
+    let (decoded, approved) = match offload_for_row(node, row, review).await {
+        Ok(reviewed) => reviewed,
         Err(refusal) => {
             tracing::debug!(request = %row.request, reason = refusal.reason.as_str(), "cannot decode a pending request");
             return;
         }
     };
-    let Some(since) = node.approvals.ready(&name, approved) else { return };
-    let Some(turn) = turn(node, &read, &row.owner) else {
+    let Some(since) = node.approvals.set_ready(&name, approved) else { return };
+    let Some(lead_delay) = lead_delay(node, &decoded, &row.owner) else {
         // Another node may have completed the request while this one was unreachable. A peer responds with the result
         // when the request is announced again. The home node of a token domain waits for its client instead.
-        if !is_home(node, &read) {
-            node.approvals.tell_again(&name);
+        if !is_home(node, &decoded) {
+            node.approvals.schedule_resend(&name);
         }
         return;
     };
-    if node.approvals.begin_leading(&name, since + turn) {
-        tokio::spawn(lead(node.clone(), read, name, row.owner.clone()));
+    if node.approvals.begin_leading(&name, since + lead_delay) {
+        tokio::spawn(lead(node.clone(), decoded, name, row.owner.clone()));
     }
 }
 
-fn is_home(node: &Node, read: &DecodedRequest) -> bool {
-    node.hsm_keys.get(&read.opened().intent().key).is_some_and(|held| held.record.home == *node.name())
+fn is_home(node: &Node, decoded: &DecodedRequest) -> bool {
+    node.hsm_keys.get(&decoded.opened().intent().key).is_some_and(|held| held.record.home == *node.name())
 }
 
 /// How long after the last approval this node leads the request; `None` if it cannot.
-fn turn(node: &Node, read: &DecodedRequest, owner: &NodeName) -> Option<Duration> {
+fn lead_delay(node: &Node, decoded: &DecodedRequest, owner: &NodeName) -> Option<Duration> {
     let me = node.name();
-    match read {
+    match decoded {
         DecodedRequest::Hsm(subject) => (subject.record().home == *me).then_some(Duration::ZERO),
         // A card number or token goes only to the client, which calls again once the request is approved.
         DecodedRequest::Tokens(_) => None,
         // The client must confirm an irreversible operation by calling again, and needs each node's response.
-        DecodedRequest::KeyEnd(..) | DecodedRequest::Shares(..) => None,
+        DecodedRequest::KeyRetirement(..) | DecodedRequest::Shares(..) => None,
         DecodedRequest::Threshold(subject) => {
             let holders = &subject.record().participants;
             if !holders.contains(me) {
@@ -111,24 +111,24 @@ fn turn(node: &Node, read: &DecodedRequest, owner: &NodeName) -> Option<Duration
             }
             let owned = holders.contains(owner);
             let after = holders.iter().filter(|holder| *holder != owner).position(|holder| holder == me);
-            let place = after.map_or(0, |at| at + usize::from(owned));
-            Some(timings().takeover.saturating_mul(u32::try_from(place).unwrap_or(u32::MAX)))
+            let rank = after.map_or(0, |at| at + usize::from(owned));
+            Some(timings().takeover.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX)))
         }
     }
 }
 
-async fn lead(node: Arc<Node>, read: DecodedRequest, name: RequestName, owner: NodeName) {
-    let opened = read.opened().clone();
+async fn lead(node: Arc<Node>, decoded: DecodedRequest, name: RequestName, owner: NodeName) {
+    let opened = decoded.opened().clone();
     let origin =
         if owner == *node.name() { Origin::Client(opened.intent().client.clone()) } else { Origin::Peer(owner) };
     let span = tracing::info_span!("approved", request = %name.1);
-    let outcome = super::sign_opened(&node, opened, origin).instrument(span).await;
+    let outcome = super::sign_verified(&node, opened, origin).instrument(span).await;
     match outcome {
         Ok(_) => {
             node.approvals.end_leading(&name, None);
             tracing::info!(request = %name.1, "signed an approved request");
         }
-        Err(refusal) if node.approvals.end_leading(&name, Some(WhyNot::of(&refusal, now()))) => {
+        Err(refusal) if node.approvals.end_leading(&name, Some(SigningFailure::of(&refusal, now()))) => {
             tracing::warn!(request = %name.1, reason = refusal.reason.as_str(), facts = ?refusal.to_metadata(), "cannot sign an approved request");
         }
         Err(_) => {}

@@ -4,57 +4,57 @@
 mod exit;
 mod machine;
 
-use super::pending_checks::{self, Mark, Marked};
+use super::pending_checks::{self, CheckMarker, MarkedSlot};
 use crate::backup;
 use crate::disk::commit;
 use crate::disk::failpoint;
 use crate::limits;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::net::turn::Turn;
-use crate::node::sessions::{Inbound, Seat, SessionKey};
+use crate::net::turn::QueuedBurst;
+use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
 use crate::node::{Node, now};
 use crate::randomness;
 use crate::watch::metrics::names;
-use crate::watch::stages::Stages;
+use crate::watch::stages::StageTimer;
 use crate::wire::reply;
-use exit::Leaving;
-pub use machine::Machine;
+use exit::AbortedSession;
+pub use machine::SessionMachine;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::ports::hsm::HsmError;
 use tally_domain::ports::store::Write;
 use tally_domain::{KeyName, NodeName, Reason, Refusal};
 use tally_mpc::{KeyShare, Presigned};
 use tally_proto::v1;
-use tally_signer::claims::ClaimConflict;
+use tally_signer::claims::BucketConflict;
 use tally_signer::keygen_session::SealRequest;
 use tally_signer::presign::{self, PresignSession};
 use tally_signer::result::SignResult;
-pub use tally_signer::session::Failed;
+pub use tally_signer::session::FailedSession;
 use tally_signer::session::{self, Action, Failure, SessionError};
-use tally_signer::sign_session::{Event, SignSession, Start};
+use tally_signer::sign_session::{Event, SignSession, SignInputs};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::Instrument as _;
 
 /// A running session, with what it needs of the node.
-struct Drive<M: Machine> {
+struct Driver<M: SessionMachine> {
     node: Arc<Node>,
-    seat: Seat,
-    mark: Option<Mark>,
+    slot: SessionHandle,
+    mark: Option<CheckMarker>,
     key: KeyName,
     members: Vec<NodeName>,
     my_index: u8,
     machine: M,
-    in_the_way: Vec<ClaimConflict>,
-    stages: Stages,
-    began: Instant,
+    conflicts: Vec<BucketConflict>,
+    stages: StageTimer,
+    started_at: Instant,
     /// Deadline of the present stage, if it has one.
-    stage_ends: Option<Instant>,
+    stage_deadline: Option<Instant>,
     /// Whether a test has made this node fall silent here.
     silent: bool,
 }
@@ -63,35 +63,35 @@ struct Drive<M: Machine> {
 /// this future at any moment; a ban is kept even then.
 ///
 /// # Errors
-/// [`Failed`].
-pub async fn drive<M: Machine>(
+/// [`FailedSession`].
+pub async fn drive<M: SessionMachine>(
     node: &Arc<Node>,
-    place: Marked,
+    marked: MarkedSlot,
     key: KeyName,
     my_index: u8,
     members: Vec<NodeName>,
     machine: M,
     first: Vec<Action<M::Output>>,
-) -> Result<M::Output, Failed> {
-    let (in_the_way, stages) = (Vec::new(), Stages::begin(&node.metrics, M::NAME, machine.waiting_for().0));
-    let (node, Marked { seat, mark }) = (node.clone(), place);
-    let mut drive = Drive {
+) -> Result<M::Output, FailedSession> {
+    let (conflicts, stages) = (Vec::new(), StageTimer::begin(&node.metrics, M::NAME, machine.waiting_for().0));
+    let (node, MarkedSlot { slot, mark }) = (node.clone(), marked);
+    let mut drive = Driver {
         node,
-        seat,
+        slot,
         mark,
         key,
         members,
         my_index,
         machine,
-        in_the_way,
+        conflicts,
         stages,
-        began: Instant::now(),
-        stage_ends: None,
+        started_at: Instant::now(),
+        stage_deadline: None,
         silent: false,
     };
     let mut actions = VecDeque::from(first);
     loop {
-        let ending = match drive.next(&mut actions).await {
+        let cleanup = match drive.next(&mut actions).await {
             Ok(Next::Done(output)) => return Ok(output),
             Ok(Next::Event(event)) => match drive.step(event).await? {
                 Ok((after, more)) => {
@@ -99,35 +99,35 @@ pub async fn drive<M: Machine>(
                     actions.extend(more);
                     continue;
                 }
-                Err(ending) => ending,
+                Err(cleanup) => cleanup,
             },
-            Err(trouble) => drive.end(&trouble),
+            Err(error) => drive.end(&error),
         };
-        return Err(ending.await.unwrap_or_else(|_| shut_down()));
+        return Err(cleanup.await.unwrap_or_else(|_| shut_down()));
     }
 }
 
 /// Starts a signing session, and runs it as [`drive`] does.
 pub(super) async fn drive_signature(
     node: &Arc<Node>,
-    seat: Marked,
-    start: Start,
+    slot: MarkedSlot,
+    start: SignInputs,
     presigned: Option<Presigned>,
-) -> Result<SignResult, Failed> {
+) -> Result<SignResult, FailedSession> {
     let (me, names) = (start.members.me().get(), start.members.names());
-    let key = start.claimed.permit().subject().intent().key.clone();
+    let key = start.reserved.permit().subject().intent().key.clone();
     let (session, actions) = match presigned {
         Some(presigned) => SignSession::start_presigned(start, presigned),
         None => SignSession::start(start, &mut randomness::fresh_rng()),
     };
-    drive(node, seat, key, me, names, session, actions).await
+    drive(node, slot, key, me, names, session, actions).await
 }
 
 /// Starts a session that makes presignatures, and runs it as [`drive`] does.
-pub(super) async fn drive_presigning(node: &Arc<Node>, seat: Marked, start: presign::Start) -> Result<(), Failed> {
+pub(super) async fn drive_presigning(node: &Arc<Node>, slot: MarkedSlot, start: presign::PresignInputs) -> Result<(), FailedSession> {
     let (key, me, names) = (start.record.name.clone(), start.members.me().get(), start.members.names());
     let (session, actions) = PresignSession::start(start, &mut randomness::fresh_rng());
-    drive(node, seat, key, me, names, session, actions).await
+    drive(node, slot, key, me, names, session, actions).await
 }
 
 /// Logs and counts a failure of this kind of session.
@@ -140,48 +140,48 @@ pub(super) fn report(node: &Node, kind: &str, failure: &Failure) {
 }
 
 /// The failure when the runtime shuts down: nothing else cancels the tasks that the driver waits for.
-fn shut_down() -> Failed {
+fn shut_down() -> FailedSession {
     Refusal::new(Reason::SessionAborted).into()
 }
 
 /// The task that ends a session; it runs to its end even if nobody awaits it.
-type Ending = JoinHandle<Failed>;
+type CleanupTask = JoinHandle<FailedSession>;
 
-enum Owned {
+enum OwnedEvent {
     Message(NodeName, Vec<u8>),
     Persisted(tally_signer::PersistId),
-    Vote(Statement),
+    Vote(SignedMessage),
     NoVote(NodeName, Refusal),
 }
 
 enum Next<O> {
-    Event(Owned),
+    Event(OwnedEvent),
     Done(O),
 }
 
-impl<M: Machine> Drive<M> {
+impl<M: SessionMachine> Driver<M> {
     /// Does what the session asked for, in order, until there is an event for it or it is done.
     async fn next(&mut self, actions: &mut VecDeque<Action<M::Output>>) -> Result<Next<M::Output>, SessionError> {
         while let Some(action) = actions.pop_front() {
             // A session that is done has nothing left to protect from a banned member.
             if !matches!(action, Action::Done(_)) {
-                self.go_on()?;
+                self.check_no_ban()?;
             }
             match action {
                 Action::Send { to, bytes } => self.send(to, bytes),
-                Action::Persist { id, step } => {
+                Action::Persist { id, batch } => {
                     // A session votes only after all of its checks have passed.
-                    let committed = if step.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
-                        pending_checks::commit_and_remove(&self.node, step, &mut self.mark).await
+                    let committed = if batch.writes.iter().any(|w| matches!(w, Write::Vote { .. })) {
+                        pending_checks::commit_and_remove(&self.node, batch, &mut self.mark).await
                     } else {
-                        commit(&self.node, step).await
+                        commit(&self.node, batch).await
                     };
                     committed.map_err(SessionError::Own)?;
-                    return Ok(Next::Event(Owned::Persisted(id)));
+                    return Ok(Next::Event(OwnedEvent::Persisted(id)));
                 }
-                Action::Canvass { voters, envelope, approvals, body } => {
+                Action::RequestVotes { voters, envelope, approvals, body } => {
                     let request = limits::vote_request(&self.node, &envelope, &approvals, body);
-                    limits::ask(&self.node, &self.seat.outbox, voters, &request);
+                    limits::request_votes(&self.node, &self.slot.outbox, voters, &request);
                 }
                 Action::Seal(request) => {
                     let sealed = seal(&self.node, *request).await.map_err(SessionError::Own)?;
@@ -194,41 +194,41 @@ impl<M: Machine> Drive<M> {
     }
 
     /// Ends the session if a member has been banned for its key.
-    fn go_on(&self) -> Result<(), SessionError> {
-        match self.node.bans.one_of(&self.key, &self.members) {
+    fn check_no_ban(&self) -> Result<(), SessionError> {
+        match self.node.bans.find_banned(&self.key, &self.members) {
             Some(peer) => Err(SessionError::Banned { peer }),
             None => Ok(()),
         }
     }
 
-    fn patience(&mut self) -> Instant {
+    fn receive_deadline(&mut self) -> Instant {
         let now = Instant::now();
-        match self.machine.stage_max() {
-            Some(longest) => *self.stage_ends.get_or_insert(now + longest),
+        match self.machine.stage_timeout() {
+            Some(longest) => *self.stage_deadline.get_or_insert(now + longest),
             None => {
-                self.stage_ends = None;
-                now + M::SILENCE_MAX
+                self.stage_deadline = None;
+                now + M::SILENCE_TIMEOUT
             }
         }
     }
 
     /// Waits for the next message of a member or answer of a voter, until the stage's deadline.
-    async fn next_inbound(&mut self) -> Result<Owned, SessionError> {
-        let patience = self.patience();
+    async fn next_inbound(&mut self) -> Result<OwnedEvent, SessionError> {
+        let receive_deadline = self.receive_deadline();
         loop {
             let (stage, missing) = self.machine.waiting_for();
             let inbound = tokio::select! {
                 biased;
-                peer = self.node.bans.will_have(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
-                why = self.node.checks.will_stop(), if self.mark.is_some() => return Err(SessionError::Own(why)),
-                inbound = tokio::time::timeout_at(patience, self.seat.inbox.recv()) => inbound,
+                peer = self.node.bans.wait_for_ban(&self.key, &self.members) => return Err(SessionError::Banned { peer }),
+                refusal = self.node.checks.wait_for_shutdown(), if self.mark.is_some() => return Err(SessionError::Own(refusal)),
+                inbound = tokio::time::timeout_at(receive_deadline, self.slot.inbox.recv()) => inbound,
             };
             match inbound {
-                Ok(Some(Inbound::Message(from, bytes))) => return Ok(Owned::Message(from, bytes)),
-                Ok(Some(Inbound::Vote(vote))) => return Ok(Owned::Vote(vote)),
-                Ok(Some(Inbound::NoVote(voter, why, found))) => {
-                    self.in_the_way.extend(found);
-                    return Ok(Owned::NoVote(voter, why));
+                Ok(Some(Inbound::Message(from, bytes))) => return Ok(OwnedEvent::Message(from, bytes)),
+                Ok(Some(Inbound::Vote(vote))) => return Ok(OwnedEvent::Vote(vote)),
+                Ok(Some(Inbound::NoVote(voter, refusal, found))) => {
+                    self.conflicts.extend(found);
+                    return Ok(OwnedEvent::NoVote(voter, refusal));
                 }
                 Ok(Some(Inbound::Unreachable(peer))) if missing.contains(&peer) => {
                     return Err(SessionError::Silent { missing: vec![peer], stage });
@@ -242,42 +242,42 @@ impl<M: Machine> Drive<M> {
     /// Runs one turn: passes an event to the state machine and catches any panic. Unless the turn is cheap, it runs on
     /// a blocking thread. A failure ends the session within the turn, because the driver may have been dropped
     /// meanwhile and a ban must not be lost with it.
-    async fn step(self, event: Owned) -> Result<Result<(Self, Vec<Action<M::Output>>), Ending>, Failed> {
+    async fn step(self, event: OwnedEvent) -> Result<Result<(Self, Vec<Action<M::Output>>), CleanupTask>, FailedSession> {
         let locks = match &self.mark {
             Some(mark) => mark.begin_check().await,
             None => Ok(Vec::new()),
         };
         let locks = match locks {
             Ok(locks) => locks,
-            Err(trouble) => return Ok(Err(self.end(&trouble))),
+            Err(error) => return Ok(Err(self.end(&error))),
         };
-        let (span, turn, is_light) = (tracing::Span::current(), Turn::begin(), self.machine.is_light());
+        let (span, turn, is_light) = (tracing::Span::current(), QueuedBurst::new(), self.machine.is_cheap());
         let turn = move || {
             // The locks are released after `end` has put a ban in force.
             let (_locks, _entered) = (locks, span.entered());
-            let (mut this, turn) = (self, turn.runs());
-            let gives_way = this.machine.gives_way() && this.began.elapsed() < GIVES_WAY_MAX;
+            let (mut this, turn) = (self, turn.start());
+            let is_low_priority = this.machine.is_low_priority() && this.started_at.elapsed() < LOW_PRIORITY_MAX;
             let machine = &mut this.machine;
             let event = match &event {
-                Owned::Message(from, bytes) => Event::Message { from, bytes },
-                Owned::Persisted(id) => Event::Persisted(*id),
-                Owned::Vote(vote) => Event::Vote(vote.clone()),
-                Owned::NoVote(voter, why) => Event::NoVote { voter: voter.clone(), why: why.clone() },
+                OwnedEvent::Message(from, bytes) => Event::Message { from, bytes },
+                OwnedEvent::Persisted(id) => Event::Persisted(*id),
+                OwnedEvent::Vote(vote) => Event::Vote(vote.clone()),
+                OwnedEvent::NoVote(voter, refusal) => Event::NoVote { voter: voter.clone(), why: refusal.clone() },
             };
             let handle = || {
-                let mut rng = randomness::for_this_turn().map_err(SessionError::Own)?;
+                let mut rng = randomness::reseed_for_round().map_err(SessionError::Own)?;
                 machine.handle(event, now(), &mut rng)
             };
-            let outcome = if gives_way { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
+            let outcome = if is_low_priority { at_low_priority(handle) } else { catch_unwind(AssertUnwindSafe(handle)) };
             let stage = this.machine.waiting_for().0;
             // The wait time of a low-priority turn does not indicate overload.
-            if !gives_way {
-                this.node.load.turn_took(turn.ends());
+            if !is_low_priority {
+                this.node.load.record_cpu_burst(turn.finish());
             }
-            this.stages.at(stage);
+            this.stages.enter(stage);
             match outcome.unwrap_or(Err(SessionError::Crashed { stage })) {
                 Ok(actions) => Ok((this, actions)),
-                Err(trouble) => Err(this.end(&trouble)),
+                Err(error) => Err(this.end(&error)),
             }
         };
         if is_light {
@@ -290,13 +290,13 @@ impl<M: Machine> Drive<M> {
 
     fn send(&mut self, to: NodeName, mut bytes: Vec<u8>) {
         let stage = self.machine.waiting_for().0;
-        self.silent |= failpoint::falls_silent(stage);
+        self.silent |= failpoint::is_silenced(stage);
         if self.silent {
             return;
         }
-        failpoint::cheats(stage, &mut bytes);
-        let (node, session, from) = (self.node.clone(), self.seat.key, self.my_index);
-        let (report, key) = (self.seat.outbox.clone(), self.key.clone());
+        failpoint::corrupt_if_set(stage, &mut bytes);
+        let (node, session, from) = (self.node.clone(), self.slot.key, self.my_index);
+        let (report, key) = (self.slot.outbox.clone(), self.key.clone());
         let work = async move {
             if deliver(&node, &key, &to, session, from, bytes).await.is_err() {
                 // The session may have ended meanwhile, and then needs no report.
@@ -308,32 +308,32 @@ impl<M: Machine> Drive<M> {
 
     /// Ends the session. Any ban is in force when this returns. A separate task then makes the final writes and
     /// notifies the other members.
-    fn end(self, trouble: &SessionError) -> Ending {
-        let Self { node, seat, mut mark, key, members, my_index, machine, in_the_way, silent, .. } = self;
-        mark.iter_mut().for_each(|mark| mark.ends_with(trouble));
-        let failure = machine.fail(trouble, now());
+    fn end(self, error: &SessionError) -> CleanupTask {
+        let Self { node, slot, mut mark, key, members, my_index, machine, conflicts, silent, .. } = self;
+        mark.iter_mut().for_each(|mark| mark.record_failure(error));
+        let failure = machine.fail(error, now());
         report(&node, M::NAME, &failure);
         let abort = (!silent).then(|| M::abort_message(&failure));
         let others = members.into_iter().filter(|member| member != node.name()).collect();
-        let exit = Leaving { node, seat, mark, key, my_index, abort };
-        tokio::spawn(session::end(exit, failure, others, in_the_way).in_current_span())
+        let exit = AbortedSession { node, slot, mark, key, my_index, abort };
+        tokio::spawn(session::end(exit, failure, others, conflicts).in_current_span())
     }
 }
 
 /// Maximum time for which a session runs at low priority. On a persistently busy machine, it would otherwise exceed its
 /// peers' silence timeout.
-const GIVES_WAY_MAX: Duration = Duration::from_secs(10);
+const LOW_PRIORITY_MAX: Duration = Duration::from_secs(10);
 
 /// Niceness added for a low-priority turn, which then gets a third of the CPU time of each signing thread (sched(7)).
 /// With a tenth, a change of shares on a busy machine misses its deadline.
-const NICER: i32 = 5;
+const NICE_INCREMENT: i32 = 5;
 
 /// Runs `work` at low priority on a new thread. On Linux, niceness is per thread and cannot be lowered again
 /// (setpriority(2)).
 fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> std::thread::Result<T> {
     let work = || {
         // Where that is refused, the work runs at the usual priority.
-        let _ = rustix::process::nice(NICER);
+        let _ = rustix::process::nice(NICE_INCREMENT);
         work()
     };
     std::thread::scope(|scope| match std::thread::Builder::new().spawn_scoped(scope, work) {
@@ -357,12 +357,12 @@ pub async fn deliver(
     if message.len() > PEER_MESSAGE_MAX_BYTES {
         return Err(Reason::Oversized.into());
     }
-    let leaf = node.last_leaf();
-    let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf };
+    let log_entry = node.last_log_entry();
+    let request = v1::DeliverRequest { session: session.to_vec(), from: u32::from(from), message, leaf: log_entry };
     tokio::select! {
         biased;
-        _ = node.bans.will_have(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
-        taken = node.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => taken.map(|_| ()),
+        _ = node.bans.wait_for_ban(key, std::slice::from_ref(to)) => Err(Reason::PeerBanned.into()),
+        outcome = node.peers.call(to, |mut peer| async move { peer.deliver(request).await }) => outcome.map(|_| ()),
     }
 }
 
@@ -375,7 +375,7 @@ async fn seal(node: &Arc<Node>, request: SealRequest) -> Result<Vec<u8>, Refusal
         // An existing key is left from an earlier attempt of the same request, which failed before all nodes had signed
         // the record. The share that it encrypted is worthless.
         Ok(()) | Err(HsmError::KeyExists { .. }) => {}
-        Err(error) => return Err(reply::of_hsm(&error)),
+        Err(error) => return Err(reply::from_hsm_error(&error)),
     }
-    node.hsm.seal(request.id, request.aad.0.to_vec(), request.share).await.map_err(|e| reply::of_hsm(&e))
+    node.hsm.seal(request.id, request.aad.0.to_vec(), request.share).await.map_err(|e| reply::from_hsm_error(&e))
 }

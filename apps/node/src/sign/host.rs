@@ -3,13 +3,13 @@
 
 mod lead;
 
-use super::drive::{Machine as _, report};
-use super::pending_checks::{Mark, Marked};
+use super::drive::{SessionMachine as _, report};
+use super::pending_checks::{CheckMarker, MarkedSlot};
 use crate::approval::{self, cancel};
 use crate::disk::commit;
 use crate::limits;
 use crate::net::deadline;
-use crate::net::turn::Turn;
+use crate::net::turn::QueuedBurst;
 use crate::node::inflight::Guard;
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::bans;
@@ -18,18 +18,18 @@ use rand::Rng;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::bound::BoundRequest;
+use tally_domain::bound::InheritedRequest;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{AttemptRow, BanRow, Step, Write};
+use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Reason, Refusal, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_policy::Bundle;
-use tally_signer::admit::{Opened, Permit, Subject};
+use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
 use tally_signer::boot::BootIdentity;
 use tally_signer::claims::holds::Holds;
-use tally_signer::claims::lines::Lines;
+use tally_signer::claims::lines::LimitBuckets;
 use tally_signer::freeze::Freezes;
-use tally_signer::host::{Host, KnownKey, SessionKey};
+use tally_signer::host::{Host, KeyWithState, SessionKey};
 use tally_signer::presign::Pool;
 use tally_signer::session::{Failure, Members};
 use tally_signer::sign_session::SignSession;
@@ -51,7 +51,7 @@ impl NodeHost {
 
 impl Host for NodeHost {
     type Guard = Guard;
-    type Seat = Marked;
+    type Inbox = MarkedSlot;
 
     fn boot(&self) -> &Arc<BootIdentity> {
         &self.node.boot
@@ -74,10 +74,10 @@ impl Host for NodeHost {
     }
 
     fn freezes(&self) -> Arc<Freezes> {
-        self.node.freezes.known()
+        self.node.freezes.ledger()
     }
 
-    fn key(&self, name: &KeyName) -> Option<KnownKey> {
+    fn key(&self, name: &KeyName) -> Option<KeyWithState> {
         self.node.keys.get(name).map(|held| (held.record, held.state))
     }
 
@@ -86,16 +86,16 @@ impl Host for NodeHost {
     }
 
     fn pool(&self) -> Arc<Pool> {
-        self.node.pool.clone()
+        self.node.presignatures.clone()
     }
 
     async fn compute<T>(&self, work: impl FnOnce() -> T) -> Result<T, Refusal> {
         // Run inline, because this costs less than admission or a hand-off to another thread. Yield first, so that the
         // turn's wait time still measures the node's load.
-        let turn = Turn::begin();
+        let turn = QueuedBurst::new();
         tokio::task::yield_now().await;
-        let (turn, done) = (turn.runs(), catch_unwind(AssertUnwindSafe(work)));
-        self.node.load.turn_took(turn.ends());
+        let (turn, done) = (turn.start(), catch_unwind(AssertUnwindSafe(work)));
+        self.node.load.record_cpu_burst(turn.finish());
         done.map_err(|_| Reason::Bug.into())
     }
 
@@ -104,23 +104,23 @@ impl Host for NodeHost {
         report(&self.node, SignSession::NAME, failure);
     }
 
-    fn keep_writing(&self, ban: BanRow) {
-        tokio::spawn(bans::write(self.node.clone(), ban, None));
+    fn retry_ban_write(&self, ban: BanRow) {
+        tokio::spawn(bans::write_until_stored(self.node.clone(), ban, None));
     }
 
     fn is_banned(&self, key: &KeyName, peer: &NodeName) -> bool {
-        self.node.bans.has(key, peer)
+        self.node.bans.is_banned(key, peer)
     }
 
     fn is_fenced(&self, peer: &NodeName) -> bool {
         self.node.peers.status(peer).fenced
     }
 
-    fn charges(&self, bundle: &Bundle, subject: &Subject) -> Result<Vec<Charge>, Refusal> {
+    fn charges(&self, bundle: &Bundle, subject: &SignRequest) -> Result<Vec<Charge>, Refusal> {
         limits::charges(bundle, subject)
     }
 
-    fn lines(&self) -> &impl Lines {
+    fn buckets(&self) -> &impl LimitBuckets {
         &*self.node
     }
 
@@ -128,23 +128,23 @@ impl Host for NodeHost {
         self.node.holds.clone()
     }
 
-    fn try_take(&self, intent: &Intent) -> Option<Guard> {
+    fn try_lock(&self, intent: &Intent) -> Option<Guard> {
         self.node.inflight.try_take(&intent.tenant, intent.request_id)
     }
 
-    fn open_seat(&self, session: SessionKey, members: &Members) -> Result<Marked, Refusal> {
-        self.node.sessions.open(session, members).map(Marked::from)
+    fn open_inbox(&self, session: SessionKey, members: &Members) -> Result<MarkedSlot, Refusal> {
+        self.node.sessions.open(session, members).map(MarkedSlot::from)
     }
 
-    fn may_check(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
+    fn check_not_blocked(&self, record: &KeyRecord, peer: &NodeName) -> Result<(), Refusal> {
         self.node.checks.allow(&record.name, record.epoch, self.name(), peer)
     }
 
-    fn mark(&self, marked: &mut Marked, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal> {
-        Ok(marked.mark.insert(Mark::new(&self.node, record, peers)?).id())
+    fn mark_check_pending(&self, marked: &mut MarkedSlot, record: &KeyRecord, peers: &[NodeName]) -> Result<Digest, Refusal> {
+        Ok(marked.mark.insert(CheckMarker::new(&self.node, record, peers)?).id())
     }
 
-    fn stored_result(&self, opened: &Opened) -> Result<Option<Vec<u8>>, Refusal> {
+    fn stored_result(&self, opened: &VerifiedIntent) -> Result<Option<Vec<u8>>, Refusal> {
         request::stored_result(&self.node, opened)
     }
 
@@ -152,34 +152,34 @@ impl Host for NodeHost {
         Ok(self.node.store.attempts(&intent.tenant, &intent.request_id)?)
     }
 
-    fn bound(&self, intent: &Intent) -> Result<Option<BoundRequest>, Refusal> {
-        Ok(self.node.store.bound_request((&intent.tenant, &intent.request_id))?)
+    fn inherited(&self, intent: &Intent) -> Result<Option<InheritedRequest>, Refusal> {
+        Ok(self.node.store.inherited_request((&intent.tenant, &intent.request_id))?)
     }
 
     fn check_not_cancelled(&self, intent: &Intent) -> Result<(), Refusal> {
         cancel::check_not_cancelled(&self.node, &intent.tenant, intent.request_id)
     }
 
-    async fn commit(&self, step: Step) -> Result<(), Refusal> {
-        commit(&self.node, step).await
+    async fn commit(&self, batch: WriteBatch) -> Result<(), Refusal> {
+        commit(&self.node, batch).await
     }
 
-    fn permit_step(&self, permit: &Permit, origin: &Origin, mut also: Vec<Write>) -> Step {
-        let (node, opened) = (&self.node, permit.subject().opened());
-        also.extend(limits::names(node, permit));
-        let usage = || limits::usage::taken(node, &permit.claimant(), permit.charges());
-        decisions::permit_step(node, opened, origin.clone(), permit.rule(), &self.summary(permit), also, usage)
+    fn permit_batch(&self, permit: &Permit, origin: &Origin, mut extra_writes: Vec<Write>) -> WriteBatch {
+        let (node, opened) = (&self.node, permit.subject().verified());
+        extra_writes.extend(limits::bucket_name_writes(node, permit));
+        let usage = || limits::usage::current(node, &permit.claimant(), permit.charges());
+        decisions::permit_batch(node, opened, origin.clone(), permit.rule(), &self.summary(permit), extra_writes, usage)
     }
 
-    async fn commit_permit(&self, permit: &Permit, origin: &Origin, step: Step) -> Result<(), Refusal> {
-        decisions::commit_permit(&self.node, permit.subject().opened(), origin.clone(), permit.rule(), step).await
+    async fn commit_permit(&self, permit: &Permit, origin: &Origin, batch: WriteBatch) -> Result<(), Refusal> {
+        decisions::commit_permit(&self.node, permit.subject().verified(), origin.clone(), permit.rule(), batch).await
     }
 
-    async fn log_refusal(&self, opened: &Opened, origin: &Origin, refusal: Refusal) -> Refusal {
+    async fn log_refusal(&self, opened: &VerifiedIntent, origin: &Origin, refusal: Refusal) -> Refusal {
         decisions::log_refusal(&self.node, opened, origin.clone(), refusal).await
     }
 
     async fn store_approvals(&self, permit: &Permit) -> Result<(), Refusal> {
-        approval::store_approvals(&self.node, permit.subject().opened(), permit.approvals()).await
+        approval::store_approvals(&self.node, permit.subject().verified(), permit.approvals()).await
     }
 }

@@ -1,27 +1,27 @@
 //! Signs with a key in this node's own HSM.
 
-use crate::life::{self, Request, Running, Work};
-use crate::node::hsm_keys::HsmHeld;
-use crate::node::last_signed::Part;
+use crate::life::{self, Request, RunningRequest, Work};
+use crate::node::hsm_keys::HsmKeyEntry;
+use crate::node::last_signed::SigningRole;
 use crate::node::{Node, now};
 use crate::wire::reply;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::{Intent, Reason, Refusal};
-use tally_signer::admit::Opened;
-use tally_signer::hsm_sign::{HsmSubject, admit_hsm_sign};
-use tally_signer::request::Started;
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::hsm_sign::{HsmSignRequest, admit_hsm_sign};
+use tally_signer::request::ClearedPermit;
 
 /// Signs for a client and returns the encoded result. The same intent always gets the same bytes. A signature leaves
 /// the node only after it is stored. After a crash before that, the HSM signs again.
 ///
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node's HSM has the key: this node then logs nothing.
-pub async fn sign(node: &Arc<Node>, opened: Opened, origin: Origin, held: HsmHeld) -> Result<Vec<u8>, Refusal> {
+pub async fn sign(node: &Arc<Node>, opened: VerifiedIntent, origin: Origin, held: HsmKeyEntry) -> Result<Vec<u8>, Refusal> {
     let admit = |node: &Node, opened, _: Option<&[u8]>| {
         let key = (&*held.record, held.state());
-        Ok((admit_hsm_sign(opened, key, node.name(), &node.freezes.known(), &node.bundle(), now())?, SignInHsm))
+        Ok((admit_hsm_sign(opened, key, node.name(), &node.freezes.ledger(), &node.bundle(), now())?, SignInHsm))
     };
     life::run(Request { node: node.clone(), opened, origin }, admit).await
 }
@@ -29,41 +29,41 @@ pub async fn sign(node: &Arc<Node>, opened: Opened, origin: Origin, held: HsmHel
 struct SignInHsm;
 
 impl Work for SignInHsm {
-    type Ask = HsmSubject;
-    type Answer = Vec<u8>;
+    type Operation = HsmSignRequest;
+    type Response = Vec<u8>;
 
     /// The caller applies one timeout to both threshold and HSM signatures.
     const TIME_MAX: Duration = life::UNLIMITED;
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<Self::Ask>,
-        running: &Running,
-    ) -> Result<Self::Answer, Refusal> {
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
         let Intent { tenant, request_id, key, .. } = started.intent();
-        if node.store.bound_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
+        if node.store.inherited_request((tenant, request_id))?.is_some_and(|bound| bound.completed) {
             let detail = "this node's previous machine has signed the request; fetch the result from another node";
             return Err(Refusal::new(Reason::AlreadySigned).with("detail", detail));
         }
         let key = key.clone();
-        let subject = started.ask();
+        let subject = started.operation();
         let mut signatures = Vec::new();
         for job in subject.jobs().iter() {
             let signature = node.hsm.sign(subject.record().object(), subject.scheme(), job.to_sign.to_bytes()).await;
-            signatures.push(signature.map_err(|e| reply::of_hsm(&e))?);
+            signatures.push(signature.map_err(|e| reply::from_hsm_error(&e))?);
         }
         let completed = started.complete(signatures).inspect_err(|_| {
             tracing::error!(%key, "the HSM's signature does not verify under the recorded key");
         })?;
-        running.record(completed.step(&node.boot, now())).await?;
-        node.note_signed(&key, Part::Led);
+        running.record(completed.batch(&node.boot, now())).await?;
+        node.record_signature(&key, SigningRole::Leader);
         let result = completed.to_bytes();
-        running.end_wait(&result);
+        running.announce_if_approved(&result);
         Ok(result)
     }
 }

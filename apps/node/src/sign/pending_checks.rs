@@ -6,15 +6,15 @@
 //! however many sessions were open.
 
 use crate::disk::{self, commit};
-use crate::node::sessions::Seat;
+use crate::node::sessions::SessionHandle;
 use crate::node::{Node, fresh_rng, now};
 use rand::Rng as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, Step, Store, StoreError, Write};
+use tally_domain::ports::store::{INTERRUPTIONS_MAX, InterruptedCheck, WriteBatch, Store, StoreError, Write};
 use tally_domain::{Digest, Epoch, KeyName, NodeName, Refusal};
 use tally_mpc::Fault;
 use tally_signer::boot::BootIdentity;
@@ -23,10 +23,10 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedMutexGuard;
 
 /// Longest time that a shutdown waits for a store that does not write: half of what the systemd unit allows.
-const SETTLE_MAX: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A session's mark on the disk. Dropping it removes the mark, unless one of the session's checks has failed.
-pub struct Mark {
+pub struct CheckMarker {
     node: Arc<Node>,
     id: Digest,
     key: KeyName,
@@ -44,21 +44,21 @@ enum State {
     Removed,
 }
 
-/// A session's registration and inbox (`Seat`), with its mark if the session runs OT checks.
-pub struct Marked {
+/// A session's registration and inbox (`SessionHandle`), with its mark if the session runs OT checks.
+pub struct MarkedSlot {
     /// The session's registration and inbox.
-    pub seat: Seat,
+    pub slot: SessionHandle,
     /// The mark, until the checks are over.
-    pub mark: Option<Mark>,
+    pub mark: Option<CheckMarker>,
 }
 
-impl From<Seat> for Marked {
-    fn from(seat: Seat) -> Self {
-        Self { seat, mark: None }
+impl From<SessionHandle> for MarkedSlot {
+    fn from(slot: SessionHandle) -> Self {
+        Self { slot, mark: None }
     }
 }
 
-impl Mark {
+impl CheckMarker {
     /// Takes charge of a mark that is about to be written.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Mark {
     pub async fn begin_check(&self) -> Result<Vec<OwnedMutexGuard<()>>, SessionError> {
         let Self { node, key, epoch, peers, .. } = self;
         let guards = node.checks.lock(key, peers).await;
-        if let Some(peer) = node.bans.one_of(key, peers) {
+        if let Some(peer) = node.bans.find_banned(key, peers) {
             return Err(SessionError::Banned { peer });
         }
         let allowed = peers.iter().try_for_each(|peer| node.checks.allow(key, *epoch, node.name(), peer));
@@ -92,24 +92,24 @@ impl Mark {
     }
 
     /// Notes why the session ends. If a check has failed, dropping the mark no longer removes it.
-    pub fn ends_with(&mut self, trouble: &SessionError) {
-        let SessionError::Fault(fault) = trouble else { return };
+    pub fn record_failure(&mut self, error: &SessionError) {
+        let SessionError::Fault(fault) = error else { return };
         if matches!(fault, Fault::Crashed { culprit: None, .. }) {
             // Nobody can be banned, but the peer that caused the crash must not get a second guess.
             self.peers.iter().for_each(|peer| self.node.checks.block(&self.key, self.epoch, peer, now()));
             self.state = State::Failed;
-        } else if fault.bans().is_some() {
+        } else if fault.party_to_ban().is_some() {
             self.state = State::Failed;
         }
     }
 
     /// Records that a durable write batch has removed the mark.
-    pub fn removed(mut self) {
+    pub fn set_removed(mut self) {
         self.state = State::Removed;
     }
 }
 
-impl Drop for Mark {
+impl Drop for CheckMarker {
     fn drop(&mut self) {
         match self.state {
             State::Removed => self.node.checks.close(),
@@ -120,7 +120,7 @@ impl Drop for Mark {
                 let (node, session) = (self.node.clone(), self.id);
                 runtime.spawn(async move {
                     // If this write fails, the shutdown removes the mark.
-                    drop(commit(&node, Step { writes: vec![Write::CheckDone { session }], leaves: Vec::new() }).await);
+                    drop(commit(&node, WriteBatch { writes: vec![Write::CheckDone { session }], log_entries: Vec::new() }).await);
                     node.checks.close();
                 });
             }
@@ -132,28 +132,28 @@ impl Drop for Mark {
 ///
 /// # Errors
 /// As [`commit`]. The session then keeps its mark.
-pub async fn commit_and_remove(node: &Node, mut step: Step, mark: &mut Option<Mark>) -> Result<(), Refusal> {
-    step.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
-    commit(node, step).await?;
-    mark.take().into_iter().for_each(Mark::removed);
+pub async fn commit_and_remove(node: &Node, mut batch: WriteBatch, mark: &mut Option<CheckMarker>) -> Result<(), Refusal> {
+    batch.writes.extend(mark.as_ref().map(|mark| Write::CheckDone { session: mark.id }));
+    commit(node, batch).await?;
+    mark.take().into_iter().for_each(CheckMarker::set_removed);
     Ok(())
 }
 
 /// Waits for `stop`, then ends all sessions that run checks, and waits until their verdicts are on the disk.
-pub async fn settle_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
+pub async fn drain_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
     stop.await;
     let open = node.checks.stop();
     if open > 0 {
         tracing::info!(open, "the shutdown is waiting for open checks");
     }
-    let settled = async {
+    let drained = async {
         node.checks.all_closed().await;
         // No check has an unwritten failure now, so any mark that is left is one whose removal has failed.
         let left = node.store.pending_checks()?.into_iter();
         let writes: Vec<_> = left.map(|mark| Write::CheckDone { session: mark.session }).collect();
-        if writes.is_empty() { Ok(()) } else { commit(&node, Step { writes, leaves: Vec::new() }).await }
+        if writes.is_empty() { Ok(()) } else { commit(&node, WriteBatch { writes, log_entries: Vec::new() }).await }
     };
-    if !matches!(tokio::time::timeout(SETTLE_MAX, settled).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(()))) {
         tracing::error!("the verdicts of some checks are not on the disk; the next start counts an interruption");
     }
 }
@@ -165,27 +165,27 @@ pub async fn settle_after(stop: impl Future<Output = ()>, node: Arc<Node>) {
 pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result<(), StoreError> {
     let marks = store.pending_checks()?;
     let groups: BTreeSet<_> = marks.iter().map(|mark| (&mark.key, &mark.peers)).collect();
-    let each: BTreeSet<_> = groups.iter().flat_map(|(key, peers)| peers.iter().map(move |peer| (*key, peer))).collect();
+    let pairs: BTreeSet<_> = groups.iter().flat_map(|(key, peers)| peers.iter().map(move |peer| (*key, peer))).collect();
     if marks.is_empty() {
         return Ok(());
     }
     let at = now();
     let mut writes: Vec<_> = marks.iter().map(|mark| Write::CheckDone { session: mark.session }).collect();
-    writes.extend(each.iter().map(|(key, peer)| Write::CheckInterrupted {
+    writes.extend(pairs.iter().map(|(key, peer)| Write::CheckInterrupted {
         key: (*key).clone(),
         peer: (*peer).clone(),
         at,
     }));
-    let leaf = |peers: &Vec<NodeName>| {
-        let what = "CHECK_INTERRUPTED".into();
-        boot.leaf(at, What::SessionFailed { request_id: None, what, culprit: None, missing: peers.clone() })
+    let entry = |peers: &Vec<NodeName>| {
+        let reason = "CHECK_INTERRUPTED".into();
+        boot.log_entry(at, EventBody::SessionFailed { request_id: None, reason, culprit: None, missing: peers.clone() })
     };
-    let leaves = groups.iter().map(|(_, peers)| leaf(peers)).collect();
-    disk::commit_at_rest(store, Step { writes, leaves }).await?;
+    let entries = groups.iter().map(|(_, peers)| entry(peers)).collect();
+    disk::commit_direct(store, WriteBatch { writes, log_entries: entries }).await?;
     for InterruptedCheck { key, peer, times, .. } in store.interrupted_checks()? {
         if times >= INTERRUPTIONS_MAX {
             tracing::error!(%key, %peer, times, "too many checks were interrupted; this node does not sign with this peer until `tally key refresh`");
-        } else if each.contains(&(&key, &peer)) {
+        } else if pairs.contains(&(&key, &peer)) {
             tracing::warn!(%key, %peer, times, most = INTERRUPTIONS_MAX, "the node went down while it checked messages of this peer; `tally key refresh` resets the count");
         }
     }
@@ -196,7 +196,7 @@ pub async fn count_interrupted(store: &dyn Store, boot: &BootIdentity) -> Result
 pub fn interrupted(node: &Node) -> Vec<InterruptedCheck> {
     let in_use = |(epoch, check): &(Epoch, InterruptedCheck)| {
         node.keys.get(&check.key).is_some_and(|held| held.record.epoch == *epoch)
-            && node.key_ends.get(&check.key).is_none()
+            && node.retirements.get(&check.key).is_none()
     };
     node.checks.counts().into_iter().filter(in_use).map(|(_, check)| check).collect()
 }

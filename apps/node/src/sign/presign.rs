@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::{Edition, Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::presign::{self, Order};
+use tally_signer::presign::{self, PresignParams};
 
 /// Pause when no key is short by a full batch. Demand accumulates meanwhile, so that one session makes several
 /// presignatures.
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const SWEEP_EVERY: Duration = Duration::from_millis(500);
 
 /// Timeout of one presigning session, so that a slow peer cannot starve the other keys.
-const ORDER_MAX: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maintains the pool until the node stops. No peer can delay the sweep.
 pub async fn maintain(node: Arc<Node>) {
@@ -30,7 +30,7 @@ pub async fn maintain(node: Arc<Node>) {
     let sweeping = async {
         loop {
             presign::sweep(&host);
-            node.metrics.round_done(Task::Presign);
+            node.metrics.count_round(Task::Presign);
             tokio::time::sleep(SWEEP_EVERY).await;
         }
     };
@@ -41,12 +41,12 @@ pub async fn maintain(node: Arc<Node>) {
 async fn fill(node: &Node, host: &NodeHost) {
     let mut failing = HashMap::new();
     loop {
-        let lacking = if node.check_takes_part().is_ok() { node.pool.lacking(now()) } else { Vec::new() };
-        failing.retain(|(key, _), _| lacking.iter().any(|(lacks, _)| lacks == key));
+        let shortfalls = if node.check_can_participate().is_ok() { node.presignatures.shortfalls(now()) } else { Vec::new() };
+        failing.retain(|(key, _), _| shortfalls.iter().any(|(short_key, _)| short_key == key));
         let mut is_behind = false;
-        for (key, count) in lacking {
-            let made = order(node, host, &key, count, &mut failing).await;
-            is_behind |= made.is_some_and(|made| made < count);
+        for (key, count) in shortfalls {
+            let generated = refill(node, host, &key, count, &mut failing).await;
+            is_behind |= generated.is_some_and(|generated| generated < count);
         }
         if !is_behind {
             tokio::time::sleep(PAUSE).await;
@@ -56,7 +56,7 @@ async fn fill(node: &Node, host: &NodeHost) {
 
 /// Makes up to `count` presignatures with the best peers, and returns the number on success. After a failure, the
 /// session's peers are skipped for a backoff period.
-async fn order(
+async fn refill(
     node: &Node,
     host: &NodeHost,
     key: &KeyName,
@@ -67,45 +67,45 @@ async fn order(
     let mut peers = node.peers.by_reachability();
     peers.retain(|peer| {
         // Nodes of the first release lack the call.
-        let knows_how = node.peers.status(peer).edition.is_some_and(|reads| reads >= Edition::Two.number());
+        let is_supported = node.peers.status(peer).edition.is_some_and(|edition| edition >= Edition::Two.number());
         let is_due = failing.get(&(key.clone(), peer.clone())).is_none_or(|backoff| backoff.is_due(Instant::now()));
-        knows_how && is_due && presign::can_order(host, &record, peer)
+        is_supported && is_due && presign::can_request(host, &record, peer)
     });
     let peers = peers.get(..usize::from(record.threshold.t()) - 1)?;
     let count = count.min(presign::session_max(record.scheme));
-    let made = tokio::time::timeout(ORDER_MAX, presign::make(host, record, peers, count)).await;
-    let made = made.unwrap_or(Err(Reason::Deadline.into()));
+    let generated = tokio::time::timeout(SESSION_TIMEOUT, presign::generate(host, record, peers, count)).await;
+    let generated = generated.unwrap_or(Err(Reason::Deadline.into()));
     for peer in peers {
         let backoff = failing.entry((key.clone(), peer.clone())).or_default();
-        match &made {
-            Ok(()) => _ = backoff.worked(),
-            Err(refusal) if backoff.failed(refusal.reason.as_str(), Instant::now()) => {
+        match &generated {
+            Ok(()) => _ = backoff.record_success(),
+            Err(refusal) if backoff.record_failure(refusal.reason.as_str(), Instant::now()) => {
                 tracing::info!(%key, %peer, %refusal, "no presignatures are made with this peer for now");
             }
             Err(_) => {}
         }
     }
-    made.ok().map(|()| count)
+    generated.ok().map(|()| count)
 }
 
 /// Accepts a leader's presigning request, and takes part in the background.
 ///
 /// # Errors
 /// A [`Refusal`].
-pub async fn on_order(
+pub async fn on_request(
     node: Arc<Node>,
     leader: NodeName,
     request: v1::PresignRequest,
 ) -> Result<v1::PresignResponse, Refusal> {
-    let order = Order {
+    let params = PresignParams {
         session: wire::session(&request.session)?,
         key: KeyName::parse(&request.key).map_err(|_| Refusal::malformed("key"))?,
         epoch: Epoch(request.epoch),
         signers: request.signers,
         count: usize::try_from(request.count).unwrap_or(usize::MAX),
     };
-    let (seat, start) = presign::join(&NodeHost::new(&node), leader, &order).await?;
+    let (slot, start) = presign::join(&NodeHost::new(&node), leader, &params).await?;
     // The driver logs a failure and tells the other members.
-    tokio::spawn(async move { drive_presigning(&node, seat, start).await });
+    tokio::spawn(async move { drive_presigning(&node, slot, start).await });
     Ok(v1::PresignResponse {})
 }

@@ -1,21 +1,21 @@
 //! Changes this node's token domains. Long work, such as a rotation, continues in the background.
 
 use crate::home_backup;
-use crate::life::{self, Admitted, Call, Running, Turn, Work};
+use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, now};
 use crate::vault;
-use crate::vault::Loaded;
+use crate::vault::LoadedDomain;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tally_domain::ports::store::Write;
-use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, Rotated, RotationState, VaultWrite};
+use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, RotationKind, RotationState, VaultWrite};
 use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber};
 use tally_domain::{Action, Intent, KekNumber, Reason, Refusal};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::request::Started;
-use tally_signer::tokens::{DomainChanging, admit_change_domain};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::ClearedPermit;
+use tally_signer::tokens::{PlannedDomainChange, admit_change_domain};
 use tally_tokenization::{DomainChange, RotatedKey};
 
 /// Changes a domain for a client and returns the encoded response. The same intent always gets the same bytes.
@@ -23,13 +23,13 @@ use tally_tokenization::{DomainChange, RotatedKey};
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain: this node then logs nothing.
 pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
-    let request = call.open(Action::ChangeDomain).await?;
+    let request = call.verify(Action::ChangeDomain).await?;
     let (node, key) = (request.node.clone(), request.opened.intent().key.clone());
-    let answer = life::run(request, admit).await?;
-    home_backup::saved(&node, &key).await.map(|()| answer)
+    let response = life::run(request, admit).await?;
+    home_backup::wait_until_saved(&node, &key).await.map(|()| response)
 }
 
-fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
+fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {
     let (permit, loaded) = vault::with_domain(node, opened, |opened, domain, loaded| {
         let spec = loaded.map(|loaded| loaded.checked.spec());
         admit_change_domain(opened, domain, spec, node.name(), &node.bundle(), now())
@@ -37,40 +37,40 @@ fn admit(node: &Node, opened: Opened, _: Option<&[u8]>) -> Admitted<ChangeDomain
     Ok((permit, ChangeDomain(loaded)))
 }
 
-struct ChangeDomain(Arc<Loaded>);
+struct ChangeDomain(Arc<LoadedDomain>);
 
 impl Work for ChangeDomain {
-    type Ask = DomainChanging;
-    type Answer = Vec<u8>;
+    type Operation = PlannedDomainChange;
+    type Response = Vec<u8>;
 
     /// Allows for the HSM to create or destroy several keys.
     const TIME_MAX: Duration = Duration::from_secs(30);
 
-    async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> Turn<'a> {
-        Some(node.vaults.change().await)
+    async fn prepare<'a>(node: &'a Arc<Node>, _: &Intent) -> ActionLock<'a> {
+        Some(node.vaults.change_lock().await)
     }
 
-    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+    fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<Self::Ask>,
-        running: &Running,
-    ) -> Result<Self::Answer, Refusal> {
-        let (Self(loaded), change) = (self, started.ask().change);
-        let answer = v1::ChangeDomainResponse { rule: started.rule().into(), home: node.name().to_string() };
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
+        let (Self(loaded), change) = (self, started.operation().change);
+        let response = v1::ChangeDomainResponse { rule: started.rule().into(), home: node.name().to_string() };
         let recorded = match writes_for(node, change, &loaded).await {
-            Ok(writes) => running.record(started.step(writes, answer.encode_to_vec(), &node.boot, now())).await,
+            Ok(writes) => running.record(started.batch(writes, response.encode_to_vec(), &node.boot, now())).await,
             Err(refusal) => Err(refusal),
         };
-        node.vaults.forget(&loaded.domain);
+        node.vaults.invalidate(&loaded.domain);
         recorded?;
         follow_up(node, change, &loaded).await?;
         tracing::info!(domain = %started.intent().key, change = change.as_str(), "the token domain was changed");
-        Ok(answer.encode_to_vec())
+        Ok(response.encode_to_vec())
     }
 
     fn is_refusal(reason: Reason) -> bool {
@@ -80,33 +80,33 @@ impl Work for ChangeDomain {
 }
 
 /// Creates the keys that a change needs in the HSM, and returns the writes that store the change.
-async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<Vec<Write>, Refusal> {
+async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
     let at = now();
     let domain = loaded.domain.clone();
     let key = |write| Write::Vault(VaultWrite::Key(write));
-    let set = |what, state| {
-        Write::Vault(VaultWrite::Cursor(CursorWrite::SetRotation { domain: domain.clone(), what, state, at }))
+    let set = |key_kind, state| {
+        Write::Vault(VaultWrite::Cursor(CursorWrite::SetRotation { domain: domain.clone(), kind: key_kind, state, at }))
     };
     let writes = match change {
         DomainChange::Rotate(RotatedKey::Kek) => {
-            let kek = vault::draw_kek(node, loaded.mode().ok_or(Reason::DomainOneWay)?).await?;
+            let kek = vault::new_kek(node, loaded.mode().ok_or(Reason::DomainOneWay)?).await?;
             vec![key(KeyWrite::AddKek { domain: domain.clone(), kek, at })]
         }
         DomainChange::Rotate(RotatedKey::Data) => {
-            check_idle(node, loaded, Rotated::DataKey)?;
+            check_idle(node, loaded, RotationKind::DataKey)?;
             let kek = loaded.current_kek().ok_or(Reason::DomainOneWay)?;
             let wrapped = vault::new_data_key(node, loaded, kek.kek, kek.number).await?;
             vec![key(KeyWrite::AddDataKey { domain: domain.clone(), key: wrapped, shred: false, at })]
         }
         DomainChange::Rotate(RotatedKey::Index) => {
             loaded.mode().ok_or(Reason::DomainOneWay)?;
-            check_idle(node, loaded, Rotated::IndexKey)?;
+            check_idle(node, loaded, RotationKind::IndexKey)?;
             let object = vault::new_index_key(node).await?.0;
             vec![key(KeyWrite::AddIndexKey { domain: domain.clone(), object, shred: false, at })]
         }
         DomainChange::Shred => shred(node, loaded).await?,
-        DomainChange::Pause(what) => vec![set(rotated(what)?, RotationState::Paused)],
-        DomainChange::Continue(what) => vec![set(rotated(what)?, RotationState::Running)],
+        DomainChange::Pause(key_kind) => vec![set(rotated(key_kind)?, RotationState::Paused)],
+        DomainChange::Continue(key_kind) => vec![set(rotated(key_kind)?, RotationState::Running)],
         DomainChange::Retire(RotatedKey::Kek, number) => {
             vec![key(KeyWrite::RetireKek { domain: domain.clone(), number: KekNumber(number), at })]
         }
@@ -127,12 +127,12 @@ async fn writes_for(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> 
 }
 
 /// Makes new keys of every kind, and starts rotations that destroy the old ones.
-async fn shred(node: &Arc<Node>, loaded: &Loaded) -> Result<Vec<Write>, Refusal> {
+async fn shred(node: &Arc<Node>, loaded: &LoadedDomain) -> Result<Vec<Write>, Refusal> {
     let mode = loaded.mode().ok_or(Reason::DomainOneWay)?;
-    check_idle(node, loaded, Rotated::DataKey)?;
-    check_idle(node, loaded, Rotated::IndexKey)?;
+    check_idle(node, loaded, RotationKind::DataKey)?;
+    check_idle(node, loaded, RotationKind::IndexKey)?;
     let (domain, at) = (loaded.domain.clone(), now());
-    let kek = vault::draw_kek(node, mode).await?;
+    let kek = vault::new_kek(node, mode).await?;
     let number = loaded.keks.last().map_or(KekNumber::FIRST, |last| last.number.next());
     let wrapped = vault::new_data_key(node, loaded, kek, number).await?;
     let object = vault::new_index_key(node).await?.0;
@@ -145,39 +145,39 @@ async fn shred(node: &Arc<Node>, loaded: &Loaded) -> Result<Vec<Write>, Refusal>
 }
 
 /// Does the change's follow-up work immediately. If that fails, background maintenance does it later.
-async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &Loaded) -> Result<(), Refusal> {
-    let trouble = match change {
+async fn follow_up(node: &Arc<Node>, change: DomainChange, loaded: &LoadedDomain) -> Result<(), Refusal> {
+    let outcome = match change {
         DomainChange::Rotate(RotatedKey::Kek) => vault::rewrap(node, &*node.vaults.load(&loaded.domain)?).await,
-        DomainChange::Retire(..) | DomainChange::Delete => vault::destroy_doomed(node).await,
+        DomainChange::Retire(..) | DomainChange::Delete => vault::destroy_marked_keys(node).await,
         DomainChange::Suspend if loaded.mode().is_some() => {
-            node.hsm.forget_strict_keys().await.map_err(|e| crate::wire::reply::of_hsm(&e))
+            node.hsm.evict_strict_keys().await.map_err(|e| crate::wire::reply::from_hsm_error(&e))
         }
         _ => Ok(()),
     };
-    if let Err(refusal) = trouble {
+    if let Err(refusal) = outcome {
         tracing::warn!(%refusal, "the follow-up work of a token domain change failed and will be retried");
     }
-    node.vaults.work.notify_one();
+    node.vaults.wake.notify_one();
     Ok(())
 }
 
 /// Refuses a rotation while another one of the same key is unfinished, before the HSM makes a key in vain.
-fn check_idle(node: &Node, loaded: &Loaded, what: Rotated) -> Result<(), Refusal> {
-    let going = vault::rotations(node, &loaded.domain)?;
-    if going.iter().any(|row| row.what == what && row.state != RotationState::Finished) {
+fn check_idle(node: &Node, loaded: &LoadedDomain, key_kind: RotationKind) -> Result<(), Refusal> {
+    let in_progress = vault::rotations(node, &loaded.domain)?;
+    if in_progress.iter().any(|row| row.kind == key_kind && row.state != RotationState::Finished) {
         return Err(Reason::RotationState.into());
     }
     Ok(())
 }
 
-fn rotated(key: RotatedKey) -> Result<Rotated, Refusal> {
+fn rotated(key: RotatedKey) -> Result<RotationKind, Refusal> {
     match key {
-        RotatedKey::Data => Ok(Rotated::DataKey),
-        RotatedKey::Index => Ok(Rotated::IndexKey),
+        RotatedKey::Data => Ok(RotationKind::DataKey),
+        RotatedKey::Index => Ok(RotationKind::IndexKey),
         RotatedKey::Kek => Err(Reason::RotationState.into()),
     }
 }
 
-fn state(loaded: &Loaded, state: DomainState) -> Write {
+fn state(loaded: &LoadedDomain, state: DomainState) -> Write {
     Write::Vault(VaultWrite::SetDomainState { domain: loaded.domain.clone(), state, at: now() })
 }

@@ -1,18 +1,18 @@
 //! Issues card tokens: generates them, encrypts and fingerprints the card numbers, and stores the rows. If some
 //! conflict with stored rows, it resolves the conflicts and retries.
 
-use super::{fingerprints, seal};
+use super::{fingerprints, encrypt};
 use crate::disk::{CommitError, write};
-use crate::node::vaults::Loaded;
+use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, fresh_rng, now};
 use std::sync::Arc;
 use tally_domain::ports::store::tokens::{CardFacts, NewToken, TokenConflict, VaultConflict, VaultWrite};
-use tally_domain::ports::store::{Step, StoreError, Write};
-use tally_domain::token::{Reuse, Token};
+use tally_domain::ports::store::{WriteBatch, StoreError, Write};
+use tally_domain::token::{Reuse, CardToken};
 use tally_domain::{ClientId, Reason, Refusal, Subject};
 use tally_tokenization::Pan;
-use tally_tokenization::format::DrawError;
-use tally_tokenization::plain::holds_card;
+use tally_tokenization::format::GenerateError;
+use tally_tokenization::plain::contains_pan;
 
 /// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
 /// generated again. At most half of all card tokens can be in use, and then one card in 64 needs more than six
@@ -33,7 +33,7 @@ pub enum IssueOutcome {
     /// The card has a card token.
     Token {
         /// The card token.
-        token: Token,
+        token: CardToken,
         /// Whether it is new.
         created: bool,
     },
@@ -42,14 +42,14 @@ pub enum IssueOutcome {
 }
 
 /// Card numbers on their way into the vault.
-pub struct Issue {
-    loaded: Arc<Loaded>,
+pub struct Issuance {
+    loaded: Arc<LoadedDomain>,
     cards: Vec<Option<Card>>,
-    given: Vec<Option<IssueOutcome>>,
+    results: Vec<Option<IssueOutcome>>,
     new: Vec<(usize, NewToken)>,
 }
 
-impl Issue {
+impl Issuance {
     /// Generates card tokens, and encrypts and fingerprints the card numbers. `cards` holds an error for each invalid
     /// number.
     ///
@@ -58,126 +58,126 @@ impl Issue {
     pub async fn prepare(
         node: &Arc<Node>,
         client: &ClientId,
-        loaded: Arc<Loaded>,
+        loaded: Arc<LoadedDomain>,
         cards: Vec<Result<Card, Refusal>>,
     ) -> Result<Self, Refusal> {
         let mut this = Self {
             loaded,
             cards: Vec::with_capacity(cards.len()),
-            given: Vec::with_capacity(cards.len()),
+            results: Vec::with_capacity(cards.len()),
             new: vec![],
         };
-        let mut wanted = Vec::with_capacity(cards.len());
+        let mut indices = Vec::with_capacity(cards.len());
         for (at, card) in cards.into_iter().enumerate() {
-            match card.and_then(|card| this.acceptable(node, client, &card).map(|()| card)) {
+            match card.and_then(|card| this.check_acceptable(node, client, &card).map(|()| card)) {
                 Ok(card) => {
                     this.cards.push(Some(card));
-                    this.given.push(None);
-                    wanted.push(at);
+                    this.results.push(None);
+                    indices.push(at);
                 }
                 Err(refusal) => {
                     this.cards.push(None);
-                    this.given.push(Some(IssueOutcome::Refused(refusal)));
+                    this.results.push(Some(IssueOutcome::Refused(refusal)));
                 }
             }
         }
-        this.make(node, wanted).await?;
+        this.generate(node, indices).await?;
         Ok(this)
     }
 
     /// Checks that the domain accepts the card. If the domain reuses card tokens, every call reveals whether a card is
     /// known, so the enumeration guard counts it.
-    fn acceptable(&self, node: &Node, client: &ClientId, card: &Card) -> Result<(), Refusal> {
+    fn check_acceptable(&self, node: &Node, client: &ClientId, card: &Card) -> Result<(), Refusal> {
         let brand = card.pan.brand();
-        if !self.loaded.checked.takes(brand) {
+        if !self.loaded.checked.accepts(brand) {
             return Err(Refusal::new(Reason::CardBrand).with("brand", brand.as_str()));
         }
-        self.loaded.keeps_subject(card.subject.as_ref())?;
+        self.loaded.check_subject(card.subject.as_ref())?;
         match self.loaded.checked.spec().reuse {
             Reuse::Random => Ok(()),
             Reuse::PerDomain | Reuse::PerSubject => {
-                node.check_owner().and_then(|()| node.vaults.ask(client, &card.pan))
+                node.check_owner().and_then(|()| node.vaults.check_enumeration(client, &card.pan))
             }
         }
     }
 
     /// The refusal of a single card, before anything is stored.
     pub fn refusal(&self) -> Option<Refusal> {
-        match self.given.first() {
+        match self.results.first() {
             Some(Some(IssueOutcome::Refused(refusal))) => Some(refusal.clone()),
             _ => None,
         }
     }
 
-    async fn make(&mut self, node: &Arc<Node>, wanted: Vec<usize>) -> Result<(), Refusal> {
+    async fn generate(&mut self, node: &Arc<Node>, indices: Vec<usize>) -> Result<(), Refusal> {
         let (checked, domain) = (&self.loaded.checked, &self.loaded.domain);
         let format = checked.spec().format;
-        let mut drawn: Vec<(usize, Token)> = Vec::with_capacity(wanted.len());
+        let mut generated: Vec<(usize, CardToken)> = Vec::with_capacity(indices.len());
         {
             let mut rng = fresh_rng();
-            for at in wanted {
+            for at in indices {
                 let Some(Some(card)) = self.cards.get(at) else { continue };
                 match format.draw(domain, &card.pan, &mut rng) {
-                    Ok(token) => drawn.push((at, token)),
+                    Ok(token) => generated.push((at, token)),
                     Err(error) => {
-                        if let Some(place) = self.given.get_mut(at) {
-                            *place = Some(IssueOutcome::Refused(of_draw(&error)));
+                        if let Some(position) = self.results.get_mut(at) {
+                            *position = Some(IssueOutcome::Refused(generation_error(&error)));
                         }
                     }
                 }
             }
         }
         let card = |at: &usize| self.cards.get(*at).and_then(Option::as_ref);
-        let pans: Vec<&Pan> = drawn.iter().filter_map(|(at, _)| card(at).map(|card| &card.pan)).collect();
-        let mut prints: Vec<Vec<_>> = drawn.iter().map(|_| Vec::with_capacity(2)).collect();
+        let pans: Vec<&Pan> = generated.iter().filter_map(|(at, _)| card(at).map(|card| &card.pan)).collect();
+        let mut prints: Vec<Vec<_>> = generated.iter().map(|_| Vec::with_capacity(2)).collect();
         for key in self.loaded.live_indexes() {
             let of_key = fingerprints(node, &self.loaded, key, &pans).await?;
             prints.iter_mut().zip(of_key).for_each(|(all, print)| all.push((key.number, print)));
         }
-        let rows: Vec<(&Token, &Pan)> = drawn.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
-        let seals = seal(node, &self.loaded, &rows).await?;
+        let rows: Vec<(&CardToken, &Pan)> = generated.iter().map(|(_, token)| token).zip(pans.iter().copied()).collect();
+        let seals = encrypt(node, &self.loaded, &rows).await?;
         let at = now();
-        let mut new = Vec::with_capacity(drawn.len());
-        for (((place, token), fingerprints), sealed) in drawn.iter().zip(prints).zip(seals) {
-            let Some(Card { pan, subject }) = card(place) else { continue };
+        let mut new = Vec::with_capacity(generated.len());
+        for (((position, token), fingerprints), sealed) in generated.iter().zip(prints).zip(seals) {
+            let Some(Card { pan, subject }) = card(position) else { continue };
             let (Some(bin), Some(last4)) = (pan.bin(), pan.last4()) else { return Err(Reason::Bug.into()) };
             let token = NewToken {
                 token: token.clone(),
                 sealed,
                 fingerprints,
-                about: CardFacts { brand: pan.brand(), bin, last4, digits: pan.digits() },
+                facts: CardFacts { brand: pan.brand(), bin, last4, digits: pan.digits() },
                 subject: subject.clone(),
                 expires_at: checked.expiry(at),
                 uses_left: checked.uses(),
                 bucket: format.bucket(pan).map(|bucket| (bucket.name, bucket.tokens_max)),
             };
-            new.push((*place, token));
+            new.push((*position, token));
         }
         self.new.extend(new);
-        self.new.sort_by_key(|(place, _)| *place);
+        self.new.sort_by_key(|(position, _)| *position);
         Ok(())
     }
 
-    /// Stores the cards and returns their outcomes. `step` builds the write batch from their writes and outcomes.
+    /// Stores the cards and returns their outcomes. `build_batch` builds the write batch from their writes and outcomes.
     ///
     /// # Errors
     /// An error that applies to all cards, such as `STORAGE`, `FROZEN` or `TOKEN_DOMAIN_SUSPENDED`.
     pub async fn commit(
         mut self,
         node: &Arc<Node>,
-        step: impl Fn(Vec<Write>, &[IssueOutcome]) -> Step,
+        build_batch: impl Fn(Vec<Write>, &[IssueOutcome]) -> WriteBatch,
     ) -> Result<Vec<IssueOutcome>, Refusal> {
         for _ in 0..ROUNDS_MAX {
-            let given = self.outcome();
+            let outcomes = self.outcome();
             let tokens: Vec<NewToken> = self.new.iter().map(|(_, new)| new.clone()).collect();
             let put = VaultWrite::PutTokens { domain: self.loaded.domain.clone(), tokens, at: now() };
             let writes = if self.new.is_empty() { Vec::new() } else { vec![Write::Vault(put)] };
-            match write(node, step(writes, &given)).await {
-                Ok(()) => return Ok(given),
+            match write(node, build_batch(writes, &outcomes)).await {
+                Ok(()) => return Ok(outcomes),
                 Err(CommitError::Store(StoreError::Vault(VaultConflict::Tokens(conflicts)))) => {
-                    self.put_right(node, conflicts).await?
+                    self.resolve_conflicts(node, conflicts).await?
                 }
-                Err(unwritten) => return Err(unwritten.into()),
+                Err(error) => return Err(error.into()),
             }
         }
         Err(Reason::Contention.into())
@@ -185,22 +185,22 @@ impl Issue {
 
     /// The outcomes if every new token is stored.
     fn outcome(&self) -> Vec<IssueOutcome> {
-        let mut all = self.given.clone();
-        for (place, new) in &self.new {
-            if let Some(given) = all.get_mut(*place) {
-                *given = Some(IssueOutcome::Token { token: new.token.clone(), created: true });
+        let mut all = self.results.clone();
+        for (position, new) in &self.new {
+            if let Some(result) = all.get_mut(*position) {
+                *result = Some(IssueOutcome::Token { token: new.token.clone(), created: true });
             }
         }
-        all.into_iter().map(|given| given.unwrap_or(IssueOutcome::Refused(Reason::Bug.into()))).collect()
+        all.into_iter().map(|result| result.unwrap_or(IssueOutcome::Refused(Reason::Bug.into()))).collect()
     }
 
-    async fn put_right(&mut self, node: &Arc<Node>, conflicts: Vec<(usize, TokenConflict)>) -> Result<(), Refusal> {
-        let mut again = Vec::new();
+    async fn resolve_conflicts(&mut self, node: &Arc<Node>, conflicts: Vec<(usize, TokenConflict)>) -> Result<(), Refusal> {
+        let mut to_retry = Vec::new();
         let mut keys_changed = false;
         for (at, conflict) in conflicts {
-            let Some((place, _)) = self.new.get(at) else { continue };
-            let place = *place;
-            let given = match conflict {
+            let Some((position, _)) = self.new.get(at) else { continue };
+            let position = *position;
+            let result = match conflict {
                 TokenConflict::Fingerprint(token) => Some(IssueOutcome::Token { token, created: false }),
                 TokenConflict::Taken => None,
                 TokenConflict::Keys => {
@@ -209,31 +209,31 @@ impl Issue {
                 }
                 other => Some(IssueOutcome::Refused(other.into())),
             };
-            if given.is_none() {
-                again.push(place);
+            if result.is_none() {
+                to_retry.push(position);
             }
-            if let Some(known) = self.given.get_mut(place) {
-                *known = given.or(known.take());
+            if let Some(known) = self.results.get_mut(position) {
+                *known = result.or(known.take());
             }
         }
-        let settled = |place: &usize| self.given.get(*place).is_some_and(Option::is_some);
-        let gone: Vec<usize> =
-            self.new.iter().map(|(place, _)| *place).filter(|p| settled(p) || again.contains(p)).collect();
-        self.new.retain(|(place, _)| !gone.contains(place));
+        let settled = |position: &usize| self.results.get(*position).is_some_and(Option::is_some);
+        let removed: Vec<usize> =
+            self.new.iter().map(|(position, _)| *position).filter(|p| settled(p) || to_retry.contains(p)).collect();
+        self.new.retain(|(position, _)| !removed.contains(position));
         if keys_changed {
-            node.vaults.forget(&self.loaded.domain);
+            node.vaults.invalidate(&self.loaded.domain);
             self.loaded = node.vaults.load(&self.loaded.domain)?;
             // Everything that was made with the old keys is made again.
-            again.extend(self.new.drain(..).map(|(place, _)| place));
+            to_retry.extend(self.new.drain(..).map(|(position, _)| position));
         }
-        self.make(node, again).await
+        self.generate(node, to_retry).await
     }
 }
 
-fn of_draw(error: &DrawError) -> Refusal {
+fn generation_error(error: &GenerateError) -> Refusal {
     match error {
-        DrawError::Format(bad) => Refusal::new(Reason::ParameterRange).with("detail", bad.to_string()),
-        DrawError::Randomness => Reason::Bug.into(),
+        GenerateError::Format(bad) => Refusal::new(Reason::ParameterRange).with("detail", bad.to_string()),
+        GenerateError::Randomness => Reason::Bug.into(),
     }
 }
 
@@ -252,7 +252,7 @@ pub fn card(number: &[u8], subject: &str) -> Result<Card, Refusal> {
 /// `MALFORMED`; `CARD_IN_TEXT`.
 pub fn subject(text: &str) -> Result<Option<Subject>, Refusal> {
     let malformed = |_| Refusal::new(Reason::Malformed).with("field", "subject");
-    if holds_card(text.as_bytes()) {
+    if contains_pan(text.as_bytes()) {
         return Err(Refusal::new(Reason::CardInText).with("field", "subject"));
     }
     if text.is_empty() { Ok(None) } else { Subject::parse(text).map(Some).map_err(malformed) }

@@ -2,22 +2,22 @@
 //! nothing, and its ID is not recorded anywhere.
 
 use crate::home_backup;
-use crate::node::vaults::Loaded;
+use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, fresh_rng};
 use crate::wire::reply;
 use rand::Rng as _;
-use tally_domain::ports::hsm::{HsmError, IndexKeyId, KekId, Seal, VaultKey};
+use tally_domain::ports::hsm::{HsmError, IndexKeyId, KekId, SealParams, VaultKey};
 use tally_domain::ports::store::tokens::{DomainKek, KekKind, NewDomain, WrappedKey};
 use tally_domain::token::DataKeyNumber;
 use tally_domain::{KekNumber, KeyName, Reason, Refusal, UnixMillis};
 use tally_tokenization::bind::data_key_aad;
-use tally_tokenization::spec::{Checked, Keeping, Mode};
+use tally_tokenization::spec::{Checked, Reversibility, Mode};
 
 /// Bytes of a data key: AES-256.
 const DATA_KEY_BYTES: usize = 32;
 
 /// Maximum attempts to create one key when the HSM times out. Each such attempt may or may not have created a key.
-const TOKEN_TRIES_MAX: u32 = 3;
+const HSM_ATTEMPTS_MAX: u32 = 3;
 
 /// Makes the first keys of a domain.
 ///
@@ -27,9 +27,9 @@ pub async fn first_keys(node: &Node, checked: &Checked, name: &KeyName, at: Unix
     let spec = checked.spec();
     let index_key = new_index_key(node).await?;
     let data_key = match spec.keeping {
-        Keeping::OneWay => None,
-        Keeping::Reversible { mode, .. } => {
-            let kek = draw_kek(node, mode).await?;
+        Reversibility::OneWay => None,
+        Reversibility::Reversible { mode, .. } => {
+            let kek = new_kek(node, mode).await?;
             let aad = data_key_aad(&spec.domain, DataKeyNumber(1)).0.to_vec();
             Some((kek, wrapped(node, kek, aad, name, KekNumber::FIRST).await?))
         }
@@ -51,7 +51,7 @@ pub async fn first_keys(node: &Node, checked: &Checked, name: &KeyName, at: Unix
 /// `HSM`.
 pub async fn new_data_key(
     node: &Node,
-    loaded: &Loaded,
+    loaded: &LoadedDomain,
     kek: DomainKek,
     version: KekNumber,
 ) -> Result<WrappedKey, Refusal> {
@@ -64,21 +64,21 @@ pub async fn new_data_key(
 ///
 /// # Errors
 /// `HSM`.
-pub async fn draw_kek(node: &Node, mode: Mode) -> Result<DomainKek, Refusal> {
+pub async fn new_kek(node: &Node, mode: Mode) -> Result<DomainKek, Refusal> {
     let mut error = HsmError::Busy;
-    for _ in 0..TOKEN_TRIES_MAX {
-        let object = KekId(drawn());
-        let (kind, made) = match mode {
+    for _ in 0..HSM_ATTEMPTS_MAX {
+        let object = KekId(random_id());
+        let (kind, created) = match mode {
             Mode::Hybrid => (KekKind::Sealing, sealing_kek(node, object).await),
             Mode::Strict => (KekKind::Wrapping, vault_key(node, VaultKey::Wrapping(object)).await),
         };
-        match made {
+        match created {
             Ok(()) => return Ok(DomainKek { object, kind }),
-            Err(Unmade::Primary(late @ HsmError::Deadline { .. })) => error = late,
+            Err(CreateError::Primary(timed_out @ HsmError::Deadline { .. })) => error = timed_out,
             Err(other) => return Err(other.into()),
         }
     }
-    Err(reply::of_hsm(&error))
+    Err(reply::from_hsm_error(&error))
 }
 
 /// Makes a blind-index key.
@@ -87,19 +87,19 @@ pub async fn draw_kek(node: &Node, mode: Mode) -> Result<DomainKek, Refusal> {
 /// `HSM`.
 pub async fn new_index_key(node: &Node) -> Result<IndexKeyId, Refusal> {
     let mut error = HsmError::Busy;
-    for _ in 0..TOKEN_TRIES_MAX {
-        let id = IndexKeyId(drawn());
+    for _ in 0..HSM_ATTEMPTS_MAX {
+        let id = IndexKeyId(random_id());
         match vault_key(node, VaultKey::Index(id)).await {
             Ok(()) => return Ok(id),
-            Err(Unmade::Primary(late @ HsmError::Deadline { .. })) => error = late,
+            Err(CreateError::Primary(timed_out @ HsmError::Deadline { .. })) => error = timed_out,
             Err(other) => return Err(other.into()),
         }
     }
-    Err(reply::of_hsm(&error))
+    Err(reply::from_hsm_error(&error))
 }
 
 /// Why no key was made.
-enum Unmade {
+enum CreateError {
     /// The primary HSM, which generates keys, has failed.
     Primary(HsmError),
     /// The standby HSM has not accepted the copy.
@@ -108,12 +108,12 @@ enum Unmade {
     Backup(Refusal),
 }
 
-impl From<Unmade> for Refusal {
-    fn from(unmade: Unmade) -> Self {
-        match unmade {
-            Unmade::Backup(refusal) => refusal,
-            Unmade::Primary(error) => reply::of_hsm(&error),
-            Unmade::Standby(error) => {
+impl From<CreateError> for Refusal {
+    fn from(failure: CreateError) -> Self {
+        match failure {
+            CreateError::Backup(refusal) => refusal,
+            CreateError::Primary(error) => reply::from_hsm_error(&error),
+            CreateError::Standby(error) => {
                 tracing::error!(%error, "the standby HSM did not accept a key of a token domain");
                 Reason::HsmStandby.into()
             }
@@ -123,30 +123,30 @@ impl From<Unmade> for Refusal {
 
 /// Creates an encrypting KEK in all of the node's HSMs or in none. If only the primary had it, the domain would be lost
 /// with the primary, without warning.
-async fn sealing_kek(node: &Node, id: KekId) -> Result<(), Unmade> {
-    let made = home_backup::make::kek(node, id).await.map_err(Unmade::Backup)?.map_err(Unmade::Primary)?;
-    let Some(transfer) = made.transfer else { return Ok(()) };
-    let why = match node.hsm.replicate_kek(id, transfer).await {
-        Ok(check_value) if check_value == made.check_value => return Ok(()),
+async fn sealing_kek(node: &Node, id: KekId) -> Result<(), CreateError> {
+    let created = home_backup::make::kek(node, id).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+    let Some(transfer) = created.transfer else { return Ok(()) };
+    let cause = match node.hsm.replicate_kek(id, transfer).await {
+        Ok(check_value) if check_value == created.check_value => return Ok(()),
         Ok(_) => HsmError::Integrity,
         Err(error) => error,
     };
-    undo(node.hsm.destroy_kek(id).await);
-    Err(Unmade::Standby(why))
+    warn_if_not_destroyed(node.hsm.destroy_kek(id).await);
+    Err(CreateError::Standby(cause))
 }
 
 /// As `sealing_kek`, for a key that serves a single domain.
-async fn vault_key(node: &Node, key: VaultKey) -> Result<(), Unmade> {
-    let made = home_backup::make::vault_key(node, key).await.map_err(Unmade::Backup)?.map_err(Unmade::Primary)?;
-    let Some(transfer) = made else { return Ok(()) };
-    let Err(why) = node.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
-    undo(node.hsm.destroy_vault_key(key).await);
-    Err(Unmade::Standby(why))
+async fn vault_key(node: &Node, key: VaultKey) -> Result<(), CreateError> {
+    let created = home_backup::make::vault_key(node, key).await.map_err(CreateError::Backup)?.map_err(CreateError::Primary)?;
+    let Some(transfer) = created else { return Ok(()) };
+    let Err(cause) = node.hsm.replicate_vault_key(key, transfer).await else { return Ok(()) };
+    warn_if_not_destroyed(node.hsm.destroy_vault_key(key).await);
+    Err(CreateError::Standby(cause))
 }
 
 /// Warns if an unused key could not be destroyed, since the standby may fail this call too. A leftover key has wrapped
 /// nothing, and its ID is not recorded anywhere.
-fn undo(destroyed: Result<(), HsmError>) {
+fn warn_if_not_destroyed(destroyed: Result<(), HsmError>) {
     if let Err(error) = destroyed {
         tracing::warn!(%error, "an unused key may remain in an HSM");
     }
@@ -159,18 +159,18 @@ async fn wrapped(
     name: &KeyName,
     kek_version: KekNumber,
 ) -> Result<WrappedKey, Refusal> {
-    let made = match kek.kind {
+    let created = match kek.kind {
         KekKind::Sealing => {
-            let under = Seal { kek: kek.object, aad };
+            let under = SealParams { kek: kek.object, aad };
             node.hsm.generate_data_key(DATA_KEY_BYTES, under).await.map(|key| key.sealed)
         }
         KekKind::Wrapping => node.hsm.create_strict_key(kek.object).await,
     };
-    let wrapped = made.map_err(|e| reply::of_hsm(&e))?;
+    let wrapped = created.map_err(|e| reply::from_hsm_error(&e))?;
     Ok(WrappedKey { kek: name.clone(), kek_version, wrapped })
 }
 
-fn drawn() -> [u8; 16] {
+fn random_id() -> [u8; 16] {
     let mut id = [0; 16];
     fresh_rng().fill_bytes(&mut id);
     id

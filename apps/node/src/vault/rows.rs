@@ -2,15 +2,15 @@
 //! ones. Fingerprints are always computed in the HSM, with index keys.
 
 use super::index_id;
-use crate::node::vaults::Loaded;
+use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, fresh_rng};
 use crate::wire::reply;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rand::Rng as _;
 use std::collections::BTreeMap;
-use tally_domain::ports::hsm::{PlainRow, ROWS_MAX, RowSeal, SealedRow, StrictKey};
-use tally_domain::ports::store::tokens::{DataKeyRow, IndexKeyRow, Sealed, TokenRow, WrappedKey};
-use tally_domain::token::{DataKeyNumber, Fingerprint, Token};
+use tally_domain::ports::hsm::{PlainRow, ROWS_MAX, RowCiphertext, SealedRow, StrictKey};
+use tally_domain::ports::store::tokens::{DataKeyRow, IndexKeyRow, SealedCard, TokenRow, WrappedKey};
+use tally_domain::token::{DataKeyNumber, Fingerprint, CardToken};
 use tally_domain::{Reason, Refusal, SecretBytes};
 use tally_tokenization::Pan;
 use tally_tokenization::bind::{index_input, row_aad};
@@ -23,14 +23,14 @@ use zeroize::Zeroizing;
 /// `HSM`.
 pub async fn fingerprints(
     node: &Node,
-    loaded: &Loaded,
+    loaded: &LoadedDomain,
     key: &IndexKeyRow,
     pans: &[&Pan],
 ) -> Result<Vec<Fingerprint>, Refusal> {
     let mut all = Vec::with_capacity(pans.len());
     for chunk in pans.chunks(ROWS_MAX) {
         let inputs = chunk.iter().map(|pan| index_input(&loaded.domain, pan)).collect();
-        all.extend(node.hsm.fingerprints(index_id(key), inputs).await.map_err(|e| reply::of_hsm(&e))?);
+        all.extend(node.hsm.fingerprints(index_id(key), inputs).await.map_err(|e| reply::from_hsm_error(&e))?);
     }
     if all.len() == pans.len() { Ok(all) } else { Err(Reason::Hsm.into()) }
 }
@@ -40,22 +40,22 @@ pub async fn fingerprints(
 ///
 /// # Errors
 /// `HSM`, `TAMPERED`.
-pub async fn seal(node: &Node, loaded: &Loaded, rows: &[(&Token, &Pan)]) -> Result<Vec<Option<Sealed>>, Refusal> {
+pub async fn encrypt(node: &Node, loaded: &LoadedDomain, rows: &[(&CardToken, &Pan)]) -> Result<Vec<Option<SealedCard>>, Refusal> {
     let (Some(mode), Some(key)) = (loaded.mode(), loaded.current_data_key()) else {
         return Ok(rows.iter().map(|_| None).collect());
     };
     let wrapped = key.wrapped.as_ref().ok_or(Reason::Tampered)?;
-    let aad = |token: &Token| row_aad(&loaded.domain, token, key.number).0.to_vec();
+    let aad = |token: &CardToken| row_aad(&loaded.domain, token, key.number).0.to_vec();
     let mut all = Vec::with_capacity(rows.len());
     for chunk in rows.chunks(ROWS_MAX) {
         let seals = match mode {
             Mode::Strict => {
-                let plain = |(token, pan): &(&Token, &Pan)| PlainRow {
+                let plain = |(token, pan): &(&CardToken, &Pan)| PlainRow {
                     aad: aad(token),
                     plaintext: SecretBytes::new(pan.expose().to_vec()),
                 };
                 let rows = chunk.iter().map(plain).collect();
-                node.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::of_hsm(&e))?
+                node.hsm.seal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
             }
             Mode::Hybrid => {
                 let cipher = cipher(node, loaded, key.number, wrapped, chunk.len()).await?;
@@ -66,31 +66,31 @@ pub async fn seal(node: &Node, loaded: &Loaded, rows: &[(&Token, &Pan)]) -> Resu
             return Err(Reason::Hsm.into());
         }
         all.extend(
-            seals.into_iter().map(|RowSeal { iv, ciphertext }| Some(Sealed { key: key.number, iv, ciphertext })),
+            seals.into_iter().map(|RowCiphertext { iv, ciphertext }| Some(SealedCard { key: key.number, iv, ciphertext })),
         );
     }
     Ok(all)
 }
 
 /// The outcome of decrypting a row.
-pub enum OpenedRow {
+pub enum DecryptedRow {
     /// The row's card number.
     Pan(Pan),
     /// The row stores no card number.
-    Nothing,
+    NoCard,
     /// The row is not what was stored: it was changed, swapped, or restored from an older copy.
     Tampered,
     /// The row's data key is not among those that were loaded.
-    OtherKeys,
+    UnknownKey,
 }
 
 /// Decrypts the card numbers of rows, in order.
 ///
 /// # Errors
 /// `HSM`.
-pub async fn open(node: &Node, loaded: &Loaded, rows: &[TokenRow]) -> Result<Vec<OpenedRow>, Refusal> {
-    let mut all: Vec<OpenedRow> = rows.iter().map(|_| OpenedRow::Nothing).collect();
-    let mut by_key: BTreeMap<DataKeyNumber, Vec<(usize, &TokenRow, &Sealed)>> = BTreeMap::new();
+pub async fn decrypt(node: &Node, loaded: &LoadedDomain, rows: &[TokenRow]) -> Result<Vec<DecryptedRow>, Refusal> {
+    let mut all: Vec<DecryptedRow> = rows.iter().map(|_| DecryptedRow::NoCard).collect();
+    let mut by_key: BTreeMap<DataKeyNumber, Vec<(usize, &TokenRow, &SealedCard)>> = BTreeMap::new();
     for (at, row) in rows.iter().enumerate() {
         if let Some(sealed) = &row.sealed {
             by_key.entry(sealed.key).or_default().push((at, row, sealed));
@@ -98,10 +98,10 @@ pub async fn open(node: &Node, loaded: &Loaded, rows: &[TokenRow]) -> Result<Vec
     }
     for (number, group) in by_key {
         for chunk in group.chunks(ROWS_MAX) {
-            let opened = open_group(node, loaded, number, chunk).await?;
-            for ((at, ..), opened) in chunk.iter().zip(opened) {
-                if let Some(place) = all.get_mut(*at) {
-                    *place = opened;
+            let decrypted = decrypt_group(node, loaded, number, chunk).await?;
+            for ((at, ..), decrypted) in chunk.iter().zip(decrypted) {
+                if let Some(slot) = all.get_mut(*at) {
+                    *slot = decrypted;
                 }
             }
         }
@@ -109,46 +109,46 @@ pub async fn open(node: &Node, loaded: &Loaded, rows: &[TokenRow]) -> Result<Vec
     Ok(all)
 }
 
-async fn open_group(
+async fn decrypt_group(
     node: &Node,
-    loaded: &Loaded,
+    loaded: &LoadedDomain,
     number: DataKeyNumber,
-    rows: &[(usize, &TokenRow, &Sealed)],
-) -> Result<Vec<OpenedRow>, Refusal> {
+    rows: &[(usize, &TokenRow, &SealedCard)],
+) -> Result<Vec<DecryptedRow>, Refusal> {
     let key = loaded.data_key(number).map(|DataKeyRow { wrapped, .. }| wrapped.as_ref());
     let (Some(Some(wrapped)), Some(mode)) = (key, loaded.mode()) else {
-        return Ok(rows.iter().map(|_| OpenedRow::OtherKeys).collect());
+        return Ok(rows.iter().map(|_| DecryptedRow::UnknownKey).collect());
     };
-    let aad = |token: &Token| row_aad(&loaded.domain, token, number).0.to_vec();
+    let aad = |token: &CardToken| row_aad(&loaded.domain, token, number).0.to_vec();
     let plain = match mode {
         Mode::Strict => {
-            let sealed = |(_, row, sealed): &(usize, &TokenRow, &Sealed)| SealedRow {
+            let sealed = |(_, row, sealed): &(usize, &TokenRow, &SealedCard)| SealedRow {
                 aad: aad(&row.token),
-                seal: RowSeal { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
+                seal: RowCiphertext { iv: sealed.iv, ciphertext: sealed.ciphertext.clone() },
             };
             let rows = rows.iter().map(sealed).collect();
-            node.hsm.open_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::of_hsm(&e))?
+            node.hsm.unseal_rows(strict(loaded, wrapped)?, rows).await.map_err(|e| reply::from_hsm_error(&e))?
         }
         Mode::Hybrid => {
             let cipher = cipher(node, loaded, number, wrapped, rows.len()).await?;
-            rows.iter().map(|(_, row, sealed)| opened(&cipher, &aad(&row.token), sealed)).collect()
+            rows.iter().map(|(_, row, sealed)| decrypted(&cipher, &aad(&row.token), sealed)).collect()
         }
     };
     let read = |plain: Option<SecretBytes>| match plain.and_then(|plain| Pan::parse(plain.expose()).ok()) {
-        Some(pan) => OpenedRow::Pan(pan),
-        None => OpenedRow::Tampered,
+        Some(pan) => DecryptedRow::Pan(pan),
+        None => DecryptedRow::Tampered,
     };
     Ok(plain.into_iter().map(read).collect())
 }
 
-fn strict(loaded: &Loaded, wrapped: &WrappedKey) -> Result<StrictKey, Refusal> {
+fn strict(loaded: &LoadedDomain, wrapped: &WrappedKey) -> Result<StrictKey, Refusal> {
     let kek = loaded.keks.iter().find(|kek| kek.number == wrapped.kek_version).ok_or(Reason::Tampered)?;
     Ok(StrictKey { kek: kek.kek.object, wrapped: wrapped.wrapped.clone() })
 }
 
 async fn cipher(
     node: &Node,
-    loaded: &Loaded,
+    loaded: &LoadedDomain,
     number: DataKeyNumber,
     wrapped: &WrappedKey,
     uses: usize,
@@ -161,13 +161,13 @@ async fn cipher(
 
 /// Encrypts a card number under a random IV. A data key does at most 2^31 encryptions, half of what NIST SP 800-38D
 /// allows.
-pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowSeal, Refusal> {
+pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowCiphertext, Refusal> {
     let mut iv = [0; 12];
     fresh_rng().fill_bytes(&mut iv);
     let mut ciphertext = pan.expose().to_vec();
     let nonce = Nonce::assume_unique_for_key(iv);
     match cipher.seal_in_place_append_tag(nonce, Aad::from(aad), &mut ciphertext) {
-        Ok(()) => Ok(RowSeal { iv, ciphertext }),
+        Ok(()) => Ok(RowCiphertext { iv, ciphertext }),
         Err(_) => {
             drop(Zeroizing::new(ciphertext));
             Err(Reason::Bug.into())
@@ -175,7 +175,7 @@ pub(super) fn sealed(cipher: &LessSafeKey, aad: &[u8], pan: &Pan) -> Result<RowS
     }
 }
 
-pub(super) fn opened(cipher: &LessSafeKey, aad: &[u8], sealed: &Sealed) -> Option<SecretBytes> {
+pub(super) fn decrypted(cipher: &LessSafeKey, aad: &[u8], sealed: &SealedCard) -> Option<SecretBytes> {
     let mut bytes = Zeroizing::new(sealed.ciphertext.clone());
     let nonce = Nonce::assume_unique_for_key(sealed.iv);
     let plain = cipher.open_in_place(nonce, Aad::from(aad), &mut bytes).ok()?;

@@ -3,32 +3,32 @@
 
 use crate::disk::{CommitError, write};
 use crate::home_backup;
-use crate::life::{self, Admitted, LogPermit, Running, Work};
+use crate::life::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::node::inflight::Guard;
 use crate::node::{Node, now};
 use crate::vault;
-use crate::vault::OpenedRow;
-use crate::vault::call::{CardCall, decide, usable};
-use crate::vault::issue::{Issue, IssueOutcome, card};
+use crate::vault::DecryptedRow;
+use crate::vault::call::{CardCall, decide, usable_row};
+use crate::vault::issue::{Issuance, IssueOutcome, card};
 use std::sync::Arc;
 use std::time::Duration;
 use tally_audit::event::digest_of;
 use tally_domain::ports::hsm::ROWS_MAX;
 use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, TokenRow, VaultConflict, VaultWrite};
 use tally_domain::ports::store::{StoreError, Write};
-use tally_domain::token::{Token, TokenDomain};
+use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{Action, Intent, Reason, Refusal, SecretBytes};
 use tally_proto::v1;
-use tally_signer::admit::Opened;
-use tally_signer::request::Started;
-use tally_signer::tokens::{Done, OPENED};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::ClearedPermit;
+use tally_signer::tokens::{TokenOutcome, STREAM_OPENED};
 use tally_tokenization::call::Import;
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Call, TokenCall};
 
 /// An open stream.
-pub struct Batch {
-    started: Started<TokenCall>,
+pub struct CardStream {
+    started: ClearedPermit<TokenCall>,
     domain: TokenDomain,
     _guard: Arc<Guard>,
     /// Rows that have come so far.
@@ -41,47 +41,47 @@ pub struct Batch {
 /// A message whose cards are on their way into the vault.
 pub struct Prepared {
     first: u64,
-    issue: Issue,
+    issue: Issuance,
     /// The last line of an import.
     line: u64,
 }
 
-fn admit(node: &Node, opened: Opened, before: Option<&[u8]>) -> Admitted<OpenStream> {
-    let (permit, loaded) = decide(node, opened, before)?;
+fn admit(node: &Node, decrypted: VerifiedIntent, previous: Option<&[u8]>) -> Admitted<OpenStream> {
+    let (permit, loaded) = decide(node, decrypted, previous)?;
     Ok((permit, OpenStream(loaded.domain.clone())))
 }
 
 struct OpenStream(TokenDomain);
 
 impl Work for OpenStream {
-    type Ask = TokenCall;
-    type Answer = Batch;
+    type Operation = TokenCall;
+    type Response = CardStream;
 
     /// The opening runs in the caller's own task, and ends with the call.
     const TIME_MAX: Duration = life::UNLIMITED;
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
-    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Answer>, Refusal> {
+    fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(None)
     }
 
     async fn work(
         self,
         node: &Arc<Node>,
-        started: Started<Self::Ask>,
-        running: &Running,
-    ) -> Result<Self::Answer, Refusal> {
-        if running.before.is_some() {
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> Result<Self::Response, Refusal> {
+        if running.previous_result.is_some() {
             return Err(Refusal::new(Reason::RequestIdConflict).with("detail", "an intent can open only one stream; use a new request ID"));
         }
-        running.record(started.open_stream_step(now())).await?;
-        running.end_wait(OPENED);
-        let imported = match &started.ask().call {
+        running.record(started.open_stream_batch(now())).await?;
+        running.announce_if_approved(STREAM_OPENED);
+        let imported = match &started.operation().call {
             Call::TokenizeMany { import: Some(import), .. } => node.vaults.store.import(&self.0, &import.id)?,
             _ => None,
         };
         let (rejected, lines_done) = imported.map_or((0, 0), |row| (row.rejected, row.lines));
-        Ok(Batch { started, domain: self.0, _guard: running.guard.clone(), rows: 0, rejected, lines_done })
+        Ok(CardStream { started, domain: self.0, _guard: running.guard.clone(), rows: 0, rejected, lines_done })
     }
 
     fn is_refusal(reason: Reason) -> bool {
@@ -89,13 +89,13 @@ impl Work for OpenStream {
     }
 }
 
-impl Batch {
+impl CardStream {
     /// Opens a stream; one intent opens one stream.
     ///
     /// # Errors
     /// A [`Refusal`].
     pub async fn open(call: life::Call, action: Action) -> Result<Self, Refusal> {
-        life::run(call.open(action).await?, admit).await
+        life::run(call.verify(action).await?, admit).await
     }
 
     /// The rule that permitted it.
@@ -109,7 +109,7 @@ impl Batch {
     }
 
     fn import(&self) -> Option<Import> {
-        match &self.started.ask().call {
+        match &self.started.operation().call {
             Call::TokenizeMany { import, .. } => *import,
             _ => None,
         }
@@ -122,7 +122,7 @@ impl Batch {
     pub fn count(&mut self, rows: usize) -> Result<u64, Refusal> {
         let first = self.rows;
         self.rows = first.saturating_add(rows as u64);
-        let rows_max = self.started.ask().call.rows();
+        let rows_max = self.started.operation().call.rows();
         if rows > ROWS_MAX || self.rows > u64::from(rows_max) {
             let refusal = Refusal::new(Reason::BatchRows).with("rows_max", rows_max.to_string());
             return Err(refusal.with("message_rows_max", ROWS_MAX.to_string()));
@@ -148,7 +148,7 @@ impl Batch {
                 let number = SecretBytes::new(row.card);
                 card(number.expose(), &row.subject)
             });
-            let issue = Issue::prepare(&node, &client, loaded?, read.collect()).await?;
+            let issue = Issuance::prepare(&node, &client, loaded?, read.collect()).await?;
             Ok(Prepared { first, issue, line })
         }
     }
@@ -160,15 +160,15 @@ impl Batch {
     pub async fn store(&mut self, node: &Arc<Node>, prepared: Prepared) -> Result<Vec<v1::TokenizedRow>, Refusal> {
         let Prepared { first, issue, line } = prepared;
         let (import, rejected, lines_done) = (self.import(), self.rejected, self.lines_done);
-        let given = issue
-            .commit(node, |mut writes, given| {
-                let tokens = given.iter().filter_map(|given| match given {
+        let issued = issue
+            .commit(node, |mut writes, issued| {
+                let tokens = issued.iter().filter_map(|issued| match issued {
                     IssueOutcome::Token { token, .. } => Some(token),
                     IssueOutcome::Refused(_) => None,
                 });
-                let made = digest_of(tokens.clone());
-                let refused = given.len() - tokens.count();
-                let [rows, refused] = [given.len(), refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
+                let tokens_digest = digest_of(tokens.clone());
+                let refused = issued.len() - tokens.count();
+                let [rows, refused] = [issued.len(), refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
                 // A client that missed a response resends its lines. They must not move the import's cursor back.
                 if let Some(Import { id, source }) = import.filter(|_| line > lines_done) {
                     writes.push(Write::Vault(VaultWrite::Cursor(CursorWrite::Imported(ImportRow {
@@ -180,11 +180,11 @@ impl Batch {
                         updated_at: now(),
                     }))));
                 }
-                let done = Done { tokens: Vec::new(), rows, refused, made: Some(made) };
-                self.started.step(writes, done, None, &node.boot, now())
+                let outcome = TokenOutcome { tokens: Vec::new(), rows, refused, created: Some(tokens_digest) };
+                self.started.batch(writes, outcome, None, &node.boot, now())
             })
             .await?;
-        let rows: Vec<_> = (first..).zip(given).map(|(index, given)| tokenized(index, given)).collect();
+        let rows: Vec<_> = (first..).zip(issued).map(|(index, issued)| tokenized(index, issued)).collect();
         self.rejected += rows.iter().filter(|row| row.token.is_empty()).count() as u64;
         Ok(rows)
     }
@@ -199,37 +199,37 @@ impl Batch {
         first: u64,
         tokens: Vec<String>,
     ) -> Result<Vec<v1::RevealedRow>, Refusal> {
-        let form = self.started.ask().call.form().ok_or(Reason::Bug)?;
+        let form = self.started.operation().call.form().ok_or(Reason::Bug)?;
         let loaded = node.vaults.load(&self.domain)?;
         let read = |text: &String| {
-            let token = Token::parse(text).map_err(|_| Refusal::from(Reason::TokenNotFound))?;
-            usable(node, &loaded, &token, false)
+            let token = CardToken::parse(text).map_err(|_| Refusal::from(Reason::TokenNotFound))?;
+            usable_row(node, &loaded, &token, false)
         };
         let mut outcomes: Vec<Result<TokenRow, Refusal>> = tokens.iter().map(read).collect();
         let rows: Vec<TokenRow> = outcomes.iter().filter_map(|row| row.as_ref().ok().cloned()).collect();
         let is_counted = rows.iter().any(|row| row.uses_left.is_some());
         if is_counted {
-            home_backup::check_medium(node)?;
+            home_backup::check_backup_dir(node)?;
         }
-        let mut opened = vault::open(node, &loaded, &rows).await?.into_iter();
-        let mut shown: Vec<Result<(Token, OpenedRow), Refusal>> = Vec::with_capacity(outcomes.len());
+        let mut decrypted = vault::decrypt(node, &loaded, &rows).await?.into_iter();
+        let mut results: Vec<Result<(CardToken, DecryptedRow), Refusal>> = Vec::with_capacity(outcomes.len());
         for outcome in outcomes.drain(..) {
-            shown.push(outcome.and_then(|row| match opened.next() {
-                Some(opened @ OpenedRow::Pan(_)) => Ok((row.token, opened)),
+            results.push(outcome.and_then(|row| match decrypted.next() {
+                Some(decrypted @ DecryptedRow::Pan(_)) => Ok((row.token, decrypted)),
                 // The keys changed just now; the client can ask for this token again.
-                Some(OpenedRow::OtherKeys) => Err(Reason::Contention.into()),
-                Some(OpenedRow::Tampered | OpenedRow::Nothing) | None => {
+                Some(DecryptedRow::UnknownKey) => Err(Reason::Contention.into()),
+                Some(DecryptedRow::Tampered | DecryptedRow::NoCard) | None => {
                     tracing::error!(token = %row.token, "the card row cannot be decrypted");
                     Err(Reason::Tampered.into())
                 }
             }));
         }
-        let logged = self.log_reveals(node, &shown).await?;
+        let logged = self.log_reveals(node, &results).await?;
         if is_counted {
             // A restore must not undo the counted uses.
-            home_backup::saved(node, &self.started.intent().key).await?;
+            home_backup::wait_until_saved(node, &self.started.intent().key).await?;
         }
-        let rows = (first..).zip(shown.into_iter().zip(logged));
+        let rows = (first..).zip(results.into_iter().zip(logged));
         Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())
     }
 
@@ -238,59 +238,59 @@ impl Batch {
     async fn log_reveals(
         &self,
         node: &Arc<Node>,
-        shown: &[Result<(Token, OpenedRow), Refusal>],
+        results: &[Result<(CardToken, DecryptedRow), Refusal>],
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let tokens: Vec<&Token> = shown.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
-        let refused = shown.len() - tokens.len();
+        let tokens: Vec<&CardToken> = results.iter().filter_map(|row| row.as_ref().ok().map(|(token, _)| token)).collect();
+        let refused = results.len() - tokens.len();
         match self.record_uses(node, &tokens, refused).await {
-            Ok(()) => Ok(shown.iter().map(|_| Ok(())).collect()),
+            Ok(()) => Ok(results.iter().map(|_| Ok(())).collect()),
             Err(CommitError::Store(StoreError::Vault(VaultConflict::Token(_)))) => {
-                let mut all = Vec::with_capacity(shown.len());
-                for row in shown {
+                let mut all = Vec::with_capacity(results.len());
+                for row in results {
                     all.push(match row {
                         Ok((token, _)) => self.record_uses(node, &[token], 0).await.map_err(Refusal::from),
                         Err(_) => Ok(()),
                     });
                 }
-                let refused = shown.iter().zip(&all).filter(|(row, logged)| row.is_err() || logged.is_err()).count();
+                let refused = results.iter().zip(&all).filter(|(row, logged)| row.is_err() || logged.is_err()).count();
                 if refused > 0 {
                     self.record_uses(node, &[], refused).await?;
                 }
                 Ok(all)
             }
-            Err(unwritten) => Err(unwritten.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    async fn record_uses(&self, node: &Arc<Node>, tokens: &[&Token], refused: usize) -> Result<(), CommitError> {
+    async fn record_uses(&self, node: &Arc<Node>, tokens: &[&CardToken], refused: usize) -> Result<(), CommitError> {
         let domain = &self.domain;
         let uses = tokens
             .iter()
             .map(|token| Write::Vault(VaultWrite::Use { domain: domain.clone(), token: (*token).clone(), at: now() }));
         let [rows, refused] = [tokens.len() + refused, refused].map(|n| u32::try_from(n).unwrap_or(u32::MAX));
-        let done = Done { tokens: tokens.iter().map(|token| (*token).clone()).collect(), rows, refused, made: None };
-        write(node, self.started.step(uses.collect(), done, None, &node.boot, now())).await
+        let outcome = TokenOutcome { tokens: tokens.iter().map(|token| (*token).clone()).collect(), rows, refused, created: None };
+        write(node, self.started.batch(uses.collect(), outcome, None, &node.boot, now())).await
     }
 }
 
-fn tokenized(index: u64, given: IssueOutcome) -> v1::TokenizedRow {
-    let none =
+fn tokenized(index: u64, issued: IssueOutcome) -> v1::TokenizedRow {
+    let empty =
         v1::TokenizedRow { index, token: String::new(), created: false, reason: String::new(), detail: String::new() };
-    match given {
-        IssueOutcome::Token { token, created } => v1::TokenizedRow { token: token.to_string(), created, ..none },
+    match issued {
+        IssueOutcome::Token { token, created } => v1::TokenizedRow { token: token.to_string(), created, ..empty },
         IssueOutcome::Refused(refusal) => {
-            v1::TokenizedRow { reason: refusal.reason.as_str().into(), detail: detail(&refusal), ..none }
+            v1::TokenizedRow { reason: refusal.reason.as_str().into(), detail: detail(&refusal), ..empty }
         }
     }
 }
 
-fn revealed(index: u64, row: Result<(Token, OpenedRow), Refusal>, form: Form) -> v1::RevealedRow {
-    let none = v1::RevealedRow { index, value: Vec::new(), reason: String::new(), detail: String::new() };
+fn revealed(index: u64, row: Result<(CardToken, DecryptedRow), Refusal>, form: Form) -> v1::RevealedRow {
+    let empty = v1::RevealedRow { index, value: Vec::new(), reason: String::new(), detail: String::new() };
     match row {
         // A copy for the wire, which the transport frees without erasing it.
-        Ok((_, OpenedRow::Pan(pan))) => v1::RevealedRow { value: vault::shown(pan, form).expose().to_vec(), ..none },
-        Ok(_) => v1::RevealedRow { reason: Reason::Bug.as_str().into(), ..none },
-        Err(refusal) => v1::RevealedRow { reason: refusal.reason.as_str().into(), detail: detail(&refusal), ..none },
+        Ok((_, DecryptedRow::Pan(pan))) => v1::RevealedRow { value: vault::revealed_bytes(pan, form).expose().to_vec(), ..empty },
+        Ok(_) => v1::RevealedRow { reason: Reason::Bug.as_str().into(), ..empty },
+        Err(refusal) => v1::RevealedRow { reason: refusal.reason.as_str().into(), detail: detail(&refusal), ..empty },
     }
 }
 

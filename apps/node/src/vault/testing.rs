@@ -2,8 +2,8 @@
 
 use super::rows;
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
-use tally_domain::ports::store::tokens::Sealed;
-use tally_domain::token::{DataKeyNumber, Token, TokenDomain};
+use tally_domain::ports::store::tokens::SealedCard;
+use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
 use tally_tokenization::Pan;
 use tally_tokenization::bind::row_aad;
 
@@ -15,13 +15,13 @@ fn cipher(key: [u8; 32]) -> Option<LessSafeKey> {
 }
 
 /// Encrypts a card number in the form that is stored with its card token.
-pub fn sealed(key: [u8; 32], domain: &TokenDomain, token: &Token, pan: &Pan) -> Option<Sealed> {
+pub fn sealed(key: [u8; 32], domain: &TokenDomain, token: &CardToken, pan: &Pan) -> Option<SealedCard> {
     let seal = rows::sealed(&cipher(key)?, &row_aad(domain, token, KEY).0, pan).ok()?;
-    Some(Sealed { key: KEY, iv: seal.iv, ciphertext: seal.ciphertext })
+    Some(SealedCard { key: KEY, iv: seal.iv, ciphertext: seal.ciphertext })
 }
 
 /// Decrypts a card number.
-pub fn opened(key: [u8; 32], domain: &TokenDomain, token: &Token, sealed: &Sealed) -> Option<Pan> {
-    let plain = rows::opened(&cipher(key)?, &row_aad(domain, token, sealed.key).0, sealed)?;
+pub fn decrypted(key: [u8; 32], domain: &TokenDomain, token: &CardToken, sealed: &SealedCard) -> Option<Pan> {
+    let plain = rows::decrypted(&cipher(key)?, &row_aad(domain, token, sealed.key).0, sealed)?;
     Pan::parse(plain.expose()).ok()
 }

@@ -26,7 +26,7 @@ const OTHER: &str = "other";
 const BUCKETS: [f64; 14] = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.25, 0.5, 1.0, 4.0, 20.0];
 
 type Labels = Vec<(&'static str, String)>;
-type Make<M> = fn() -> M;
+type Constructor<M> = fn() -> M;
 
 /// All metrics of one node.
 pub struct Metrics {
@@ -48,20 +48,20 @@ pub struct StageTotal {
 
 /// All series of one metric.
 struct Series<M> {
-    family: Family<Labels, M, Make<M>>,
+    family: Family<Labels, M, Constructor<M>>,
     count: AtomicUsize,
 }
 
 impl<M: Clone> Series<M> {
-    fn new(make: Make<M>) -> Self {
+    fn new(make: Constructor<M>) -> Self {
         Self { family: Family::new_with_constructor(make), count: AtomicUsize::new(0) }
     }
 
-    fn of(&self, metric: &Metric, values: &[&str]) -> M {
-        let named = |of: &[&str]| metric.labels.iter().copied().zip(of.iter().map(|v| (*v).to_owned())).collect();
+    fn with_labels(&self, metric: &Metric, values: &[&str]) -> M {
+        let named = |label_values: &[&str]| metric.labels.iter().copied().zip(label_values.iter().map(|v| (*v).to_owned())).collect();
         let labels: Labels = named(values);
-        if let Some(known) = self.family.get(&labels) {
-            return known.clone();
+        if let Some(existing) = self.family.get(&labels) {
+            return existing.clone();
         }
         if self.count.fetch_add(1, Ordering::Relaxed) < SERIES_MAX {
             return self.family.get_or_create_owned(&labels);
@@ -79,17 +79,17 @@ impl Default for Metrics {
             let (name, help) = (metric.name.trim_end_matches("_total"), metric.help.trim_end_matches('.'));
             match metric.kind {
                 Kind::Counter => {
-                    let series = Series::new(Counter::default as Make<_>);
+                    let series = Series::new(Counter::default as Constructor<_>);
                     registry.register(name, help, series.family.clone());
                     counters.insert(metric.name, series);
                 }
                 Kind::Gauge => {
-                    let series = Series::new(Gauge::default as Make<_>);
+                    let series = Series::new(Gauge::default as Constructor<_>);
                     registry.register(name, help, series.family.clone());
                     gauges.insert(metric.name, series);
                 }
                 Kind::Seconds => {
-                    let series = Series::new((|| Histogram::new(BUCKETS)) as Make<_>);
+                    let series = Series::new((|| Histogram::new(BUCKETS)) as Constructor<_>);
                     registry.register(name, help, series.family.clone());
                     seconds.insert(metric.name, series);
                 }
@@ -106,42 +106,42 @@ impl Metrics {
     }
 
     /// Counts a completed round of a background task.
-    pub fn round_done(&self, task: Task) {
+    pub fn count_round(&self, task: Task) {
         self.count(&names::BACKGROUND_ROUNDS, &[task.label()]);
     }
 
     /// Adds `n` to a counter. Adding 0 makes the series appear, so that a rate over it is right from the first event.
     pub fn add(&self, metric: &Metric, labels: &[&str], n: u64) {
         if let Some(series) = self.counters.get(metric.name) {
-            series.of(metric, labels).inc_by(n);
+            series.with_labels(metric, labels).inc_by(n);
         }
     }
 
     /// Raises a counter to a total that is counted elsewhere.
-    pub fn reach(&self, metric: &Metric, labels: &[&str], total: u64) {
+    pub fn raise_to(&self, metric: &Metric, labels: &[&str], total: u64) {
         if let Some(series) = self.counters.get(metric.name) {
-            series.of(metric, labels).inner().fetch_max(total, Ordering::Relaxed);
+            series.with_labels(metric, labels).inner().fetch_max(total, Ordering::Relaxed);
         }
     }
 
     /// Sets a gauge.
     pub fn set(&self, metric: &Metric, labels: &[&str], value: f64) {
         if let Some(series) = self.gauges.get(metric.name) {
-            series.of(metric, labels).set(value);
+            series.with_labels(metric, labels).set(value);
         }
     }
 
     /// Adds to a gauge, or subtracts from it.
-    pub fn change(&self, metric: &Metric, labels: &[&str], by: f64) {
+    pub fn adjust(&self, metric: &Metric, labels: &[&str], by: f64) {
         if let Some(series) = self.gauges.get(metric.name) {
-            series.of(metric, labels).inc_by(by);
+            series.with_labels(metric, labels).inc_by(by);
         }
     }
 
     /// Adds a duration to a histogram.
-    pub fn took(&self, metric: &Metric, labels: &[&str], time: Duration) {
+    pub fn observe(&self, metric: &Metric, labels: &[&str], time: Duration) {
         if let Some(series) = self.seconds.get(metric.name) {
-            series.of(metric, labels).observe(time.as_secs_f64());
+            series.with_labels(metric, labels).observe(time.as_secs_f64());
         }
         if let [session, stage] = labels
             && metric.name == names::STAGE_SECONDS.name

@@ -8,7 +8,7 @@ use std::time::Instant;
 use tracing::Span;
 
 /// A session and the stage that it is in. The last stage ends when this is dropped.
-pub struct Stages {
+pub struct StageTimer {
     metrics: Arc<Metrics>,
     session: &'static str,
     stage: &'static str,
@@ -17,32 +17,32 @@ pub struct Stages {
     span: Span,
 }
 
-impl Stages {
+impl StageTimer {
     /// Starts a session's first stage, within the current span.
     pub fn begin(metrics: &Arc<Metrics>, session: &'static str, stage: &'static str) -> Self {
         let request = Span::current();
         let span = span_of(&request, session, stage);
-        metrics.change(&ROUNDS, &[session, stage], 1.0);
+        metrics.adjust(&ROUNDS, &[session, stage], 1.0);
         Self { metrics: metrics.clone(), session, stage, since: Instant::now(), request, span }
     }
 
     /// Records the session's current stage. If it has changed, ends the previous one.
-    pub fn at(&mut self, stage: &'static str) {
+    pub fn enter(&mut self, stage: &'static str) {
         if stage != self.stage {
             self.end();
             self.span = span_of(&self.request, self.session, stage);
             (self.stage, self.since) = (stage, Instant::now());
-            self.metrics.change(&ROUNDS, &[self.session, stage], 1.0);
+            self.metrics.adjust(&ROUNDS, &[self.session, stage], 1.0);
         }
     }
 
     fn end(&self) {
-        self.metrics.change(&ROUNDS, &[self.session, self.stage], -1.0);
-        self.metrics.took(&STAGE_SECONDS, &[self.session, self.stage], self.since.elapsed());
+        self.metrics.adjust(&ROUNDS, &[self.session, self.stage], -1.0);
+        self.metrics.observe(&STAGE_SECONDS, &[self.session, self.stage], self.since.elapsed());
     }
 }
 
-impl Drop for Stages {
+impl Drop for StageTimer {
     fn drop(&mut self) {
         self.end();
     }
@@ -59,18 +59,18 @@ mod tests {
     #[test]
     fn a_session_is_pending_in_one_stage_and_in_none_once_it_is_over() {
         let metrics = Arc::new(Metrics::default());
-        let shown = |line: &str| metrics.render().lines().any(|shown| shown == line);
+        let exported = |line: &str| metrics.render().lines().any(|exported| exported == line);
         let pending =
-            |stage: &str, n: u8| shown(&format!("tally_rounds_pending{{session=\"sign\",stage=\"{stage}\"}} {n}.0"));
-        let (mut one, other) = (Stages::begin(&metrics, "sign", "hello"), Stages::begin(&metrics, "sign", "hello"));
+            |stage: &str, n: u8| exported(&format!("tally_rounds_pending{{session=\"sign\",stage=\"{stage}\"}} {n}.0"));
+        let (mut one, other) = (StageTimer::begin(&metrics, "sign", "hello"), StageTimer::begin(&metrics, "sign", "hello"));
         assert!(pending("hello", 2));
-        one.at("hello");
-        one.at("vote");
+        one.enter("hello");
+        one.enter("vote");
         assert!(pending("hello", 1) && pending("vote", 1));
         drop((one, other));
         assert!(pending("hello", 0) && pending("vote", 0));
         for (stage, count) in [("hello", 2), ("vote", 1)] {
-            assert!(shown(&format!("tally_stage_seconds_count{{session=\"sign\",stage=\"{stage}\"}} {count}")));
+            assert!(exported(&format!("tally_stage_seconds_count{{session=\"sign\",stage=\"{stage}\"}} {count}")));
             let total = metrics.stages().remove(&("sign".to_owned(), stage.to_owned()));
             assert_eq!(total.map(|total| total.count), Some(count));
         }

@@ -110,25 +110,25 @@ impl Extractor for Incoming<'_> {
 
 /// Wraps a service: each call is a span, within the trace that the caller names.
 #[derive(Debug, Clone, Copy)]
-pub struct Traced;
+pub struct TraceLayer;
 
-/// See [`Traced`].
+/// See [`TraceLayer`].
 #[derive(Debug, Clone)]
-pub struct Tracing<S>(S);
+pub struct TraceService<S>(S);
 
-impl<S> tower::Layer<S> for Traced {
-    type Service = Tracing<S>;
+impl<S> tower::Layer<S> for TraceLayer {
+    type Service = TraceService<S>;
 
-    fn layer(&self, inner: S) -> Tracing<S> {
-        Tracing(inner)
+    fn layer(&self, inner: S) -> TraceService<S> {
+        TraceService(inner)
     }
 }
 
 /// Codes of gRPC that are the server's fault: unknown, deadline exceeded, unimplemented, internal, unavailable, data loss
 /// (OpenTelemetry's conventions for RPC spans).
-const FAULTS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
+const SERVER_ERROR_CODES: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
-impl<S, B, R> Service<http::Request<B>> for Tracing<S>
+impl<S, B, R> Service<http::Request<B>> for TraceService<S>
 where
     S: Service<http::Request<B>, Response = http::Response<R>>,
     S::Future: Send + 'static,
@@ -159,18 +159,18 @@ where
             // A span without a parent begins a trace of its own.
             let _ = span.set_parent(parent);
         }
-        let answer = span.in_scope(|| self.0.call(request));
-        let ended = span.clone();
-        let noted = async move {
-            let answer = answer.await?;
+        let response = span.in_scope(|| self.0.call(request));
+        let call_span = span.clone();
+        let traced = async move {
+            let response = response.await?;
             // A gRPC answer with an error has no body, and its code in the headers.
-            let code = answer.headers().get("grpc-status").and_then(|code| code.to_str().ok());
-            ended.record("rpc.grpc.status_code", code.unwrap_or("0"));
-            if code.is_some_and(|code| FAULTS.contains(&code)) {
-                ended.record("otel.status_code", "ERROR");
+            let code = response.headers().get("grpc-status").and_then(|code| code.to_str().ok());
+            call_span.record("rpc.grpc.status_code", code.unwrap_or("0"));
+            if code.is_some_and(|code| SERVER_ERROR_CODES.contains(&code)) {
+                call_span.record("otel.status_code", "ERROR");
             }
-            Ok(answer)
+            Ok(response)
         };
-        Box::pin(noted.instrument(span))
+        Box::pin(traced.instrument(span))
     }
 }

@@ -1,35 +1,35 @@
 //! Converts the data that nodes exchange to detect a restored audit log: signatures, proofs and startup records.
 
-use super::{envelope_in, envelope_out, statement_in, statement_out};
+use super::{envelope_in, envelope_out, signed_message_in, signed_message_out};
 use tally_domain::restored::{STARTS_MAX, Start};
 use tally_domain::{Digest, Incarnation};
 use tally_proto::v1;
-use tally_signer::fence::{Proof, Signed};
+use tally_signer::fence::{ConsistencyProof, SignedState};
 
 /// Converts a node's own signatures, which a peer stored and has sent back. The caller verifies them.
-pub fn signed_in(signed: v1::SignedByNode) -> Signed {
-    Signed {
+pub fn signed_in(signed: v1::SignedByNode) -> SignedState {
+    SignedState {
         checkpoint: signed.checkpoint,
-        leaf: signed.leaf.map(statement_in),
+        entry: signed.leaf.map(signed_message_in),
         boot_certs: signed.boot_certs.into_iter().filter_map(|cert| envelope_in(Some(cert)).ok()).collect(),
     }
 }
 
 /// Converts a peer's signatures for sending back to it. `size` is the number of its audit log entries that this node
 /// has seen.
-pub fn signed_out(signed: &Signed, size: u64) -> v1::SignedByNode {
+pub fn signed_out(signed: &SignedState, size: u64) -> v1::SignedByNode {
     v1::SignedByNode {
         checkpoint: signed.checkpoint.clone(),
-        leaf: signed.leaf.as_ref().map(statement_out),
+        leaf: signed.entry.as_ref().map(signed_message_out),
         boot_certs: signed.boot_certs.iter().map(envelope_out).collect(),
         size,
     }
 }
 
 /// A consistency proof of a log. Hashes of a wrong length are dropped, and the proof then proves nothing.
-pub fn proof_in(proof: &v1::LogProof) -> Proof {
+pub fn proof_in(proof: &v1::LogProof) -> ConsistencyProof {
     let hashes = proof.hashes.iter().filter_map(|hash| Digest::from_slice(hash)).collect();
-    Proof { from: proof.from, hashes }
+    ConsistencyProof { from: proof.from, hashes }
 }
 
 /// Earlier starts that a node reports, at most [`STARTS_MAX`]; malformed ones are left out.

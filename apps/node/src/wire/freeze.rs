@@ -1,13 +1,13 @@
 //! Freezes on the wire.
 
-use super::{statement_in, statement_out};
+use super::{signed_message_in, signed_message_out};
 use tally_domain::FreezeName;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_proto::v1;
-use tally_signer::freeze::Frozen;
+use tally_signer::freeze::SignedFreeze;
 
 /// A freeze in force as clients see it.
-pub fn freeze_out(frozen: &Frozen) -> v1::Freeze {
+pub fn freeze_out(frozen: &SignedFreeze) -> v1::Freeze {
     v1::Freeze {
         name: Some(freeze_name_out(&frozen.name())),
         scope: frozen.freeze.scope.as_str().into(),
@@ -24,10 +24,10 @@ pub fn freeze_name_out(name: &FreezeName) -> v1::FreezeName {
 
 /// Converts unfreeze votes from the wire. The caller verifies them.
 pub fn unfreeze_in(statements: Vec<v1::Statement>) -> UnfreezeCertificate {
-    UnfreezeCertificate { statements: statements.into_iter().map(statement_in).collect() }
+    UnfreezeCertificate { votes: statements.into_iter().map(signed_message_in).collect() }
 }
 
 /// Converts unfreeze votes to their wire form.
 pub fn unfreeze_out(certificate: &UnfreezeCertificate) -> Vec<v1::Statement> {
-    certificate.statements.iter().map(statement_out).collect()
+    certificate.votes.iter().map(signed_message_out).collect()
 }

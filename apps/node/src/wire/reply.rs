@@ -36,8 +36,8 @@ pub fn retry_after_ms(status: &Status) -> Option<u64> {
 /// Extracts the error from a peer's status. A transport failure means that the peer is unreachable.
 pub fn refusal_of(status: &Status) -> Refusal {
     let info = status.get_details_error_info();
-    let known = info.as_ref().and_then(|i| Reason::parse(&i.reason));
-    match (known, info) {
+    let parsed = info.as_ref().and_then(|i| Reason::parse(&i.reason));
+    match (parsed, info) {
         (Some(reason), Some(info)) => Refusal::from_metadata(reason, info.metadata.into_iter().collect()),
         _ if status.code() == Code::Internal => Reason::Bug.into(),
         _ => Reason::Signers.into(),
@@ -62,11 +62,11 @@ fn code(class: Class) -> Code {
 }
 
 /// Maps an HSM error to the error that the caller receives.
-pub fn of_hsm(error: &HsmError) -> Refusal {
+pub fn from_hsm_error(error: &HsmError) -> Refusal {
     tracing::error!(%error, "an HSM operation failed");
     match error {
         HsmError::Integrity => Reason::Tampered.into(),
-        HsmError::NotOffered { .. } => Reason::HsmNotOffered.into(),
+        HsmError::Unsupported { .. } => Reason::HsmNotOffered.into(),
         _ => Reason::Hsm.into(),
     }
 }

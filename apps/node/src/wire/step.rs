@@ -4,15 +4,15 @@
 //! here, so a follower cannot submit one.
 
 use prost::Message;
-use tally_domain::ports::store::tokens::{CardFacts, NewToken, Sealed, VaultWrite};
-use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, Step, Write};
+use tally_domain::ports::store::tokens::{CardFacts, NewToken, SealedCard, VaultWrite};
+use tally_domain::ports::store::{ApprovalWrite, BundleWrite, FreezeWrite, KekWrite, ReserveId, WriteBatch, Write};
 use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, TokenDomain};
 use tally_domain::{Action, Digest, DomainName, KekNumber, KeyName, RequestId, Subject, Tenant, UnixMillis};
-use tally_domain::{ClientId, token::Token};
+use tally_domain::{ClientId, token::CardToken};
 
 /// The payload of one `CommitSteps` call.
 #[derive(Clone, PartialEq, Message)]
-pub struct Batch {
+pub struct BatchGroup {
     /// The time on the follower's clock, on which it based its decisions.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
@@ -20,12 +20,12 @@ pub struct Batch {
     #[prost(string, tag = "2")]
     pub version: String,
     #[prost(message, repeated, tag = "3")]
-    pub steps: Vec<PreparedStep>,
+    pub batches: Vec<PreparedBatch>,
 }
 
 /// One write batch of one request.
 #[derive(Clone, PartialEq, Message)]
-pub struct PreparedStep {
+pub struct PreparedBatch {
     /// The revision of the store whose keys, freezes and bundle the follower had.
     #[prost(uint64, tag = "1")]
     pub revision: u64,
@@ -34,13 +34,13 @@ pub struct PreparedStep {
     #[prost(bytes, tag = "3")]
     request: Vec<u8>,
     #[prost(message, repeated, tag = "4")]
-    writes: Vec<OneWrite>,
+    writes: Vec<EncodedWrite>,
     #[prost(bytes, repeated, tag = "5")]
-    leaves: Vec<Vec<u8>>,
+    log_entries: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct OneWrite {
+struct EncodedWrite {
     #[prost(uint64, tag = "1")]
     at: u64,
     /// The name of the key, KEK or token domain.
@@ -94,9 +94,9 @@ struct PutToken {
     token: String,
     /// The data key's number, and IV with ciphertext.
     #[prost(message, optional, tag = "2")]
-    sealed: Option<Numbered>,
+    sealed: Option<VersionedBytes>,
     #[prost(message, repeated, tag = "3")]
-    fingerprints: Vec<Numbered>,
+    fingerprints: Vec<VersionedBytes>,
     #[prost(string, tag = "4")]
     brand: String,
     #[prost(string, tag = "5")]
@@ -118,28 +118,28 @@ struct PutToken {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Numbered {
+struct VersionedBytes {
     #[prost(uint32, tag = "1")]
     number: u32,
     #[prost(bytes, tag = "2")]
     bytes: Vec<u8>,
 }
 
-impl PreparedStep {
+impl PreparedBatch {
     /// Encodes a write batch. Returns `None` if a follower may not prepare it.
-    pub fn of(step: &Step, revision: u64) -> Option<Self> {
-        let (tenant, request) = step.writes.iter().find_map(|write| match write {
+    pub fn of(batch: &WriteBatch, revision: u64) -> Option<Self> {
+        let (tenant, request) = batch.writes.iter().find_map(|write| match write {
             Write::ReserveId(ReserveId { tenant, request, .. }) | Write::Complete { tenant, request, .. } => {
                 Some((tenant, request))
             }
             _ => None,
         })?;
-        let writes = step.writes.iter().map(write_out).collect::<Option<_>>()?;
+        let writes = batch.writes.iter().map(write_out).collect::<Option<_>>()?;
         let (tenant, request) = (tenant.to_string(), request.0.to_vec());
-        let prepared = Self { revision, tenant, request, writes, leaves: step.leaves.clone() };
+        let prepared = Self { revision, tenant, request, writes, log_entries: batch.log_entries.clone() };
         // The tenant and request ID are sent once, so all writes must agree on them. The round trip also proves that no
         // field is lost.
-        (prepared.writes()? == step.writes).then_some(prepared)
+        (prepared.writes()? == batch.writes).then_some(prepared)
     }
 
     /// The request that the write batch belongs to.
@@ -148,8 +148,8 @@ impl PreparedStep {
     }
 
     /// Decodes the write batch. Returns `None` if it is malformed.
-    pub fn into_step(self) -> Option<Step> {
-        Some(Step { writes: self.writes()?, leaves: self.leaves })
+    pub fn into_batch(self) -> Option<WriteBatch> {
+        Some(WriteBatch { writes: self.writes()?, log_entries: self.log_entries })
     }
 
     fn writes(&self) -> Option<Vec<Write>> {
@@ -158,19 +158,19 @@ impl PreparedStep {
     }
 }
 
-fn write_out(write: &Write) -> Option<OneWrite> {
-    let never = &UnixMillis(0);
+fn write_out(write: &Write) -> Option<EncodedWrite> {
+    let no_time = &UnixMillis(0);
     let (at, name, kind) = match write {
         Write::ReserveId(ReserveId { intent_digest, client, key, action, at, .. }) => {
             let (intent_digest, client) = (intent_digest.0.to_vec(), client.to_string());
             (at, key.as_str(), Kind::Reserve(Reserve { intent_digest, client, action: action.number() }))
         }
         Write::Complete { result, at, .. } => (at, "", Kind::Complete(result.clone())),
-        Write::Freeze(FreezeWrite::Unfrozen { key }) => (never, key.as_str(), Kind::Unfrozen(())),
-        Write::Approval(ApprovalWrite::NotRejected { .. }) => (never, "", Kind::NotRejected(())),
-        Write::Bundle(BundleWrite::StillActive { digest }) => (never, "", Kind::StillActive(digest.0.to_vec())),
+        Write::Freeze(FreezeWrite::NotFrozen { key }) => (no_time, key.as_str(), Kind::Unfrozen(())),
+        Write::Approval(ApprovalWrite::NotRejected { .. }) => (no_time, "", Kind::NotRejected(())),
+        Write::Bundle(BundleWrite::StillActive { digest }) => (no_time, "", Kind::StillActive(digest.0.to_vec())),
         Write::Kek(KekWrite::Use { kek, number, wrapped }) => {
-            (never, kek.as_str(), Kind::UseKek(UseKek { number: number.0, wrapped: *wrapped }))
+            (no_time, kek.as_str(), Kind::UseKek(UseKek { number: number.0, wrapped: *wrapped }))
         }
         Write::Vault(VaultWrite::Use { domain, token, at }) => {
             (at, domain.name.as_str(), Kind::UseToken(token.as_str().into()))
@@ -181,10 +181,10 @@ fn write_out(write: &Write) -> Option<OneWrite> {
         }
         _ => return None,
     };
-    Some(OneWrite { at: at.0, name: name.into(), kind: Some(kind) })
+    Some(EncodedWrite { at: at.0, name: name.into(), kind: Some(kind) })
 }
 
-fn write_in(OneWrite { at, name, kind }: &OneWrite, tenant: Tenant, request: RequestId) -> Option<Write> {
+fn write_in(EncodedWrite { at, name, kind }: &EncodedWrite, tenant: Tenant, request: RequestId) -> Option<Write> {
     let (at, key) = (UnixMillis(*at), || KeyName::parse(name).ok());
     let domain = |tenant| Some(TokenDomain { tenant, name: DomainName::parse(name).ok()? });
     Some(match kind.as_ref()? {
@@ -198,14 +198,14 @@ fn write_in(OneWrite { at, name, kind }: &OneWrite, tenant: Tenant, request: Req
             at,
         }),
         Kind::Complete(result) => Write::Complete { tenant, request, result: result.clone(), at },
-        Kind::Unfrozen(()) => Write::Freeze(FreezeWrite::Unfrozen { key: key()? }),
+        Kind::Unfrozen(()) => Write::Freeze(FreezeWrite::NotFrozen { key: key()? }),
         Kind::NotRejected(()) => Write::Approval(ApprovalWrite::NotRejected { tenant, request }),
         Kind::StillActive(digest) => Write::Bundle(BundleWrite::StillActive { digest: Digest::from_slice(digest)? }),
         Kind::UseKek(UseKek { number, wrapped }) => {
             Write::Kek(KekWrite::Use { kek: key()?, number: KekNumber(*number), wrapped: *wrapped })
         }
         Kind::UseToken(token) => {
-            Write::Vault(VaultWrite::Use { domain: domain(tenant)?, token: Token::parse(token).ok()?, at })
+            Write::Vault(VaultWrite::Use { domain: domain(tenant)?, token: CardToken::parse(token).ok()?, at })
         }
         Kind::PutToken(token) => {
             Write::Vault(VaultWrite::PutTokens { domain: domain(tenant)?, tokens: vec![token_in(token)?], at })
@@ -215,7 +215,7 @@ fn write_in(OneWrite { at, name, kind }: &OneWrite, tenant: Tenant, request: Req
 
 fn token_out(new: &NewToken) -> PutToken {
     let sealed =
-        |sealed: &Sealed| Numbered { number: sealed.key.0, bytes: [&sealed.iv[..], &sealed.ciphertext].concat() };
+        |sealed: &SealedCard| VersionedBytes { number: sealed.key.0, bytes: [&sealed.iv[..], &sealed.ciphertext].concat() };
     let (bucket, tokens_max) = new.bucket.clone().unzip();
     PutToken {
         token: new.token.as_str().into(),
@@ -223,12 +223,12 @@ fn token_out(new: &NewToken) -> PutToken {
         fingerprints: new
             .fingerprints
             .iter()
-            .map(|(key, print)| Numbered { number: key.0, bytes: print.0.to_vec() })
+            .map(|(key, fingerprint)| VersionedBytes { number: key.0, bytes: fingerprint.0.to_vec() })
             .collect(),
-        brand: new.about.brand.as_str().into(),
-        bin: new.about.bin.as_str().into(),
-        last4: new.about.last4.as_str().into(),
-        digits: new.about.digits.into(),
+        brand: new.facts.brand.as_str().into(),
+        bin: new.facts.bin.as_str().into(),
+        last4: new.facts.last4.as_str().into(),
+        digits: new.facts.digits.into(),
         subject: new.subject.as_ref().map(|subject| subject.as_str().into()),
         expires_at: new.expires_at.map(|at| at.0),
         uses_left: new.uses_left,
@@ -240,17 +240,17 @@ fn token_out(new: &NewToken) -> PutToken {
 fn token_in(put: &PutToken) -> Option<NewToken> {
     let sealed = match &put.sealed {
         None => None,
-        Some(Numbered { number, bytes }) => {
+        Some(VersionedBytes { number, bytes }) => {
             let (iv, ciphertext) = bytes.split_first_chunk()?;
-            Some(Sealed { key: DataKeyNumber(*number), iv: *iv, ciphertext: ciphertext.to_vec() })
+            Some(SealedCard { key: DataKeyNumber(*number), iv: *iv, ciphertext: ciphertext.to_vec() })
         }
     };
-    let print = |print: &Numbered| Some((IndexKeyNumber(print.number), Fingerprint(print.bytes[..].try_into().ok()?)));
+    let fingerprint = |fingerprint: &VersionedBytes| Some((IndexKeyNumber(fingerprint.number), Fingerprint(fingerprint.bytes[..].try_into().ok()?)));
     Some(NewToken {
-        token: Token::parse(&put.token).ok()?,
+        token: CardToken::parse(&put.token).ok()?,
         sealed,
-        fingerprints: put.fingerprints.iter().map(print).collect::<Option<_>>()?,
-        about: CardFacts {
+        fingerprints: put.fingerprints.iter().map(fingerprint).collect::<Option<_>>()?,
+        facts: CardFacts {
             brand: Brand::parse(&put.brand)?,
             bin: Bin::parse(&put.bin)?,
             last4: Last4::parse(&put.last4)?,

@@ -10,7 +10,7 @@ use aws_lc_rs::signature::{
 };
 use std::collections::BTreeMap;
 use tally_domain::ports::store::home_backup::{CardImage, DomainImage};
-use tally_domain::token::{DataKeyNumber, Token, TokenDomain};
+use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
 use tally_domain::{Digest, HsmScheme, Material, PublicKey, SecretBytes};
 use tally_recovery::home::{KeyFile, Reader};
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
@@ -32,26 +32,26 @@ const PROBE: &[u8] = b"tally/v1/backup-probe";
 type Keys = BTreeMap<Vec<u8>, SecretBytes>;
 
 /// Unwraps and uses every key copy in a key's file. Returns a description of the result.
-pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
+pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
     let mut keys = Keys::new();
     for copy in file.live.iter().filter_map(|key| file.image.copy_of(*key)) {
-        let opened = unwrap(&reader.opener.decrypt(&copy.carrier)?, &copy.wrapped);
-        keys.insert(copy.object.clone(), opened.context("a key cannot be unwrapped")?);
+        let decrypted = unwrap(&reader.decryptor.decrypt(&copy.carrier)?, &copy.wrapped);
+        keys.insert(copy.object.clone(), decrypted.context("a key cannot be unwrapped")?);
     }
     match (&file.record.material, &file.image.domain) {
         _ if file.live.is_empty() => Ok("the key is retired or destroyed, and the backup holds no key material".into()),
         (Material::Signing(public), _) => {
             let Some(private) = keys.values().next() else { return Ok("the key record is readable".into()) };
-            signs_for(private, public)
+            check_key_pair(private, public)
                 .context("the private key does not produce valid signatures for the recorded public key")?;
             Ok("the private key signs for the recorded public key".into())
         }
         (Material::Kek { .. }, _) => {
             // An HSM that generates its own IVs cannot compute a check value, and records zeros.
             for version in file.image.versions.iter().filter(|version| version.check_value != [0; 3]) {
-                let fits = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
+                let matches_check_value = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
                 ensure!(
-                    keys.get(&version.object).is_none_or(fits),
+                    keys.get(&version.object).is_none_or(matches_check_value),
                     "version {} of the KEK does not match its recorded check value",
                     version.number
                 );
@@ -74,16 +74,16 @@ pub fn prove(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
 }
 
 fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result<String> {
-    let (mut rows, mut opened) = (0_u64, 0_u64);
+    let (mut rows, mut decrypted) = (0_u64, 0_u64);
     for page in reader.pages(file) {
         for card in page?.cards {
-            let opens = domain
-                .opens(&card)
+            let decrypts = domain
+                .decrypts(&card)
                 .with_context(|| format!("the record for card token {:?} fails verification", card.token))?;
-            (rows, opened) = (rows + 1, opened + u64::from(opens));
+            (rows, decrypted) = (rows + 1, decrypted + u64::from(decrypts));
         }
     }
-    Ok(format!("rows: {rows}, with a card number that decrypts and matches its fingerprints: {opened}"))
+    Ok(format!("rows: {rows}, with a card number that decrypts and matches its fingerprints: {decrypted}"))
 }
 
 /// The keys of a token domain, by version.
@@ -101,7 +101,7 @@ impl Domain {
             let kek = image.keks.iter().find(|kek| Some(kek.number) == key.kek_version);
             let kek = kek.and_then(|kek| Some((kek.strict, keys.get(&kek.object)?)));
             let (Some((strict, kek)), Some(wrapped)) = (kek, &key.wrapped) else { continue };
-            let opened = if strict {
+            let decrypted = if strict {
                 unwrap(kek, wrapped).and_then(|key| cipher(key.expose()))
             } else {
                 let blob = wrapped.get(BLOB_HEADER_BYTES..).and_then(|blob| blob.split_at_checked(NONCE_LEN));
@@ -113,7 +113,7 @@ impl Domain {
                 let framed = cipher(kek.expose()).and_then(|kek| decrypt(&kek, iv, aad, sealed));
                 framed.and_then(|framed| cipher(framed.expose().get(BLOB_DIGEST_BYTES..)?))
             };
-            data_keys.insert(key.number, opened.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
+            data_keys.insert(key.number, decrypted.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
         }
         let index_keys = image.index_keys.iter().filter_map(|key| Some((key.number, keys.get(&key.object)?)));
         let index_keys = index_keys.map(|(number, key)| (number, hmac::Key::new(hmac::HMAC_SHA256, key.expose())));
@@ -122,15 +122,15 @@ impl Domain {
 
     /// Whether a row has a card number that can be decrypted here. Returns `None` if it should decrypt and verify but
     /// does not.
-    fn opens(&self, card: &CardImage) -> Option<bool> {
+    fn decrypts(&self, card: &CardImage) -> Option<bool> {
         let (Some(number), Some(iv), Some(sealed)) = (card.data_key, &card.iv, &card.sealed) else {
             return Some(false);
         };
         let Some(key) = self.data_keys.get(&number).filter(|_| !has_long_iv(iv, sealed)) else { return Some(false) };
-        let aad = row_aad(&self.name, &Token::parse(&card.token).ok()?, DataKeyNumber(number));
+        let aad = row_aad(&self.name, &CardToken::parse(&card.token).ok()?, DataKeyNumber(number));
         let input = index_input(&self.name, &Pan::parse(decrypt(key, iv, aad, sealed)?.expose()).ok()?);
-        let mut prints = card.fingerprints.iter().filter_map(|p| Some((self.index_keys.get(&p.index_key)?, p)));
-        prints.all(|(key, print)| hmac::verify(key, input.expose(), &print.fingerprint).is_ok()).then_some(true)
+        let mut fingerprints = card.fingerprints.iter().filter_map(|p| Some((self.index_keys.get(&p.index_key)?, p)));
+        fingerprints.all(|(key, stored)| hmac::verify(key, input.expose(), &stored.fingerprint).is_ok()).then_some(true)
     }
 }
 
@@ -141,13 +141,13 @@ fn has_long_iv(iv: &[u8], sealed: &[u8]) -> bool {
 
 /// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their check values differ (RFC 5649, 3).
 fn unwrap(kek: &SecretBytes, wrapped: &[u8]) -> Option<SecretBytes> {
-    let (kek, mut room) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
+    let (kek, mut buffer) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
     // RFC 3394, 2: at least two blocks and the check value.
     wrapped.get(..24)?;
-    if let Ok(key) = kek()?.unwrap_with_padding(wrapped, &mut room) {
+    if let Ok(key) = kek()?.unwrap_with_padding(wrapped, &mut buffer) {
         return Some(SecretBytes::new(key.to_vec()));
     }
-    Some(SecretBytes::new(kek()?.unwrap(wrapped, &mut room).ok()?.to_vec()))
+    Some(SecretBytes::new(kek()?.unwrap(wrapped, &mut buffer).ok()?.to_vec()))
 }
 
 fn cipher(key: &[u8]) -> Option<LessSafeKey> {
@@ -164,7 +164,7 @@ fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
     cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE), &mut tag).ok().map(|()| tag)
 }
 
-fn signs_for(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
+fn check_key_pair(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
     let (der, scheme, rng) = (pkcs8.expose(), public.scheme(), aws_lc_rs::rand::SystemRandom::new());
     let ecdsa = |curve| {
         let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE).ok()?;

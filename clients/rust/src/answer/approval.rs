@@ -2,7 +2,7 @@
 
 use super::BadField;
 use tally_domain::dsse::VerifyingKey;
-use tally_domain::{ClientId, Digest, KeyName, NodeName, PersonName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClientId, Digest, KeyName, NodeName, ApproverName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
 /// A request that is pending approval.
@@ -43,11 +43,11 @@ pub struct PendingInfo {
     /// The missing approvals. Every requirement in the outer list must be met, and any one of its paths meets it.
     pub needs: Vec<Vec<PathInfo>>,
     /// Approvals that count at this moment, and rejections.
-    pub said: Vec<SaidInfo>,
+    pub said: Vec<ApprovalInfo>,
     /// The eligible approvers, with their keys. Empty in lists.
-    pub approvers: Vec<(PersonName, Vec<VerifyingKey>)>,
+    pub approvers: Vec<(ApproverName, Vec<VerifyingKey>)>,
     /// The operators of the requesting client, with their keys. They may not decide on the request. Empty in lists.
-    pub initiators: Vec<(PersonName, Vec<VerifyingKey>)>,
+    pub initiators: Vec<(ApproverName, Vec<VerifyingKey>)>,
 }
 
 /// A rule that permits the request once it has these approvals.
@@ -63,9 +63,9 @@ pub struct PathInfo {
 
 /// One approval or rejection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SaidInfo {
+pub struct ApprovalInfo {
     /// The approver.
-    pub person: PersonName,
+    pub person: ApproverName,
     /// `approved` or `rejected`.
     pub verdict: String,
     /// When the node recorded it.
@@ -91,21 +91,21 @@ pub(crate) fn pending(p: Option<v1::PendingRequest>) -> Result<PendingInfo, BadF
         owner: NodeName::parse(&p.owner).map_err(|_| BadField("request.owner"))?,
         signers: p.signers,
         state: p.state,
-        reason: super::some(p.reason),
-        limit: super::some(p.limit),
+        reason: super::non_empty(p.reason),
+        limit: super::non_empty(p.limit),
         room_at: (p.room_at_ms > 0).then_some(UnixMillis(p.room_at_ms)),
         needs: p.needs.into_iter().map(|need| need.paths.into_iter().map(path).collect()).collect(),
-        said: said(p.said)?,
+        said: approvals(p.said)?,
         approvers: p.approvers.into_iter().map(approver).collect::<Result<_, _>>()?,
         initiators: p.initiators.into_iter().map(approver).collect::<Result<_, _>>()?,
     })
 }
 
-pub(crate) fn said(all: Vec<v1::PersonSaid>) -> Result<Vec<SaidInfo>, BadField> {
+pub(crate) fn approvals(all: Vec<v1::PersonSaid>) -> Result<Vec<ApprovalInfo>, BadField> {
     let one = |s: v1::PersonSaid| {
-        let person = PersonName::parse(&s.person).map_err(|_| BadField("said.person"))?;
-        let key = super::some(s.key).map(|key| VerifyingKey::parse(&key)).transpose();
-        Ok(SaidInfo {
+        let person = ApproverName::parse(&s.person).map_err(|_| BadField("said.person"))?;
+        let key = super::non_empty(s.key).map(|key| VerifyingKey::parse(&key)).transpose();
+        Ok(ApprovalInfo {
             person,
             verdict: s.verdict,
             at: UnixMillis(s.at_ms),
@@ -120,8 +120,8 @@ fn path(p: v1::ApprovalPath) -> PathInfo {
     PathInfo { rule: p.rule, needed: quorums(p.needed), missing: quorums(p.missing) }
 }
 
-fn approver(a: v1::Approver) -> Result<(PersonName, Vec<VerifyingKey>), BadField> {
-    let person = PersonName::parse(&a.person).map_err(|_| BadField("approvers.person"))?;
+fn approver(a: v1::Approver) -> Result<(ApproverName, Vec<VerifyingKey>), BadField> {
+    let person = ApproverName::parse(&a.person).map_err(|_| BadField("approvers.person"))?;
     let keys = a.keys.iter().map(|key| VerifyingKey::parse(key)).collect::<Result<_, _>>();
     Ok((person, keys.map_err(|_| BadField("approvers.keys"))?))
 }

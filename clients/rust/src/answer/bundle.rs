@@ -1,7 +1,7 @@
 //! Policy bundles, as nodes describe them.
 
-use super::freeze::told;
-use super::{BadField, Told, some};
+use super::freeze::acknowledgements;
+use super::{BadField, Acknowledgements, non_empty};
 use tally_domain::activation::BundleName;
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_proto::v1;
@@ -50,7 +50,7 @@ pub struct Proposed {
     /// The bundle and its state.
     pub proposal: ProposalInfo,
     /// The nodes that have and have not acknowledged the proposal.
-    pub told: Told,
+    pub told: Acknowledgements,
     /// Why the bundle is not active although no time lock remains. The nodes keep trying to activate it.
     pub not_active: Option<NotActive>,
 }
@@ -76,17 +76,17 @@ pub struct VetoedBundle {
     /// The rule that permitted the veto; `None` if the same intent had vetoed it before.
     pub rule: Option<String>,
     /// The nodes that have and have not acknowledged the veto.
-    pub told: Told,
+    pub told: Acknowledgements,
 }
 
 pub(crate) fn proposed(r: v1::ProposeResponse) -> Result<Proposed, BadField> {
     let (votes_needed, votes) = (r.votes_needed, r.votes);
-    let not_active = some(r.reason).map(|reason| NotActive { reason, votes_needed, votes, waits_for: r.waits_for });
-    Ok(Proposed { proposal: proposal(r.proposal)?, told: told(r.told)?, not_active })
+    let not_active = non_empty(r.reason).map(|reason| NotActive { reason, votes_needed, votes, waits_for: r.waits_for });
+    Ok(Proposed { proposal: proposal(r.proposal)?, told: acknowledgements(r.told)?, not_active })
 }
 
 pub(crate) fn vetoed(r: v1::VetoResponse) -> Result<VetoedBundle, BadField> {
-    Ok(VetoedBundle { proposal: proposal(r.proposal)?, rule: some(r.rule), told: told(r.told)? })
+    Ok(VetoedBundle { proposal: proposal(r.proposal)?, rule: non_empty(r.rule), told: acknowledgements(r.told)? })
 }
 
 pub(crate) fn history(r: v1::HistoryResponse) -> Result<Vec<ProposalInfo>, BadField> {

@@ -1,6 +1,6 @@
 //! Freezes, as nodes describe them.
 
-use super::{BadField, some};
+use super::{BadField, non_empty};
 use tally_domain::{Digest, FreezeId, FreezeName, KeyName, NodeName, Scope, UnixMillis};
 use tally_proto::v1;
 
@@ -19,7 +19,7 @@ pub struct FreezeInfo {
 
 /// The delivery status of a change that the responding node announces to its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Told {
+pub struct Acknowledgements {
     /// The nodes that have stored it durably.
     pub acknowledged: Vec<NodeName>,
     /// The nodes that have not acknowledged it yet. It is resent until they do.
@@ -34,7 +34,7 @@ pub struct Frozen {
     /// The rule that permitted it; `None` if the same intent had frozen before.
     pub rule: Option<String>,
     /// The nodes that have and have not acknowledged the freeze.
-    pub told: Told,
+    pub told: Acknowledgements,
 }
 
 /// Freezes that were lifted.
@@ -47,19 +47,19 @@ pub struct Unfrozen {
     /// The number of nodes that signed the unfreeze vote.
     pub signers: usize,
     /// The nodes that have and have not acknowledged the unfreeze.
-    pub told: Told,
+    pub told: Acknowledgements,
 }
 
 pub(crate) fn frozen(r: v1::FreezeResponse) -> Result<Frozen, BadField> {
-    Ok(Frozen { freeze: freeze(r.freeze.ok_or(BadField("freeze"))?)?, rule: some(r.rule), told: told(r.told)? })
+    Ok(Frozen { freeze: freeze(r.freeze.ok_or(BadField("freeze"))?)?, rule: non_empty(r.rule), told: acknowledgements(r.told)? })
 }
 
 pub(crate) fn unfrozen(r: v1::UnfreezeResponse) -> Result<Unfrozen, BadField> {
     Ok(Unfrozen {
         lifted: r.lifted.into_iter().map(name).collect::<Result<_, _>>()?,
-        rule: some(r.rule),
+        rule: non_empty(r.rule),
         signers: r.certificate.len(),
-        told: told(r.told)?,
+        told: acknowledgements(r.told)?,
     })
 }
 
@@ -86,11 +86,11 @@ fn name(n: v1::FreezeName) -> Result<FreezeName, BadField> {
     Ok(FreezeName { by, id: FreezeId::from_slice(&n.id).ok_or(BadField("freeze.name.id"))? })
 }
 
-pub(super) fn told(t: Option<v1::Told>) -> Result<Told, BadField> {
+pub(super) fn acknowledgements(t: Option<v1::Told>) -> Result<Acknowledgements, BadField> {
     let t = t.ok_or(BadField("told"))?;
     let names = |names: Vec<String>| {
         let names: Result<_, _> = names.iter().map(|n| NodeName::parse(n)).collect();
         names.map_err(|_| BadField("told"))
     };
-    Ok(Told { acknowledged: names(t.acknowledged)?, waiting: names(t.waiting)? })
+    Ok(Acknowledgements { acknowledged: names(t.acknowledged)?, waiting: names(t.waiting)? })
 }

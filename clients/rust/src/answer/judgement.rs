@@ -1,14 +1,14 @@
 //! Policy decisions on requests, under the active bundle, earlier bundles or drafts.
 
 use super::bundle::name;
-use super::{BadField, some};
+use super::{BadField, non_empty};
 use tally_domain::activation::BundleName;
-use tally_domain::{Digest, PersonName, RequestId, Tenant, UnixMillis};
+use tally_domain::{Digest, ApproverName, RequestId, Tenant, UnixMillis};
 use tally_proto::v1;
 
 /// A bundle's decision on a request. Only auditors receive the fields from `rules` onward, except `uncounted`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JudgementInfo {
+pub struct EvaluationInfo {
     /// The bundle.
     pub bundle: BundleName,
     /// `permit`, `deny` or `needs-approval`.
@@ -24,7 +24,7 @@ pub struct JudgementInfo {
     /// The approvals that are missing: a line for each rule that would permit the request with them.
     pub missing: Vec<String>,
     /// The eligible approvers.
-    pub approvers: Vec<PersonName>,
+    pub approvers: Vec<ApproverName>,
     /// The request's charges to velocity limits, with their current usage.
     pub charges: Vec<LimitChargeInfo>,
     /// Rules that could not be evaluated, and facts that rules cannot express.
@@ -50,12 +50,12 @@ pub struct LimitChargeInfo {
     /// The window, in milliseconds.
     pub window_ms: u64,
     /// The bucket's current or past usage. `None` if the node did not check it.
-    pub stands: Option<Stands>,
+    pub stands: Option<BucketUsage>,
 }
 
 /// The usage of a limit bucket, and whether a request fits into it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stands {
+pub struct BucketUsage {
     /// The budget reserved by other requests.
     pub taken: u128,
     /// The budget that remains after other requests.
@@ -68,18 +68,18 @@ pub struct Stands {
 
 /// What one node has recorded about a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ExplainedInfo {
+pub struct ExplanationInfo {
     /// Its decisions, in the order of its log.
-    pub decisions: Vec<DecidedInfo>,
+    pub decisions: Vec<DecisionInfo>,
     /// The approvals and rejections, in the order in which the node received them.
-    pub said: Vec<HeardInfo>,
+    pub said: Vec<LoggedApproval>,
     /// The state of the request. `None` if only another node knows it.
     pub outcome: Option<OutcomeInfo>,
 }
 
 /// A decision in a node's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DecidedInfo {
+pub struct DecisionInfo {
     /// The index of its audit log entry.
     pub leaf: u64,
     /// When it was made.
@@ -100,16 +100,16 @@ pub struct DecidedInfo {
     pub condition: Option<String>,
     /// The same decision made again, under the bundle of that time and with the approvals of that time. `None` if the
     /// node no longer has that bundle.
-    pub again: Option<JudgementInfo>,
+    pub again: Option<EvaluationInfo>,
     /// The usage of the limits that the request counts against, as the node recorded it.
     pub limits: Vec<LimitChargeInfo>,
 }
 
 /// A signed approval or rejection that the node received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeardInfo {
+pub struct LoggedApproval {
     /// The approver.
-    pub person: PersonName,
+    pub person: ApproverName,
     /// `approved` or `rejected`.
     pub verdict: String,
     /// When the node recorded it.
@@ -183,12 +183,12 @@ pub struct ReplayCounts {
     pub assumes: Vec<String>,
 }
 
-pub(crate) fn judgement(j: Option<v1::Judgement>) -> Result<JudgementInfo, BadField> {
+pub(crate) fn evaluation(j: Option<v1::Judgement>) -> Result<EvaluationInfo, BadField> {
     let j = j.ok_or(BadField("judgement"))?;
-    Ok(JudgementInfo {
+    Ok(EvaluationInfo {
         bundle: name(j.version, &j.bundle)?,
         verdict: j.verdict,
-        reason: some(j.reason),
+        reason: non_empty(j.reason),
         facts: j.facts,
         rules: j.rules,
         near_misses: j.near_misses.into_iter().map(|n| (n.rule, n.condition)).collect(),
@@ -200,35 +200,35 @@ pub(crate) fn judgement(j: Option<v1::Judgement>) -> Result<JudgementInfo, BadFi
     })
 }
 
-pub(crate) fn explained(r: v1::ExplainResponse) -> Result<ExplainedInfo, BadField> {
-    let decided = |d: v1::Decided| {
-        Ok(DecidedInfo {
+pub(crate) fn explanation(r: v1::ExplainResponse) -> Result<ExplanationInfo, BadField> {
+    let decision = |d: v1::Decided| {
+        Ok(DecisionInfo {
             leaf: d.leaf,
             time: UnixMillis(d.time_ms),
             from: d.from,
             bundle: Digest::from_slice(&d.bundle).ok_or(BadField("decided.bundle"))?,
             verdict: d.verdict,
-            reason: some(d.reason),
+            reason: non_empty(d.reason),
             summary: d.summary,
-            rule: some(d.rule),
-            condition: some(d.condition),
-            again: d.again.map(|again| judgement(Some(again))).transpose()?,
+            rule: non_empty(d.rule),
+            condition: non_empty(d.condition),
+            again: d.again.map(|again| evaluation(Some(again))).transpose()?,
             limits: charges(d.limits)?,
         })
     };
-    let heard = |h: v1::Heard| {
-        Ok(HeardInfo {
+    let approval = |h: v1::Heard| {
+        Ok(LoggedApproval {
             person: person(&h.person)?,
             verdict: h.verdict,
             at: UnixMillis(h.at_ms),
             leaf: h.leaf,
             bundle: Digest::from_slice(&h.bundle).ok_or(BadField("said.bundle"))?,
-            void: some(h.void),
+            void: non_empty(h.void),
         })
     };
-    Ok(ExplainedInfo {
-        decisions: r.decisions.into_iter().map(decided).collect::<Result<_, _>>()?,
-        said: r.said.into_iter().map(heard).collect::<Result<_, _>>()?,
+    Ok(ExplanationInfo {
+        decisions: r.decisions.into_iter().map(decision).collect::<Result<_, _>>()?,
+        said: r.said.into_iter().map(approval).collect::<Result<_, _>>()?,
         outcome: r.outcome.map(outcome),
     })
 }
@@ -236,8 +236,8 @@ pub(crate) fn explained(r: v1::ExplainResponse) -> Result<ExplainedInfo, BadFiel
 fn outcome(o: v1::Outcome) -> OutcomeInfo {
     OutcomeInfo {
         state: o.state,
-        reason: some(o.reason),
-        limit: some(o.limit),
+        reason: non_empty(o.reason),
+        limit: non_empty(o.limit),
         room_at: (o.room_at_ms > 0).then_some(UnixMillis(o.room_at_ms)),
         missing: o.missing,
     }
@@ -270,7 +270,7 @@ fn charges(all: Vec<v1::LimitCharge>) -> Result<Vec<LimitChargeInfo>, BadField> 
 fn charge(c: v1::LimitCharge) -> Result<LimitChargeInfo, BadField> {
     let units = |text: &str, field| text.parse::<u128>().map_err(|_| BadField(field));
     let stands = match (&c.taken, &c.left) {
-        (Some(taken), Some(left)) => Some(Stands {
+        (Some(taken), Some(left)) => Some(BucketUsage {
             taken: units(taken, "charge.taken")?,
             left: units(left, "charge.left")?,
             full: c.full,
@@ -289,6 +289,6 @@ fn charge(c: v1::LimitCharge) -> Result<LimitChargeInfo, BadField> {
     })
 }
 
-fn person(name: &str) -> Result<PersonName, BadField> {
-    PersonName::parse(name).map_err(|_| BadField("person"))
+fn person(name: &str) -> Result<ApproverName, BadField> {
+    ApproverName::parse(name).map_err(|_| BadField("person"))
 }

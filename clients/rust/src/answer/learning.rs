@@ -6,17 +6,17 @@ use tally_proto::v1;
 
 /// The state sync of a new machine, which does not vote until it completes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LearningInfo {
+pub struct StateSyncInfo {
     /// The number of sync sources that must finish sending their state. Every source that is a signer must be among
     /// them.
     pub needed: u32,
     /// The nodes that can act as sync sources.
-    pub tellers: Vec<TellerInfo>,
+    pub tellers: Vec<SyncSourceInfo>,
 }
 
 /// The progress of one sync source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TellerInfo {
+pub struct SyncSourceInfo {
     /// The node.
     pub node: NodeName,
     /// Whether it has sent all its data.
@@ -31,11 +31,11 @@ pub struct TellerInfo {
     pub trouble: Option<String>,
 }
 
-pub(super) fn learning(learning: v1::Learning) -> Result<LearningInfo, BadField> {
-    let teller = |v1::Teller { node, done, ids, claims, names, trouble }| {
+pub(super) fn state_sync(state_sync: v1::Learning) -> Result<StateSyncInfo, BadField> {
+    let sync_source = |v1::Teller { node, done, ids, claims, names, trouble }| {
         let node = NodeName::parse(&node).map_err(|_| BadField("learning.tellers.node"))?;
-        Ok(TellerInfo { node, done, ids, claims, names, trouble: Some(trouble).filter(|word| !word.is_empty()) })
+        Ok(SyncSourceInfo { node, done, ids, claims, names, trouble: Some(trouble).filter(|code| !code.is_empty()) })
     };
-    let tellers = learning.tellers.into_iter().map(teller).collect::<Result<_, _>>()?;
-    Ok(LearningInfo { needed: learning.needed, tellers })
+    let tellers = state_sync.tellers.into_iter().map(sync_source).collect::<Result<_, _>>()?;
+    Ok(StateSyncInfo { needed: state_sync.needed, tellers })
 }

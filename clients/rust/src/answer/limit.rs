@@ -2,7 +2,7 @@
 
 use super::BadField;
 use std::collections::BTreeMap;
-use tally_domain::{Digest, Interval, LimitId, LineId, NodeName, UnixMillis};
+use tally_domain::{Digest, Interval, LimitId, BucketId, NodeName, UnixMillis};
 use tally_proto::v1;
 
 /// The usage of each velocity limit, according to one node.
@@ -32,14 +32,14 @@ pub struct LimitInfo {
     /// The scope of the limit: fields of `limits.toml` and their values.
     pub scope: Vec<(String, String)>,
     /// The limit buckets that have reservations.
-    pub lines: Vec<LineInfo>,
+    pub lines: Vec<BucketInfo>,
 }
 
 /// A limit bucket: the separately counted budget for one set of field values.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LineInfo {
+pub struct BucketInfo {
     /// Its hash.
-    pub line: LineId,
+    pub line: BucketId,
     /// The field values that identify the bucket.
     pub by: Vec<(String, String)>,
     /// The reserved ranges, ascending and disjoint. Each has the time at which its first part is released.
@@ -48,10 +48,10 @@ pub struct LineInfo {
     pub more: bool,
 }
 
-impl LineInfo {
+impl BucketInfo {
     /// Returns the number of reserved units.
     pub fn used(&self) -> u128 {
-        self.taken.iter().map(|(piece, _)| piece.units()).sum()
+        self.taken.iter().map(|(range, _)| range.units()).sum()
     }
 
     /// Returns when the first reserved unit is released.
@@ -63,21 +63,21 @@ impl LineInfo {
 /// Combines the reports of several nodes. A unit counts as reserved if any node would vote against reserving it again.
 /// The result is never too small if a quorum responded. It can be too large, because failed attempts also reserve
 /// units.
-pub fn together(answers: &[LimitsInfo]) -> Vec<LimitInfo> {
+pub fn together(reports: &[LimitsInfo]) -> Vec<LimitInfo> {
     let mut limits: Vec<LimitInfo> = Vec::new();
-    for limit in answers.iter().flat_map(|answer| &answer.limits) {
-        match limits.iter_mut().find(|known| known.id == limit.id) {
-            Some(known) => known.lines.extend(limit.lines.iter().cloned()),
+    for limit in reports.iter().flat_map(|report| &report.limits) {
+        match limits.iter_mut().find(|existing| existing.id == limit.id) {
+            Some(existing) => existing.lines.extend(limit.lines.iter().cloned()),
             None => limits.push(limit.clone()),
         }
     }
     for limit in &mut limits {
-        let mut lines: BTreeMap<LineId, LineInfo> = BTreeMap::new();
+        let mut lines: BTreeMap<BucketId, BucketInfo> = BTreeMap::new();
         for line in std::mem::take(&mut limit.lines) {
             match lines.get_mut(&line.line) {
-                Some(known) => {
-                    known.taken = union(known.taken.iter().chain(&line.taken).copied().collect());
-                    known.more |= line.more;
+                Some(existing) => {
+                    existing.taken = union(existing.taken.iter().chain(&line.taken).copied().collect());
+                    existing.more |= line.more;
                 }
                 None => drop(lines.insert(line.line, line)),
             }
@@ -88,17 +88,17 @@ pub fn together(answers: &[LimitsInfo]) -> Vec<LimitInfo> {
 }
 
 /// Merges intervals that overlap or touch. A merged interval gets the earliest release time of its parts.
-fn union(mut pieces: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)> {
-    pieces.sort_unstable();
+fn union(mut ranges: Vec<(Interval, UnixMillis)>) -> Vec<(Interval, UnixMillis)> {
+    ranges.sort_unstable();
     let mut merged: Vec<(Interval, UnixMillis)> = Vec::new();
-    for (piece, free) in pieces {
+    for (range, free) in ranges {
         if let Some((last, at)) = merged.last_mut()
-            && piece.from() <= last.to()
-            && let Some(longer) = Interval::new(last.from(), last.to().max(piece.to()))
+            && range.from() <= last.to()
+            && let Some(longer) = Interval::new(last.from(), last.to().max(range.to()))
         {
             (*last, *at) = (longer, free.min(*at));
         } else {
-            merged.push((piece, free));
+            merged.push((range, free));
         }
     }
     merged
@@ -130,14 +130,14 @@ fn limit(l: v1::Limit) -> Result<LimitInfo, BadField> {
     })
 }
 
-fn line(l: v1::LimitLine) -> Result<LineInfo, BadField> {
-    let piece = |t: v1::Taken| {
-        let piece = Interval::new(number(&t.from)?, number(&t.to)?)?;
-        Some((piece, UnixMillis(t.free_at_ms)))
+fn line(l: v1::LimitLine) -> Result<BucketInfo, BadField> {
+    let range = |t: v1::Taken| {
+        let range = Interval::new(number(&t.from)?, number(&t.to)?)?;
+        Some((range, UnixMillis(t.free_at_ms)))
     };
-    let taken = l.taken.into_iter().map(|t| piece(t).ok_or(BadField("lines.taken"))).collect::<Result<Vec<_>, _>>()?;
-    Ok(LineInfo {
-        line: LineId(Digest::from_slice(&l.line).ok_or(BadField("lines.line"))?),
+    let taken = l.taken.into_iter().map(|t| range(t).ok_or(BadField("lines.taken"))).collect::<Result<Vec<_>, _>>()?;
+    Ok(BucketInfo {
+        line: BucketId(Digest::from_slice(&l.line).ok_or(BadField("lines.line"))?),
         by: fields(l.by),
         taken: union(taken),
         more: l.more,
@@ -156,10 +156,10 @@ fn number(bytes: &[u8]) -> Option<u128> {
 mod tests {
     use super::*;
 
-    fn told(taken: &[(u128, u128, u64)]) -> LimitsInfo {
-        let piece = |(from, to, free): &(u128, u128, u64)| (Interval::new(*from, *to).unwrap(), UnixMillis(*free));
-        let taken = taken.iter().map(piece).collect();
-        let line = LineInfo { line: LineId(Digest::of(b"line")), by: Vec::new(), taken, more: false };
+    fn limits_info(taken: &[(u128, u128, u64)]) -> LimitsInfo {
+        let range = |(from, to, free): &(u128, u128, u64)| (Interval::new(*from, *to).unwrap(), UnixMillis(*free));
+        let taken = taken.iter().map(range).collect();
+        let line = BucketInfo { line: BucketId(Digest::of(b"line")), by: Vec::new(), taken, more: false };
         let limit = LimitInfo {
             id: LimitId::parse("day").unwrap(),
             max: 100,
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn reservations_from_all_nodes_are_merged_without_double_counting() {
-        let all = together(&[told(&[(0, 10, 7), (50, 60, 3)]), told(&[(5, 20, 9)]), told(&[(20, 25, 8)])]);
+        let all = together(&[limits_info(&[(0, 10, 7), (50, 60, 3)]), limits_info(&[(5, 20, 9)]), limits_info(&[(20, 25, 8)])]);
         let line = &all[0].lines[0];
         assert_eq!((all.len(), all[0].lines.len(), line.used(), line.next_free()), (1, 1, 35, Some(UnixMillis(3))));
         assert_eq!(line.taken.len(), 2);

@@ -1,6 +1,6 @@
 //! Nodes and the policy that they hold.
 
-use super::learning::{LearningInfo, learning};
+use super::learning::{StateSyncInfo, state_sync};
 use super::load::{PresignatureStock, presignatures, work};
 use super::signers::{certificate, key_signers};
 use super::{BadField, CertificateInfo, FreezeInfo, KeySigners, WorkInfo, freezes};
@@ -43,7 +43,7 @@ pub struct NodeInfo {
     /// Whether its peers have fenced it: it was restored from an older copy, and takes part in nothing.
     pub recovering: bool,
     /// The state sync progress, while the node is a new machine that does not vote yet.
-    pub learning: Option<LearningInfo>,
+    pub learning: Option<StateSyncInfo>,
     /// Freezes in force there.
     pub freezes: Vec<FreezeInfo>,
     /// Its event sinks. Reported only to a client that can see all tenants.
@@ -72,14 +72,14 @@ pub struct NodeInfo {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Suspicions {
     /// The bans that other nodes have reported.
-    pub heard_bans: Vec<HeardBan>,
+    pub heard_bans: Vec<ReportedBan>,
     /// Checks of peers' messages that a crash interrupted.
     pub interrupted_checks: Vec<InterruptedCheckInfo>,
 }
 
 /// A ban that another node has reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeardBan {
+pub struct ReportedBan {
     /// The node that imposed the ban.
     pub by: NodeName,
     /// The key that the ban applies to.
@@ -257,7 +257,7 @@ pub(crate) fn node(s: v1::GetStatusResponse) -> Result<NodeInfo, BadField> {
         peers: s.peers.into_iter().map(peer).collect::<Result<_, _>>()?,
         bans: s.bans.into_iter().map(ban).collect::<Result<_, _>>()?,
         recovering: s.recovering,
-        learning: s.learning.map(learning).transpose()?,
+        learning: s.learning.map(state_sync).transpose()?,
         freezes: freezes(s.freezes)?,
         sinks: s.sinks.into_iter().map(super::sink::sink).collect(),
         replicas: s.replicas.map(super::replicas::replicas),
@@ -273,7 +273,7 @@ pub(crate) fn node(s: v1::GetStatusResponse) -> Result<NodeInfo, BadField> {
         work: work(s.key_uses, s.load, s.reload, s.stages)?,
         bundle_not_after: (s.bundle_not_after_ms != 0).then_some(UnixMillis(s.bundle_not_after_ms)),
         suspicions: Suspicions {
-            heard_bans: s.heard_bans.into_iter().map(heard_ban).collect::<Result<_, _>>()?,
+            heard_bans: s.heard_bans.into_iter().map(reported_ban).collect::<Result<_, _>>()?,
             interrupted_checks: s.interrupted_checks.into_iter().map(interrupted_check).collect::<Result<_, _>>()?,
         },
         key_signers: key_signers(s.key_signers)?,
@@ -342,8 +342,8 @@ fn ban(b: v1::Ban) -> Result<BanInfo, BadField> {
     })
 }
 
-fn heard_ban(b: v1::HeardBan) -> Result<HeardBan, BadField> {
-    Ok(HeardBan {
+fn reported_ban(b: v1::HeardBan) -> Result<ReportedBan, BadField> {
+    Ok(ReportedBan {
         by: NodeName::parse(&b.by).map_err(|_| BadField("heard_bans.by"))?,
         key: KeyName::parse(&b.key).map_err(|_| BadField("heard_bans.key"))?,
         node: NodeName::parse(&b.node).map_err(|_| BadField("heard_bans.node"))?,

@@ -1,9 +1,9 @@
 //! Requests and their results.
 
-use super::{BadField, PendingInfo, SaidInfo};
+use super::{BadField, PendingInfo, ApprovalInfo};
 use tally_domain::spki::ethereum_signature;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{
     ClientId, DerivationPath, Digest, KeyName, NodeName, Reason, RequestId, Tenant, UnixMillis, WalletKind,
 };
@@ -31,7 +31,7 @@ pub struct Signed {
     /// The node whose HSM signed; none for a threshold key.
     pub home: Option<NodeName>,
     /// The quorum certificate: the votes of all signers, which anyone with the roster can verify. Empty for an HSM key.
-    pub certificate: Certificate,
+    pub certificate: QuorumCertificate,
     /// The signed bytes: a 32-byte digest for ECDSA, or the message for Ed25519.
     pub signed_bytes: Vec<u8>,
     /// All signatures in the order of the request, if it asks for a list of them; the fields above then have the first.
@@ -93,7 +93,7 @@ pub struct RequestInfo {
     /// Last change.
     pub updated_at: UnixMillis,
     /// The approvals and rejections. Empty in lists.
-    pub said: Vec<SaidInfo>,
+    pub said: Vec<ApprovalInfo>,
 }
 
 /// The state of a request at one node.
@@ -114,13 +114,13 @@ impl RequestState {
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Completed(_) => true,
-            Self::Refused(word) => [Reason::Rejected, Reason::Cancelled].iter().any(|reason| word == reason.as_str()),
+            Self::Refused(code) => [Reason::Rejected, Reason::Cancelled].iter().any(|reason| code == reason.as_str()),
             Self::Received | Self::AwaitingApproval(_) => false,
         }
     }
 
     /// Ranks how informative the state is. A node that has not led a request knows less about what blocks it.
-    fn tells(&self) -> u8 {
+    fn rank(&self) -> u8 {
         match self {
             Self::Received => 0,
             Self::Refused(_) => 1,
@@ -135,12 +135,12 @@ impl RequestState {
 impl RequestInfo {
     /// Returns whether this report is more informative than another node's report of the same request. A request that
     /// was retried after being refused is open, even if another node still reports it as refused.
-    pub(crate) fn tells_more_than(&self, other: &Self) -> bool {
+    pub(crate) fn is_more_informative_than(&self, other: &Self) -> bool {
         let after = |a: &Self, b: &Self| a.updated_at > b.updated_at.plus(CLOCK_TOLERANCE_MS);
         match (&self.state, &other.state) {
             (RequestState::Received, RequestState::Refused(_)) => after(self, other),
             (RequestState::Refused(_), RequestState::Received) => !after(other, self),
-            (this, other) => this.tells() > other.tells(),
+            (this, other) => this.rank() > other.rank(),
         }
     }
 }
@@ -155,7 +155,7 @@ pub struct RequestPage {
 }
 
 pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
-    let home = super::some(r.home).map(|home| NodeName::parse(&home)).transpose().map_err(|_| BadField("home"))?;
+    let home = super::non_empty(r.home).map(|home| NodeName::parse(&home)).transpose().map_err(|_| BadField("home"))?;
     let fits = |len| len == SIGNATURE_BYTES || (home.is_some() && len == RSA_SIGNATURE_BYTES);
     let read = |signature: Option<v1::Signature>| {
         let signature = signature.filter(|s| fits(s.bytes.len())).ok_or(BadField("signature"))?;
@@ -190,7 +190,7 @@ pub(crate) fn signed(r: v1::SignResponse) -> Result<Signed, BadField> {
         signatures,
         format: WalletKind::parse(&r.format),
         final_transaction: r.final_transaction,
-        transaction_id: super::some(r.transaction_id),
+        transaction_id: super::non_empty(r.transaction_id),
     })
 }
 
@@ -216,13 +216,13 @@ pub(crate) fn request(r: Option<v1::Request>) -> Result<RequestInfo, BadField> {
         state,
         received_at: UnixMillis(r.received_at_ms),
         updated_at: UnixMillis(r.updated_at_ms),
-        said: super::said(r.said)?,
+        said: super::approvals(r.said)?,
     })
 }
 
 pub(crate) fn page(r: v1::ListRequestsResponse) -> Result<RequestPage, BadField> {
     let requests = r.requests.into_iter().map(|r| request(Some(r))).collect::<Result<_, _>>()?;
-    Ok(RequestPage { requests, next: super::some(r.next_page_token) })
+    Ok(RequestPage { requests, next: super::non_empty(r.next_page_token) })
 }
 
 #[cfg(test)]
@@ -230,7 +230,7 @@ pub(crate) fn page(r: v1::ListRequestsResponse) -> Result<RequestPage, BadField>
 mod tests {
     use super::*;
 
-    fn told(state: RequestState, updated_at: u64) -> RequestInfo {
+    fn request_info(state: RequestState, updated_at: u64) -> RequestInfo {
         RequestInfo {
             tenant: Tenant::parse("acme").unwrap(),
             request_id: RequestId([1; 16]),
@@ -247,14 +247,14 @@ mod tests {
 
     #[test]
     fn state_of_a_retried_request_supersedes_its_earlier_refusal() {
-        let refused = |at| told(RequestState::Refused("VELOCITY_LIMIT".into()), at);
-        let open = |at| told(RequestState::Received, at);
+        let refused = |at| request_info(RequestState::Refused("VELOCITY_LIMIT".into()), at);
+        let open = |at| request_info(RequestState::Received, at);
         // A participant's clock may be a second ahead of that of the leader, which refused the request last.
         for (at, is_open) in [(1, false), (10_000, false), (11_000, false), (11_001, true)] {
-            assert_eq!(open(at).tells_more_than(&refused(10_000)), is_open, "{at}");
-            assert_eq!(refused(10_000).tells_more_than(&open(at)), !is_open, "{at}");
+            assert_eq!(open(at).is_more_informative_than(&refused(10_000)), is_open, "{at}");
+            assert_eq!(refused(10_000).is_more_informative_than(&open(at)), !is_open, "{at}");
         }
-        assert!(told(RequestState::AwaitingApproval(None), 1).tells_more_than(&refused(2)));
-        assert!(!refused(2).tells_more_than(&told(RequestState::AwaitingApproval(None), 1)));
+        assert!(request_info(RequestState::AwaitingApproval(None), 1).is_more_informative_than(&refused(2)));
+        assert!(!refused(2).is_more_informative_than(&request_info(RequestState::AwaitingApproval(None), 1)));
     }
 }

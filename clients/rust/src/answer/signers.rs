@@ -42,11 +42,11 @@ pub struct CertificateInfo {
     pub not_after: UnixMillis,
 }
 
-pub(super) fn key_signers(told: Vec<v1::KeySigners>) -> Result<Vec<KeySigners>, BadField> {
-    let some = |word: String| Some(word).filter(|word| !word.is_empty());
+pub(super) fn key_signers(wire: Vec<v1::KeySigners>) -> Result<Vec<KeySigners>, BadField> {
+    let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
     let signer = |s: v1::KeySigner| {
         let node = NodeName::parse(&s.node).map_err(|_| BadField("key_signers.node"))?;
-        Ok(KeySigner { node, share: ShareState::parse(&s.share), barred: some(s.barred) })
+        Ok(KeySigner { node, share: ShareState::parse(&s.share), barred: non_empty(s.barred) })
     };
     let group = |k: v1::KeySigners| {
         if k.signers.len() > usize::from(PartyIndex::MAX) {
@@ -60,10 +60,10 @@ pub(super) fn key_signers(told: Vec<v1::KeySigners>) -> Result<Vec<KeySigners>, 
             signers: k.signers.into_iter().map(signer).collect::<Result<_, _>>()?,
         })
     };
-    told.into_iter().map(group).collect()
+    wire.into_iter().map(group).collect()
 }
 
-pub(super) fn certificate(told: v1::CertificateEnd) -> CertificateInfo {
-    let name = Some(told.name).filter(|name| !name.is_empty());
-    CertificateInfo { whose: told.whose, name, not_after: UnixMillis(told.not_after_ms) }
+pub(super) fn certificate(wire: v1::CertificateEnd) -> CertificateInfo {
+    let name = Some(wire.name).filter(|name| !name.is_empty());
+    CertificateInfo { whose: wire.whose, name, not_after: UnixMillis(wire.not_after_ms) }
 }

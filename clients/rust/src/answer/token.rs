@@ -1,7 +1,7 @@
 //! Node responses about token domains. Card numbers are moved instead of copied, and are zeroized on drop.
 
-use super::{BadField, some};
-use tally_domain::token::Token;
+use super::{BadField, non_empty};
+use tally_domain::token::CardToken;
 use tally_domain::{KeyName, NodeName, SecretBytes, UnixMillis};
 use tally_proto::v1;
 
@@ -80,7 +80,7 @@ pub struct DoneBy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Tokenized {
     /// The token.
-    pub token: Token,
+    pub token: CardToken,
     /// Whether it is new.
     pub created: bool,
     /// The home node and the permitting rule.
@@ -97,9 +97,9 @@ pub struct Revealed {
 
 /// Tokens of a card number.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
+pub struct FoundTokens {
     /// The tokens.
-    pub tokens: Vec<Token>,
+    pub tokens: Vec<CardToken>,
     /// The home node and the permitting rule.
     pub by: DoneBy,
 }
@@ -108,7 +108,7 @@ pub struct Found {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenInfo {
     /// The token.
-    pub token: Token,
+    pub token: CardToken,
     /// `active`, `suspended`, `used-up`, `expired` or `shredded`.
     pub state: String,
     /// The brand of the card. A shredded token has neither this nor what follows.
@@ -184,9 +184,9 @@ pub(crate) fn revealed(r: v1::RevealResponse) -> Result<Revealed, BadField> {
     Ok(Revealed { value: SecretBytes::new(r.value), by: done_by(r.rule, &r.home)? })
 }
 
-pub(crate) fn found(r: v1::SearchResponse) -> Result<Found, BadField> {
+pub(crate) fn found(r: v1::SearchResponse) -> Result<FoundTokens, BadField> {
     let tokens = r.tokens.iter().map(|t| token(t)).collect::<Result<_, _>>()?;
-    Ok(Found { tokens, by: done_by(r.rule, &r.home)? })
+    Ok(FoundTokens { tokens, by: done_by(r.rule, &r.home)? })
 }
 
 pub(crate) fn token_info(r: v1::GetTokenResponse) -> Result<(TokenInfo, DoneBy), BadField> {
@@ -194,11 +194,11 @@ pub(crate) fn token_info(r: v1::GetTokenResponse) -> Result<(TokenInfo, DoneBy),
     let info = TokenInfo {
         token: token(&t.token)?,
         state: t.state,
-        brand: some(t.brand),
-        bin: some(t.bin),
-        last4: some(t.last4),
+        brand: non_empty(t.brand),
+        bin: non_empty(t.bin),
+        last4: non_empty(t.last4),
         digits: t.digits,
-        subject: some(t.subject),
+        subject: non_empty(t.subject),
         made_at: UnixMillis(t.made_at_ms),
         expires_at: (t.expires_at_ms != 0).then_some(UnixMillis(t.expires_at_ms)),
         uses_left: t.uses_left,
@@ -210,6 +210,6 @@ pub(crate) fn deleted(r: v1::DeleteTokenResponse) -> Result<Deleted, BadField> {
     Ok(Deleted { deleted: r.deleted, by: done_by(r.rule, &r.home)? })
 }
 
-pub(crate) fn token(text: &str) -> Result<Token, BadField> {
-    Token::parse(text).map_err(|_| BadField("token"))
+pub(crate) fn token(text: &str) -> Result<CardToken, BadField> {
+    CardToken::parse(text).map_err(|_| BadField("token"))
 }

@@ -12,12 +12,12 @@ use tally_proto::v1;
 
 /// A signed intent. Every retry sends the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SealedIntent {
+pub struct SignedIntent {
     intent: Intent,
     envelope: Envelope,
 }
 
-impl SealedIntent {
+impl SignedIntent {
     /// Signs an intent. Content is detached only if it does not fit, so that nodes of every release accept the smaller
     /// intents.
     pub(super) fn sign(mut intent: Intent, profile: &Profile) -> Result<Self, ClientError> {
@@ -55,7 +55,7 @@ impl SealedIntent {
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = self.envelope.encode_to_vec();
         if self.intent.detached.is_some() {
-            bytes.extend(KeptContent { content: self.intent.content.clone() }.encode_to_vec());
+            bytes.extend(StoredContent { content: self.intent.content.clone() }.encode_to_vec());
         }
         bytes
     }
@@ -71,7 +71,7 @@ impl SealedIntent {
         let mut intent = Intent::open(&envelope, &profile.intent_key()?.verifying_key()).map_err(|_| bad())?;
         if intent.detached.is_some() {
             intent =
-                KeptContent::decode(bytes).ok().and_then(|kept| intent.attach(kept.content).ok()).ok_or_else(bad)?;
+                StoredContent::decode(bytes).ok().and_then(|stored| intent.attach(stored.content).ok()).ok_or_else(bad)?;
         }
         Ok(Self { intent, envelope })
     }
@@ -83,7 +83,7 @@ impl SealedIntent {
 
 /// Detached content in a stored intent, encoded as an extra field after the envelope's fields.
 #[derive(Clone, PartialEq, prost::Message)]
-struct KeptContent {
+struct StoredContent {
     #[prost(bytes = "vec", tag = "16")]
     content: Vec<u8>,
 }

@@ -1,7 +1,7 @@
 use crate::files::Files;
-use crate::servers::{Home, Script, hanging, nobody, signed, start};
+use crate::servers::{Home, Script, hanging, closed_endpoint, signed, start};
 use std::time::Duration;
-use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, Order, Profile, SealedIntent};
+use tally_client::{ATTEMPTS_MAX, Client, ClientError, Exit, RequestParams, Profile, SignedIntent};
 use tally_domain::{KeyName, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::batch_sign_response::Outcome;
@@ -12,8 +12,8 @@ fn client(files: &Files, endpoints: &[String]) -> Client {
     Client::new(Profile::load(&files.path()).unwrap()).unwrap()
 }
 
-fn intent(client: &Client) -> SealedIntent {
-    client.seal(Order::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap()
+fn intent(client: &Client) -> SignedIntent {
+    client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap()
 }
 
 fn refusing(refusals: impl IntoIterator<Item = (Code, Reason)>) -> Script {
@@ -26,7 +26,7 @@ fn refusing(refusals: impl IntoIterator<Item = (Code, Reason)>) -> Script {
 async fn same_envelope_fails_over_past_unreachable_and_busy_nodes() {
     let files = Files::new(&[]);
     let (busy, good) = (refusing([(Code::Aborted, Reason::Contention)]), Script::default());
-    let client = client(&files, &[nobody().await, start(&files, &busy).await, start(&files, &good).await]);
+    let client = client(&files, &[closed_endpoint().await, start(&files, &busy).await, start(&files, &good).await]);
     let intent = intent(&client);
     let signed = client.sign(&intent).await.unwrap();
     assert_eq!((signed.signature, signed.recovery_id, signed.rule.as_str()), (vec![1; 64], 1, "payouts-small"));
@@ -74,9 +74,9 @@ async fn home_node_at_unknown_address_is_discovered_or_reported_unreachable_if_d
     client_of_both.sign(&intent(&client_of_both)).await.unwrap();
     assert_eq!((first.seen.lock().unwrap().len(), home.seen.lock().unwrap().len()), (1, 1));
 
-    let away = nobody().await;
-    *first.home.lock().unwrap() = Home::At(away.strip_prefix("https://").unwrap().into());
-    let client = client(&files, &[start(&files, &first).await, away]);
+    let unavailable = closed_endpoint().await;
+    *first.home.lock().unwrap() = Home::At(unavailable.strip_prefix("https://").unwrap().into());
+    let client = client(&files, &[start(&files, &first).await, unavailable]);
     let error = client.sign(&intent(&client)).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     assert_eq!(first.seen.lock().unwrap().len(), 2, "asked once, and then only the home");
@@ -120,7 +120,7 @@ async fn shed_call_with_retry_hint_is_retried_with_the_same_envelope() {
 }
 
 /// A stream response for the intent at `index`.
-fn told(index: u64, outcome: Outcome) -> Result<v1::BatchSignResponse, Status> {
+fn batch_response(index: u64, outcome: Outcome) -> Result<v1::BatchSignResponse, Status> {
     Ok(v1::BatchSignResponse { index, outcome: Some(outcome) })
 }
 
@@ -137,14 +137,14 @@ async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
     let script = Script::default();
     let client = client(&files, &[start(&files, &script).await]);
     let intents: Vec<_> = (0..4).map(|_| intent(&client)).collect();
-    let denied = || told(0, failure(Code::PermissionDenied, Reason::PolicyDenied, 0));
-    let shed = || told(3, failure(Code::ResourceExhausted, Reason::Overloaded, 5));
+    let denied = || batch_response(0, failure(Code::PermissionDenied, Reason::PolicyDenied, 0));
+    let shed = || batch_response(3, failure(Code::ResourceExhausted, Reason::Overloaded, 5));
     for broken in [
-        vec![told(1, Outcome::Signed(signed(7))), denied(), shed(), Err(Status::unavailable("gone"))],
+        vec![batch_response(1, Outcome::Signed(signed(7))), denied(), shed(), Err(Status::unavailable("gone"))],
         // A response with an unknown index also ends the stream.
-        vec![denied(), told(1, Outcome::Signed(signed(7))), shed(), told(4, Outcome::Signed(signed(9)))],
+        vec![denied(), batch_response(1, Outcome::Signed(signed(7))), shed(), batch_response(4, Outcome::Signed(signed(9)))],
         // The node has stopped: it ends the stream in good order.
-        vec![shed(), denied(), told(1, Outcome::Signed(signed(7)))],
+        vec![shed(), denied(), batch_response(1, Outcome::Signed(signed(7)))],
     ] {
         *script.batch.lock().unwrap() = Some(broken);
         script.seen.lock().unwrap().clear();
@@ -160,7 +160,7 @@ async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
     }
     // A response without an outcome is reported as malformed, as for a unary call.
     let none = v1::BatchSignResponse { index: 2, outcome: None };
-    *script.batch.lock().unwrap() = Some(vec![Ok(none), denied(), shed(), told(1, Outcome::Signed(signed(7)))]);
+    *script.batch.lock().unwrap() = Some(vec![Ok(none), denied(), shed(), batch_response(1, Outcome::Signed(signed(7)))]);
     let outcomes = client.batch_sign(&intents).await;
     assert!(matches!(outcomes[2], Err(ClientError::Answer { field: "outcome", .. })), "{outcomes:?}");
     // Without a stream, each intent is sent separately. Once one runs out of attempts, the rest are not sent.
@@ -176,14 +176,14 @@ async fn batch_uses_streamed_responses_and_retries_the_rest_individually() {
 #[tokio::test]
 async fn retries_are_bounded_and_node_error_takes_precedence_over_connection_failure() {
     let files = Files::new(&[]);
-    let away = refusing(vec![(Code::Unavailable, Reason::Signers); 100]);
-    let client = client(&files, &[start(&files, &away).await, nobody().await]);
+    let unavailable = refusing(vec![(Code::Unavailable, Reason::Signers); 100]);
+    let client = client(&files, &[start(&files, &unavailable).await, closed_endpoint().await]);
     let error = client.sign(&intent(&client)).await.unwrap_err();
     assert_eq!(error.refused().unwrap().reason, Reason::Signers);
     assert_eq!(error.exit(), Exit::Unavailable);
-    assert_eq!(away.seen.lock().unwrap().len(), ATTEMPTS_MAX as usize / 2);
+    assert_eq!(unavailable.seen.lock().unwrap().len(), ATTEMPTS_MAX as usize / 2);
     client.once().sign(&intent(&client)).await.unwrap_err();
-    assert_eq!(away.seen.lock().unwrap().len(), ATTEMPTS_MAX as usize / 2 + 1);
+    assert_eq!(unavailable.seen.lock().unwrap().len(), ATTEMPTS_MAX as usize / 2 + 1);
 }
 
 /// Only a failed liveness probe moves a node to the end of the order; an expired deadline does not. A single attempt
@@ -198,7 +198,7 @@ async fn hung_node_causes_failover_and_is_then_tried_last() {
     assert_eq!(calling.sign(&intent).await.unwrap().signature, vec![1; 64]);
     calling.once().sign(&intent).await.unwrap();
 
-    *script.batch.lock().unwrap() = Some(vec![told(0, Outcome::Signed(signed(7)))]);
+    *script.batch.lock().unwrap() = Some(vec![batch_response(0, Outcome::Signed(signed(7)))]);
     let mut each = Vec::new();
     streaming.batch_sign_each(std::slice::from_ref(&intent), |at, outcome| each.push((at, outcome.unwrap()))).await;
     assert_eq!((each.len(), each[0].0, &each[0].1.signature), (1, 0, &vec![7; 64]), "over a stream to the second");
@@ -211,15 +211,15 @@ async fn call_sends_its_timeout_to_the_node() {
     let script = Script::default();
     let client = client(&files, &[start(&files, &script).await]);
     client.sign(&intent(&client)).await.unwrap();
-    let waits = script.waits.lock().unwrap().clone();
-    let ms: u64 = waits[0].strip_suffix('m').unwrap().parse().unwrap();
-    assert!(waits.len() == 1 && (10_000..=20_000).contains(&ms), "{waits:?}");
+    let timeouts = script.timeouts.lock().unwrap().clone();
+    let ms: u64 = timeouts[0].strip_suffix('m').unwrap().parse().unwrap();
+    assert!(timeouts.len() == 1 && (10_000..=20_000).contains(&ms), "{timeouts:?}");
 }
 
 #[tokio::test]
 async fn endpoint_without_a_listener_is_reported_as_unreachable() {
     let files = Files::new(&[]);
-    let client = client(&files, &[nobody().await]);
+    let client = client(&files, &[closed_endpoint().await]);
     let error = client.sign(&intent(&client)).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
     assert_eq!(error.exit(), Exit::Unavailable);
@@ -240,8 +240,8 @@ async fn server_certified_by_another_ca_receives_no_call() {
 async fn a_node_that_lacks_a_call_is_named_with_the_advice_to_update_it() {
     let files = Files::new(&[]);
     let endpoint = start(&files, &Script::default()).await;
-    let said = client(&files, std::slice::from_ref(&endpoint)).backups().await.unwrap_err().to_string();
-    assert!(said.contains(&endpoint) && said.contains("update the node"), "{said}");
+    let message = client(&files, std::slice::from_ref(&endpoint)).backups().await.unwrap_err().to_string();
+    assert!(message.contains(&endpoint) && message.contains("update the node"), "{message}");
 }
 
 #[tokio::test]
@@ -260,7 +260,7 @@ async fn request_lookup_falls_back_to_other_nodes() {
     let unknown = || refusing(vec![(Code::NotFound, Reason::RequestNotFound); 9]);
     let knows = Script::default();
     let id = RequestId([7; 16]);
-    *knows.known.lock().unwrap() = Some(v1::Request {
+    *knows.stored_request.lock().unwrap() = Some(v1::Request {
         request_id: id.0.to_vec(),
         tenant: "acme".into(),
         client: "payouts-1".into(),
@@ -271,24 +271,24 @@ async fn request_lookup_falls_back_to_other_nodes() {
         reason: "POLICY_DENIED".into(),
         ..Default::default()
     });
-    let endpoints = [nobody().await, start(&files, &unknown()).await, start(&files, &knows).await];
+    let endpoints = [closed_endpoint().await, start(&files, &unknown()).await, start(&files, &knows).await];
     let client = client(&files, &endpoints);
     assert_eq!(client.find_request(id).await.unwrap().request_id, id);
     // A node that only voted knows the request, but not why it was denied.
     let voted = Script::default();
-    let refused = knows.known.lock().unwrap().clone().unwrap();
-    *voted.known.lock().unwrap() =
+    let refused = knows.stored_request.lock().unwrap().clone().unwrap();
+    *voted.stored_request.lock().unwrap() =
         Some(v1::Request { state: v1::RequestState::Received.into(), reason: String::new(), ..refused });
     files.profile(&[start(&files, &voted).await, endpoints[2].clone()]);
-    let asks_both = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
-    let told = asks_both.find_request(id).await.unwrap().state;
-    assert_eq!(told, tally_client::RequestState::Refused("POLICY_DENIED".into()));
+    let two_nodes = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
+    let state = two_nodes.find_request(id).await.unwrap().state;
+    assert_eq!(state, tally_client::RequestState::Refused("POLICY_DENIED".into()));
     let not_found = |e: ClientError| e.refused().is_some_and(|r| r.reason == Reason::RequestNotFound);
     // With `request`, the first node's answer is final.
     assert!(not_found(client.request(id).await.unwrap_err()));
     assert!(not_found(client.only(1).unwrap().find_request(id).await.unwrap_err()));
-    let away = client.only(0).unwrap().find_request(id).await.unwrap_err();
-    assert!(matches!(away, ClientError::Unreachable { .. }), "{away:?}");
+    let unavailable = client.only(0).unwrap().find_request(id).await.unwrap_err();
+    assert!(matches!(unavailable, ClientError::Unreachable { .. }), "{unavailable:?}");
     // Any other error is final, and no other node is tried.
     let denying = refusing([(Code::PermissionDenied, Reason::Acl)]);
     files.profile(&[start(&files, &denying).await, endpoints[2].clone()]);

@@ -1,7 +1,7 @@
 use crate::files::Files;
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_client::{ClientError, Order, Profile, SealedIntent, VALIDITY_MS};
+use tally_client::{ClientError, RequestParams, Profile, SignedIntent, VALIDITY_MS};
 use tally_domain::dsse::SigningKey;
 use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
 use tally_domain::time::INTENT_VALIDITY_MAX_MS;
@@ -41,21 +41,21 @@ fn contract(intent: &Intent) -> v1::IntentBody {
     }
 }
 
-fn orders() -> Vec<Order> {
+fn sample_params() -> Vec<RequestParams> {
     let spec = KeySpec {
         scheme: Scheme::EcdsaSecp256k1,
         threshold: Threshold::new(2, 3).unwrap(),
         purpose: Purpose::Transaction,
     };
     vec![
-        Order::sign_evm(key("hot"), "eip155:1", vec![2, 0xc0])
+        RequestParams::sign_evm(key("hot"), "eip155:1", vec![2, 0xc0])
             .path(DerivationPath::parse("m/0/7/2147483647").unwrap())
             .note("invoice 7 für Ä")
             .min_bundle_version(3),
-        Order::sign_message(key("fast"), b"hello".to_vec()),
-        Order::create_key(key("hot"), spec),
-        Order::freeze(&Scope::All).unwrap(),
-        Order::unfreeze(&Scope::Key(key("hot")), names(2)).unwrap(),
+        RequestParams::sign_message(key("fast"), b"hello".to_vec()),
+        RequestParams::create_key(key("hot"), spec),
+        RequestParams::freeze(&Scope::All).unwrap(),
+        RequestParams::unfreeze(&Scope::Key(key("hot")), names(2)).unwrap(),
     ]
 }
 
@@ -68,8 +68,8 @@ fn names(count: u8) -> BTreeSet<FreezeName> {
 #[test]
 fn intent_encoding_matches_the_contract() {
     let profile = profile();
-    for order in orders() {
-        let sealed = order.seal(&profile).unwrap();
+    for params in sample_params() {
+        let sealed = params.seal(&profile).unwrap();
         let body = contract(sealed.intent());
         assert_eq!(sealed.envelope().payload, body.encode_to_vec());
         assert_eq!(sealed.intent().to_bytes(), body.encode_to_vec());
@@ -101,7 +101,7 @@ fn freeze_specification_encoding_matches_the_contract() {
 #[test]
 fn unfreeze_accepts_between_1_and_64_freezes() {
     for (count, fits) in [(0, false), (1, true), (64, true), (65, false)] {
-        assert_eq!(Order::unfreeze(&Scope::All, names(count)).is_ok(), fits, "{count}");
+        assert_eq!(RequestParams::unfreeze(&Scope::All, names(count)).is_ok(), fits, "{count}");
     }
 }
 
@@ -110,8 +110,8 @@ fn nodes_verify_sdk_signed_intents_only_with_the_clients_key() {
     let profile = profile();
     let own = SigningKey::ed25519(&[7; 32]).verifying_key();
     let other = SigningKey::ed25519(&[8; 32]).verifying_key();
-    for order in orders() {
-        let sealed = order.seal(&profile).unwrap();
+    for params in sample_params() {
+        let sealed = params.seal(&profile).unwrap();
         assert_eq!(&Intent::open(sealed.envelope(), &own).unwrap(), sealed.intent());
         assert!(Intent::open(sealed.envelope(), &other).is_err());
     }
@@ -120,32 +120,32 @@ fn nodes_verify_sdk_signed_intents_only_with_the_clients_key() {
 #[test]
 fn request_ids_default_to_random_and_validity_is_within_node_limits() {
     let profile = profile();
-    let seal = |order: Order| -> SealedIntent { order.seal(&profile).unwrap() };
-    let order = Order::sign_message(key("fast"), b"hello".to_vec());
-    assert_ne!(seal(order.clone()).request_id(), seal(order.clone()).request_id());
+    let seal = |params: RequestParams| -> SignedIntent { params.seal(&profile).unwrap() };
+    let params = RequestParams::sign_message(key("fast"), b"hello".to_vec());
+    assert_ne!(seal(params.clone()).request_id(), seal(params.clone()).request_id());
     let id = RequestId([9; 16]);
-    let sealed = seal(order.request_id(id));
+    let sealed = seal(params.request_id(id));
     assert_eq!(sealed.request_id(), id);
     let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
     assert!(to - from > VALIDITY_MS && to - from < INTENT_VALIDITY_MAX_MS);
     // The start is backdated for clock skew, but only as far as the nodes' maximum validity period allows.
     let minute = 60_000;
-    let order = || Order::sign_message(key("fast"), b"hello".to_vec());
-    for (asked, most) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60)] {
-        let sealed = seal(order().valid_for(asked * minute));
+    let params = || RequestParams::sign_message(key("fast"), b"hello".to_vec());
+    for (requested, max) in [(1, 10), (8, 10), (9, 10), (60, 24 * 60), (24 * 60, 24 * 60)] {
+        let sealed = seal(params().valid_for(requested * minute));
         let (from, to) = (sealed.intent().not_before.0, sealed.intent().expires_at.0);
-        assert!((asked * minute..=most * minute).contains(&(to - from)), "{asked} min: {} ms", to - from);
+        assert!((requested * minute..=max * minute).contains(&(to - from)), "{requested} min: {} ms", to - from);
     }
 }
 
 #[test]
 fn notes_and_contents_that_nodes_refuse_are_refused_before_they_are_sent() {
     let profile = profile();
-    let message = || Order::sign_message(key("fast"), b"hello".to_vec());
+    let message = || RequestParams::sign_message(key("fast"), b"hello".to_vec());
     for note in ["x".repeat(257), "two\nlines".into()] {
         assert!(matches!(message().note(&note).seal(&profile), Err(ClientError::Order { field: "note", .. })));
     }
-    let large = Order::sign_message(key("fast"), vec![0; 64 * 1024]).seal(&profile);
+    let large = RequestParams::sign_message(key("fast"), vec![0; 64 * 1024]).seal(&profile);
     assert!(matches!(large, Err(ClientError::Order { field: "content", .. })));
 }
 
@@ -154,15 +154,15 @@ fn stored_intent_is_byte_identical_and_only_own_intents_are_loaded() {
     let (files, profile) = (Files::new(&["https://127.0.0.1:7101".to_owned()]), profile());
     files.write("intent.key", &format!("ed25519:{}", "08".repeat(32)), 0o600);
     let other = Profile::load(&files.path()).unwrap();
-    for order in orders() {
-        let sealed = order.clone().seal(&profile).unwrap();
-        assert_eq!(SealedIntent::from_bytes(&sealed.to_bytes(), &profile).unwrap(), sealed);
-        assert!(SealedIntent::from_bytes(&sealed.to_bytes(), &other).is_err());
-        assert!(SealedIntent::from_bytes(&sealed.to_bytes()[1..], &profile).is_err());
-        assert!(order.is_asked_by(&sealed));
-        assert!(order.clone().request_id(sealed.request_id()).is_asked_by(&sealed));
-        assert!(!order.clone().request_id(RequestId([9; 16])).is_asked_by(&sealed));
-        assert!(!order.clone().note("another").is_asked_by(&sealed));
-        assert!(!order.path(DerivationPath::parse("m/1").unwrap()).is_asked_by(&sealed));
+    for params in sample_params() {
+        let sealed = params.clone().seal(&profile).unwrap();
+        assert_eq!(SignedIntent::from_bytes(&sealed.to_bytes(), &profile).unwrap(), sealed);
+        assert!(SignedIntent::from_bytes(&sealed.to_bytes(), &other).is_err());
+        assert!(SignedIntent::from_bytes(&sealed.to_bytes()[1..], &profile).is_err());
+        assert!(params.is_asked_by(&sealed));
+        assert!(params.clone().request_id(sealed.request_id()).is_asked_by(&sealed));
+        assert!(!params.clone().request_id(RequestId([9; 16])).is_asked_by(&sealed));
+        assert!(!params.clone().note("another").is_asked_by(&sealed));
+        assert!(!params.path(DerivationPath::parse("m/1").unwrap()).is_asked_by(&sealed));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::files::Files;
 use crate::servers::{Script, start};
-use tally_client::{Client, Exit, Order, Profile, RequestState, SealedIntent};
+use tally_client::{Client, Exit, RequestParams, Profile, RequestState, SignedIntent};
 use tally_domain::{Action, ExactAction, KeyName, Purpose, Reason, RequestId};
 use tally_proto::v1;
 use tally_proto::v1::key_service_server::KeyService;
@@ -36,7 +36,7 @@ async fn an_unknown_reason_is_reported_as_its_category_with_the_exact_word() {
     {
         let (denying, next) = (refusing(Code::PermissionDenied, Reason::PolicyDenied, sent), Script::default());
         let client = client(&files, &[&denying, &next]).await;
-        let error = client.sign(&client.seal(Order::sign_message(name(), vec![1])).unwrap()).await.unwrap_err();
+        let error = client.sign(&client.seal(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap_err();
         let refused = error.refused().unwrap();
         assert_eq!((refused.reason, refused.exact_reason()), (Reason::PolicyDenied, reported));
         assert_eq!(error.to_string(), format!("{reported}: {}", Reason::PolicyDenied.sentence()));
@@ -48,16 +48,16 @@ async fn an_unknown_reason_is_reported_as_its_category_with_the_exact_word() {
 #[tokio::test]
 async fn an_unknown_reason_in_a_transient_category_is_retried_at_the_next_node() {
     let files = Files::new(&[]);
-    let (away, next) = (refusing(Code::Unavailable, Reason::Hsm, Some("HSM_WARMING_UP")), Script::default());
-    let client = client(&files, &[&away, &next]).await;
-    client.sign(&client.seal(Order::sign_message(name(), vec![1])).unwrap()).await.unwrap();
-    assert_eq!((away.seen.lock().unwrap().len(), next.seen.lock().unwrap().len()), (1, 1));
+    let (unavailable, next) = (refusing(Code::Unavailable, Reason::Hsm, Some("HSM_WARMING_UP")), Script::default());
+    let client = client(&files, &[&unavailable, &next]).await;
+    client.sign(&client.seal(RequestParams::sign_message(name(), vec![1])).unwrap()).await.unwrap();
+    assert_eq!((unavailable.seen.lock().unwrap().len(), next.seen.lock().unwrap().len()), (1, 1));
 }
 
 #[tokio::test]
 async fn a_request_with_an_unknown_action_is_read() {
     let (files, script) = (Files::new(&[]), Script::default());
-    *script.known.lock().unwrap() = Some(v1::Request {
+    *script.stored_request.lock().unwrap() = Some(v1::Request {
         tenant: "acme".into(),
         request_id: vec![7; 16],
         client: "payouts".into(),
@@ -74,11 +74,11 @@ async fn a_request_with_an_unknown_action_is_read() {
 #[test]
 fn a_stored_intent_keeps_its_exact_action() {
     let profile = Profile::load(&Files::new(&["https://127.0.0.1:7101".into()]).path()).unwrap();
-    let order = |word| Order::exact(ExactAction::new(word, Action::Reveal), name(), Purpose::Tokenize, vec![1]);
-    let stored = order("later").seal(&profile).unwrap().to_bytes();
-    let sealed = SealedIntent::from_bytes(&stored, &profile).unwrap();
+    let params = |word| RequestParams::exact(ExactAction::new(word, Action::Reveal), name(), Purpose::Tokenize, vec![1]);
+    let stored = params("later").seal(&profile).unwrap().to_bytes();
+    let sealed = SignedIntent::from_bytes(&stored, &profile).unwrap();
     assert_eq!((sealed.intent().action, sealed.intent().exact_action().as_str()), (Action::Reveal, "later"));
-    assert!(order("later").is_asked_by(&sealed) && !order("other").is_asked_by(&sealed));
+    assert!(params("later").is_asked_by(&sealed) && !params("other").is_asked_by(&sealed));
 }
 
 #[tokio::test]
@@ -102,35 +102,35 @@ async fn a_key_with_an_unknown_purpose_is_listed_under_its_category() {
     }
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl KeyService for Script {
-    async fn get_key(&self, _: Request<v1::GetKeyRequest>) -> Answer<v1::GetKeyResponse> {
+    async fn get_key(&self, _: Request<v1::GetKeyRequest>) -> RpcResult<v1::GetKeyResponse> {
         Ok(Response::new(v1::GetKeyResponse { key: self.key.lock().unwrap().clone() }))
     }
 
-    async fn list_keys(&self, _: Request<v1::ListKeysRequest>) -> Answer<v1::ListKeysResponse> {
+    async fn list_keys(&self, _: Request<v1::ListKeysRequest>) -> RpcResult<v1::ListKeysResponse> {
         Ok(Response::new(v1::ListKeysResponse { keys: self.key.lock().unwrap().iter().cloned().collect() }))
     }
 
-    async fn create_key(&self, _: Request<v1::CreateKeyRequest>) -> Answer<v1::CreateKeyResponse> {
+    async fn create_key(&self, _: Request<v1::CreateKeyRequest>) -> RpcResult<v1::CreateKeyResponse> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn derive_key(&self, _: Request<v1::DeriveKeyRequest>) -> Answer<v1::DeriveKeyResponse> {
+    async fn derive_key(&self, _: Request<v1::DeriveKeyRequest>) -> RpcResult<v1::DeriveKeyResponse> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn change_shares(&self, _: Request<v1::ChangeSharesRequest>) -> Answer<v1::ChangeSharesResponse> {
+    async fn change_shares(&self, _: Request<v1::ChangeSharesRequest>) -> RpcResult<v1::ChangeSharesResponse> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn retire_key(&self, _: Request<v1::RetireKeyRequest>) -> Answer<v1::RetireKeyResponse> {
+    async fn retire_key(&self, _: Request<v1::RetireKeyRequest>) -> RpcResult<v1::RetireKeyResponse> {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn destroy_key(&self, _: Request<v1::DestroyKeyRequest>) -> Answer<v1::DestroyKeyResponse> {
+    async fn destroy_key(&self, _: Request<v1::DestroyKeyRequest>) -> RpcResult<v1::DestroyKeyResponse> {
         Err(Status::unimplemented("not here"))
     }
 }

@@ -24,7 +24,7 @@ pub enum Home {
 }
 
 /// The responses to a stream of intents.
-type Answers = Vec<Result<v1::BatchSignResponse, Status>>;
+type Responses = Vec<Result<v1::BatchSignResponse, Status>>;
 
 #[derive(Clone, Default)]
 pub struct Script {
@@ -40,12 +40,12 @@ pub struct Script {
     pub home: Arc<Mutex<Home>>,
     pub seen: Arc<Mutex<Vec<v1::Envelope>>>,
     /// The `grpc-timeout` values that callers sent.
-    pub waits: Arc<Mutex<Vec<String>>>,
+    pub timeouts: Arc<Mutex<Vec<String>>>,
     /// The response to any request lookup.
-    pub known: Arc<Mutex<Option<v1::Request>>>,
+    pub stored_request: Arc<Mutex<Option<v1::Request>>>,
     pub log: Arc<Mutex<Vec<v1::ReadEntriesResponse>>>,
     /// The responses to a batch stream, or `None` if streaming is unimplemented.
-    pub batch: Arc<Mutex<Option<Answers>>>,
+    pub batch: Arc<Mutex<Option<Responses>>>,
 }
 
 impl Script {
@@ -80,7 +80,7 @@ pub async fn start(files: &Files, script: &Script) -> String {
 }
 
 /// An endpoint where nothing listens.
-pub async fn nobody() -> String {
+pub async fn closed_endpoint() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     format!("https://{}", listener.local_addr().unwrap())
 }
@@ -103,12 +103,12 @@ pub fn signed(byte: u8) -> v1::SignResponse {
 
 #[tonic::async_trait]
 impl SigningService for Script {
-    type BatchSignStream = tokio_stream::Iter<<Answers as IntoIterator>::IntoIter>;
+    type BatchSignStream = tokio_stream::Iter<<Responses as IntoIterator>::IntoIter>;
     type WatchRequestsStream = tokio_stream::Empty<Result<v1::WatchRequestsResponse, Status>>;
 
     async fn sign(&self, request: Request<v1::SignRequest>) -> Result<Response<v1::SignResponse>, Status> {
-        let waits = request.metadata().get("grpc-timeout").map(|value| value.to_str().unwrap().to_owned());
-        self.waits.lock().unwrap().extend(waits);
+        let timeouts = request.metadata().get("grpc-timeout").map(|value| value.to_str().unwrap().to_owned());
+        self.timeouts.lock().unwrap().extend(timeouts);
         self.seen.lock().unwrap().push(request.into_inner().intent.unwrap());
         if let Home::At(address) = &*self.home.lock().unwrap() {
             let facts = [("node".to_owned(), "node-2".to_owned()), ("address".to_owned(), address.clone())];
@@ -132,7 +132,7 @@ impl SigningService for Script {
     async fn get_request(&self, _: Request<v1::GetRequestRequest>) -> Result<Response<v1::GetRequestResponse>, Status> {
         match self.refusal() {
             Some(refusal) => Err(refusal),
-            None => Ok(Response::new(v1::GetRequestResponse { request: self.known.lock().unwrap().clone() })),
+            None => Ok(Response::new(v1::GetRequestResponse { request: self.stored_request.lock().unwrap().clone() })),
         }
     }
 
@@ -155,7 +155,7 @@ impl SigningService for Script {
         _: Request<tonic::Streaming<v1::BatchSignRequest>>,
     ) -> Result<Response<Self::BatchSignStream>, Status> {
         match self.batch.lock().unwrap().take() {
-            Some(answers) => Ok(Response::new(tokio_stream::iter(answers))),
+            Some(responses) => Ok(Response::new(tokio_stream::iter(responses))),
             None => Err(Status::unimplemented("not here")),
         }
     }

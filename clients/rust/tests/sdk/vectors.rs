@@ -1,11 +1,11 @@
 //! Runs the conformance vectors of the other languages' clients (`clients/`) against this client.
 
 use crate::files::Files;
-use crate::servers::{Script, nobody, start};
+use crate::servers::{Script, closed_endpoint, start};
 use prost::Message as _;
 use serde_json::Value;
 use std::time::Duration;
-use tally_client::{Client, ClientError, Exit, Order, Profile, Refused};
+use tally_client::{Client, ClientError, Exit, RequestParams, Profile, Refused};
 use tally_domain::dsse::SigningKey;
 use tally_domain::intent::PAYLOAD_TYPE;
 use tally_domain::{DerivationPath, Intent, KeyName, Reason, RequestId, UnixMillis};
@@ -45,17 +45,17 @@ fn intents_match_the_test_vectors() {
     for vector in vectors("intents") {
         let (text, number) = (|name: &str| vector[name].as_str().unwrap(), |name: &str| vector[name].as_u64().unwrap());
         let (key, content) = (KeyName::parse(text("key")).unwrap(), hex::decode(text("content")).unwrap());
-        let order = match number("kind") {
-            1 => Order::sign_evm(key, text("chain"), content),
-            2 => Order::sign_message(key, content),
-            4 => Order::sign_raw(key, content.try_into().unwrap()),
-            50 => Order::sign_typed_data(key, text("chain"), content),
-            _ => Order::sign_personal_message(key, content),
+        let params = match number("kind") {
+            1 => RequestParams::sign_evm(key, text("chain"), content),
+            2 => RequestParams::sign_message(key, content),
+            4 => RequestParams::sign_raw(key, content.try_into().unwrap()),
+            50 => RequestParams::sign_typed_data(key, text("chain"), content),
+            _ => RequestParams::sign_personal_message(key, content),
         };
         let steps = vector["path"].as_array().unwrap().iter().map(|step| format!("/{step}"));
         let path = DerivationPath::parse(&format!("m{}", steps.collect::<String>())).unwrap();
-        let order = order.path(path).note(text("note")).request_id(RequestId::from_hex(text("request_id")).unwrap());
-        let intent = order.valid_for(number("valid_for_ms")).seal(&profile).unwrap().intent().clone();
+        let params = params.path(path).note(text("note")).request_id(RequestId::from_hex(text("request_id")).unwrap());
+        let intent = params.valid_for(number("valid_for_ms")).seal(&profile).unwrap().intent().clone();
         // This client reads the clock itself, so its times are moved to the vector's.
         let expires_at = UnixMillis(number("now_ms") + number("valid_for_ms").min(tally_client::APPROVAL_TIME_MAX_MS));
         let not_before = expires_at.minus(intent.expires_at.0 - intent.not_before.0);
@@ -73,24 +73,24 @@ async fn calls_match_the_test_vectors() {
     for vector in vectors("calls") {
         let (mut scripts, mut endpoints) = (Vec::new(), Vec::new());
         for node in vector["nodes"].as_array().unwrap() {
-            let (script, words) = (Script::default(), node.as_array().into_iter().flatten());
+            let (script, reasons) = (Script::default(), node.as_array().into_iter().flatten());
             // The code is wrong on purpose: the reason decides.
-            let refusals = words.map(|word| (Code::Internal, Reason::parse(word.as_str().unwrap()).unwrap()));
+            let refusals = reasons.map(|reason| (Code::Internal, Reason::parse(reason.as_str().unwrap()).unwrap()));
             script.refusals.lock().unwrap().extend(refusals);
             *script.retry_after.lock().unwrap() = vector["retry_after_ms"].as_u64().map(Duration::from_millis);
-            endpoints.push(if node.is_null() { nobody().await } else { start(&files, &script).await });
+            endpoints.push(if node.is_null() { closed_endpoint().await } else { start(&files, &script).await });
             scripts.push(script);
         }
         files.profile(&endpoints);
         let client = Client::new(Profile::load(&files.path()).unwrap()).unwrap();
-        let intent = client.seal(Order::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
-        let ends = match client.sign(&intent).await {
+        let intent = client.seal(RequestParams::sign_message(KeyName::parse("fast").unwrap(), b"hello".to_vec())).unwrap();
+        let outcome = match client.sign(&intent).await {
             Ok(_) => "signed".into(),
             Err(error) => {
                 format!("{} {}", kind(error.exit()), error.refused().map_or("UNREACHABLE", |one| one.reason.as_str()))
             }
         };
         let sends: Vec<_> = scripts.iter().map(|script| script.seen.lock().unwrap().len()).collect();
-        assert_eq!((&Value::from(ends), &Value::from(sends)), (&vector["ends"], &vector["sends"]), "{vector}");
+        assert_eq!((&Value::from(outcome), &Value::from(sends)), (&vector["ends"], &vector["sends"]), "{vector}");
     }
 }

@@ -26,8 +26,8 @@ struct Backlog {
     frames: VecDeque<(u64, Frame)>,
     bytes: usize,
     /// How much of the first frame has been sent.
-    begun: usize,
-    ended: bool,
+    sent_bytes: usize,
+    closed: bool,
 }
 
 impl Outgoing {
@@ -41,10 +41,10 @@ impl Outgoing {
         if backlog.bytes + frame.len() > BACKLOG_MAX_BYTES {
             return false;
         }
-        let at_once = backlog.frames.is_empty();
+        let was_empty = backlog.frames.is_empty();
         backlog.bytes += frame.len();
         backlog.frames.push_back((id, frame));
-        if at_once && !self.drain(&mut backlog) {
+        if was_empty && !self.drain(&mut backlog) {
             self.changed.notify_all();
         }
         true
@@ -54,7 +54,7 @@ impl Outgoing {
     pub fn cancel(&self, id: u64) -> bool {
         let mut backlog = self.backlog();
         let found = backlog.frames.iter().position(|(waiting, _)| *waiting == id);
-        let Some(at) = found.filter(|at| *at > 0 || backlog.begun == 0) else { return false };
+        let Some(at) = found.filter(|at| *at > 0 || backlog.sent_bytes == 0) else { return false };
         if let Some((_, frame)) = backlog.frames.remove(at) {
             backlog.bytes -= frame.len();
         }
@@ -66,10 +66,10 @@ impl Outgoing {
         loop {
             {
                 let mut backlog = self.backlog();
-                while backlog.frames.is_empty() && !backlog.ended {
+                while backlog.frames.is_empty() && !backlog.closed {
                     backlog = self.changed.wait(backlog).unwrap_or_else(PoisonError::into_inner);
                 }
-                if backlog.ended {
+                if backlog.closed {
                     return;
                 }
             }
@@ -77,21 +77,21 @@ impl Outgoing {
                 Ok(_) | Err(Errno::INTR) => drop(self.drain(&mut self.backlog())),
                 Err(e) => {
                     tracing::error!(error = %e, "cannot wait for the PKCS#11 module's process");
-                    return self.end();
+                    return self.close();
                 }
             }
         }
     }
 
     /// Shuts down the write side. The other side can still respond.
-    pub fn say_farewell(&self) {
+    pub fn shutdown_write(&self) {
         // Ignore errors, because a process that has exited needs no notice.
         let _gone = self.socket.shutdown(Shutdown::Write);
     }
 
     /// Shuts down the socket, and drops the queued frames.
-    pub fn end(&self) {
-        *self.backlog() = Backlog { ended: true, ..Backlog::default() };
+    pub fn close(&self) {
+        *self.backlog() = Backlog { closed: true, ..Backlog::default() };
         let _gone = self.socket.shutdown(Shutdown::Both);
         self.changed.notify_all();
     }
@@ -99,19 +99,19 @@ impl Outgoing {
     /// Sends as much as the socket accepts without blocking. Returns whether the backlog is empty.
     fn drain(&self, backlog: &mut Backlog) -> bool {
         while let Some((_, frame)) = backlog.frames.front() {
-            let rest = frame.get(backlog.begun..).unwrap_or_default();
+            let rest = frame.get(backlog.sent_bytes..).unwrap_or_default();
             match send(&self.socket, rest, SendFlags::DONTWAIT | SendFlags::NOSIGNAL) {
-                Ok(n) if n < rest.len() => backlog.begun += n,
+                Ok(n) if n < rest.len() => backlog.sent_bytes += n,
                 Ok(_) => {
                     backlog.bytes -= frame.len();
-                    backlog.begun = 0;
+                    backlog.sent_bytes = 0;
                     backlog.frames.pop_front();
                 }
                 Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return false,
                 // The process has exited. The reader thread notices and closes the connection, and the supervisor then
                 // fails the pending calls.
-                Err(_) => *backlog = Backlog { ended: true, ..Backlog::default() },
+                Err(_) => *backlog = Backlog { closed: true, ..Backlog::default() },
             }
         }
         true
@@ -144,11 +144,11 @@ mod tests {
         assert!(outgoing.cancel(2) && !outgoing.cancel(2));
         let flushing = Arc::clone(&outgoing);
         let flusher = std::thread::spawn(move || flushing.flush());
-        let mut came = vec![0; FRAME_MAX_BYTES + 10];
-        theirs.read_exact(&mut came).unwrap();
-        assert_eq!((came[0], came[FRAME_MAX_BYTES - 1], &came[FRAME_MAX_BYTES..]), (1, 1, &[3; 10][..]));
-        outgoing.end();
+        let mut received = vec![0; FRAME_MAX_BYTES + 10];
+        theirs.read_exact(&mut received).unwrap();
+        assert_eq!((received[0], received[FRAME_MAX_BYTES - 1], &received[FRAME_MAX_BYTES..]), (1, 1, &[3; 10][..]));
+        outgoing.close();
         flusher.join().unwrap();
-        assert_eq!(theirs.read(&mut came).unwrap(), 0);
+        assert_eq!(theirs.read(&mut received).unwrap(), 0);
     }
 }

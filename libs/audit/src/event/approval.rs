@@ -4,7 +4,7 @@ use tally_domain::{Digest, NodeName, RequestId, Tenant, UnixMillis};
 
 /// This node holds a request until it has enough approvals.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Waiting {
+pub struct ApprovalPending {
     /// Tenant of the request.
     pub tenant: Tenant,
     /// The request.

@@ -1,14 +1,14 @@
 //! Events of policy bundles.
 
 use tally_domain::activation::BundleCertificate;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::{Digest, NodeName};
 
 /// An event in the lifecycle of a policy bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BundleEvent {
     /// The node begins with this signed bundle, which its configuration pins.
-    Began {
+    Pinned {
         /// The encoded signed bundle.
         envelope: Vec<u8>,
     },
@@ -17,17 +17,17 @@ pub enum BundleEvent {
         /// The encoded signed bundle.
         envelope: Vec<u8>,
         /// Whether this node classifies the change as restrictive. A restrictive change has no time lock.
-        tightens: bool,
+        restrictive: bool,
     },
     /// This node has voted on the successor of the active bundle.
     Voted {
         /// Its vote.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// A node, this or another, has vetoed a bundle.
     Vetoed {
         /// That node's signed veto.
-        statement: Statement,
+        message: SignedMessage,
     },
     /// A quorum has voted for a bundle. It is this node's active bundle from this entry on.
     Activated {
@@ -57,7 +57,7 @@ impl BundleEvent {
     /// Returns the event's kind as one word, for lists.
     pub fn kind(&self) -> &'static str {
         match self {
-            Self::Began { .. } => "bundle-began",
+            Self::Pinned { .. } => "bundle-began",
             Self::Seen { .. } => "bundle-seen",
             Self::Voted { .. } => "bundle-voted",
             Self::Vetoed { .. } => "bundle-vetoed",

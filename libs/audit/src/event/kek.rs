@@ -5,7 +5,7 @@ use tally_domain::{Digest, KekEvent, KekNumber, KekVersion, KeyName, RequestId, 
 
 /// The request that caused an event. Its intent and its permit appear earlier in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct CausingRequest {
     /// Tenant of the request.
     pub tenant: Tenant,
     /// The request.
@@ -17,9 +17,9 @@ pub struct Asked {
 /// A new KEK version exists in this node's HSM. For the first version, this does not yet mean that the KEK's name has
 /// been agreed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KekMade {
+pub struct KekCreated {
     /// The request.
-    pub by: Asked,
+    pub cause: CausingRequest,
     /// The KEK.
     pub kek: KeyName,
     /// The version number.
@@ -34,7 +34,7 @@ pub struct KekMade {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KekChanged {
     /// The request; `None` for a destruction that has become due.
-    pub by: Option<Asked>,
+    pub cause: Option<CausingRequest>,
     /// The KEK.
     pub kek: KeyName,
     /// The version number.
@@ -45,7 +45,7 @@ pub struct KekChanged {
 
 /// A KEK, token domain or signing key was restored to this machine from a former machine's backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HomeRestored {
+pub struct HsmKeyRestored {
     /// The key.
     pub key: KeyName,
     /// Digest of its file.
@@ -58,7 +58,7 @@ pub struct HomeRestored {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wrapped {
     /// The request.
-    pub by: Asked,
+    pub cause: CausingRequest,
     /// The operation.
     pub kind: WrapKind,
     /// The KEK.

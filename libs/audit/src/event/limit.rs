@@ -1,15 +1,15 @@
 //! The usage of limits that is logged with a decision.
 
-use tally_domain::{LimitId, LineId, UnixMillis};
+use tally_domain::{LimitId, BucketId, UnixMillis};
 
 /// The usage of a limit bucket, as known to a node when it decided on a request charged to that bucket. It only
 /// explains the decision. Votes and quorum certificates prove the charges.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LineStood {
+pub struct BucketSnapshot {
     /// The limit.
     pub limit: LimitId,
     /// The limit bucket.
-    pub line: LineId,
+    pub bucket: BucketId,
     /// The bucket's total budget.
     pub max: u128,
     /// The window.
@@ -17,7 +17,7 @@ pub struct LineStood {
     /// The request's charge.
     pub amount: u128,
     /// The charges of other requests.
-    pub taken: u128,
+    pub used: u128,
     /// If the budget was insufficient, the time when it would suffice, assuming no further charges.
-    pub room_at: Option<UnixMillis>,
+    pub available_at: Option<UnixMillis>,
 }

@@ -1,7 +1,7 @@
 //! Maps an audit log entry to its request.
 
-use super::{Event, Waiting, What};
-use tally_domain::boot::Statement;
+use super::{Event, ApprovalPending, EventBody};
+use tally_domain::boot::SignedMessage;
 use tally_domain::cancel::Cancellation;
 use tally_domain::key::KeyRecord;
 use tally_domain::{Approval, HsmKeyRecord, RequestId, Tenant};
@@ -10,68 +10,68 @@ impl Event {
     /// Returns the request whose state this entry changes, and its tenant if the entry names it. Returns `None` for a
     /// received intent, because the decision follows in a later entry.
     pub fn request(&self) -> Option<(Option<Tenant>, RequestId)> {
-        let of = |tenant: &Tenant, id: &RequestId| Some((Some(tenant.clone()), *id));
-        match &self.what {
-            What::Decided { tenant, request_id, .. }
-            | What::Completed { tenant, request_id, .. }
-            | What::Waiting(Waiting { tenant, request_id, .. }) => of(tenant, request_id),
-            What::Wrapped(done) => of(&done.by.tenant, &done.by.request_id),
-            What::KekMade(done) => of(&done.by.tenant, &done.by.request_id),
-            What::TokensUsed(done) => of(&done.by.tenant, &done.by.request_id),
-            What::KekChanged(done) => done.by.as_ref().and_then(|by| of(&by.tenant, &by.request_id)),
-            What::DomainChanged(done) => done.by.as_ref().and_then(|by| of(&by.tenant, &by.request_id)),
-            What::Said { approval } => {
-                let said = Approval::read_checked(approval).ok()?;
-                of(&said.tenant, &said.request_id)
+        let with_tenant = |tenant: &Tenant, id: &RequestId| Some((Some(tenant.clone()), *id));
+        match &self.body {
+            EventBody::Decided { tenant, request_id, .. }
+            | EventBody::Completed { tenant, request_id, .. }
+            | EventBody::ApprovalPending(ApprovalPending { tenant, request_id, .. }) => with_tenant(tenant, request_id),
+            EventBody::Wrapped(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
+            EventBody::KekCreated(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
+            EventBody::TokensUsed(event) => with_tenant(&event.cause.tenant, &event.cause.request_id),
+            EventBody::KekChanged(event) => event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id)),
+            EventBody::DomainChanged(event) => event.cause.as_ref().and_then(|cause| with_tenant(&cause.tenant, &cause.request_id)),
+            EventBody::ApproverDecided { approval } => {
+                let decision = Approval::read_checked(approval).ok()?;
+                with_tenant(&decision.tenant, &decision.request_id)
             }
-            What::Cancelled { cancellation } => {
-                let asked = Cancellation::read_checked(cancellation).ok()?;
-                of(&asked.tenant, &asked.request_id)
+            EventBody::Cancelled { cancellation } => {
+                let cancelled = Cancellation::read_checked(cancellation).ok()?;
+                with_tenant(&cancelled.tenant, &cancelled.request_id)
             }
-            What::KeyActive { certificate } => {
-                let record = KeyRecord::from_bytes(payload(certificate.statements.first()?)?).ok()?;
-                of(&record.tenant, &record.request_id)
+            EventBody::KeyActive { certificate } => {
+                let record = KeyRecord::from_bytes(payload(certificate.signed_records.first()?)?).ok()?;
+                with_tenant(&record.tenant, &record.request_id)
             }
-            What::HsmKeyActive { certificate } => {
-                let record = HsmKeyRecord::from_bytes(payload(certificate.statements.first()?)?).ok()?;
-                of(&record.tenant, &record.request_id)
+            EventBody::HsmKeyActive { certificate } => {
+                let record = HsmKeyRecord::from_bytes(payload(certificate.signed_records.first()?)?).ok()?;
+                with_tenant(&record.tenant, &record.request_id)
             }
-            What::EpochActive { certificate } => {
-                certificate.claimed().and_then(|vote| of(&vote.record.tenant, &vote.request_id))
+            EventBody::EpochActive { certificate } => {
+                certificate.claimed().and_then(|vote| with_tenant(&vote.record.tenant, &vote.request_id))
             }
-            What::KeyEndCertified { certificate } => {
+            EventBody::RetirementCertified { certificate } => {
                 let vote = certificate.claimed().ok()?;
-                of(&vote.tenant, &vote.request_id)
+                with_tenant(&vote.tenant, &vote.request_id)
             }
-            What::SessionFailed { request_id, .. } => request_id.map(|id| (None, id)),
-            What::Boot { .. }
-            | What::IntentReceived { .. }
-            | What::Content { .. }
-            | What::Voted { .. }
-            | What::Released { .. }
-            | What::Certified { .. }
-            | What::Abandoned { .. }
-            | What::KeyPending { .. }
-            | What::HsmKeyPending { .. }
-            | What::HomeRestored(_)
-            | What::Frozen { .. }
-            | What::Unfreezing { .. }
-            | What::Unfrozen { .. }
-            | What::EpochVoted { .. }
-            | What::EpochErased { .. }
-            | What::KeyEndVoted { .. }
-            | What::KeyErased { .. }
-            | What::Reported { .. }
-            | What::BackedUp { .. }
-            | What::Bundle(_)
-            | What::Accepted { .. }
-            | What::Banned { .. }
-            | What::HandedOver { .. }
-            | What::BanLifted { .. } => None,
+            EventBody::SessionFailed { request_id, .. } => request_id.map(|id| (None, id)),
+            EventBody::Boot { .. }
+            | EventBody::IntentReceived { .. }
+            | EventBody::Content { .. }
+            | EventBody::Voted { .. }
+            | EventBody::Released { .. }
+            | EventBody::Certified { .. }
+            | EventBody::Abandoned { .. }
+            | EventBody::KeyPending { .. }
+            | EventBody::HsmKeyPending { .. }
+            | EventBody::HsmKeyRestored(_)
+            | EventBody::Frozen { .. }
+            | EventBody::UnfreezeVoted { .. }
+            | EventBody::Unfrozen { .. }
+            | EventBody::EpochVoted { .. }
+            | EventBody::EpochErased { .. }
+            | EventBody::RetirementVoted { .. }
+            | EventBody::KeyErased { .. }
+            | EventBody::OutcomeReported { .. }
+            | EventBody::BackedUp { .. }
+            | EventBody::Bundle(_)
+            | EventBody::RestoreAccepted { .. }
+            | EventBody::Banned { .. }
+            | EventBody::StateSynced { .. }
+            | EventBody::BanLifted { .. } => None,
         }
     }
 }
 
-fn payload(statement: &Statement) -> Option<&[u8]> {
-    Some(&statement.signed.as_ref()?.payload)
+fn payload(message: &SignedMessage) -> Option<&[u8]> {
+    Some(&message.signed.as_ref()?.payload)
 }

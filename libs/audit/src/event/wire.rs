@@ -10,21 +10,21 @@ mod kek;
 mod token;
 mod verdict;
 
-use super::{BadLeaf, Event, LEAF_VERSION, Origin, What};
+use super::{BadLogEntry, Event, ENTRY_VERSION, Origin, EventBody};
 use fields::{digest, key, node, request_id, tenant};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::detached::ContentId;
 use tally_domain::dsse::Envelope;
 use tally_domain::freeze::UnfreezeCertificate;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::key::KeyCertificate;
-use tally_domain::key::end::KeyEndCertificate;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Attempt, ClientId, Epoch, Incarnation, UnixMillis};
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Leaf {
+pub(super) struct Entry {
     #[prost(uint32, tag = "1")]
     pub(super) version: u32,
     #[prost(string, tag = "2")]
@@ -49,11 +49,11 @@ enum Body {
     #[prost(message, tag = "12")]
     Decided(decided::DecidedBody),
     #[prost(message, tag = "13")]
-    Voted(Statement),
+    Voted(SignedMessage),
     #[prost(message, tag = "14")]
     Released(Released),
     #[prost(message, tag = "15")]
-    Abandoned(Statement),
+    Abandoned(SignedMessage),
     #[prost(message, tag = "16")]
     Completed(completed::CompletedBody),
     #[prost(bytes = "vec", tag = "17")]
@@ -69,57 +69,57 @@ enum Body {
     #[prost(message, tag = "22")]
     HsmKeyActive(HsmKeyCertificate),
     #[prost(message, tag = "23")]
-    KekMade(kek::KekMadeBody),
+    KekCreated(kek::KekCreatedBody),
     #[prost(message, tag = "24")]
     KekChanged(kek::KekChangedBody),
     #[prost(message, tag = "115")]
-    HomeRestored(kek::HomeRestoredBody),
+    HsmKeyRestored(kek::HsmKeyRestoredBody),
     #[prost(message, tag = "25")]
     Wrapped(kek::WrappedBody),
     #[prost(message, tag = "30")]
     BanLifted(BanLifted),
     #[prost(message, tag = "95")]
-    HandedOver(HandedOver),
+    StateSynced(StateSynced),
     #[prost(message, tag = "35")]
     Content(Content),
     #[prost(message, tag = "40")]
-    Frozen(Statement),
+    Frozen(SignedMessage),
     #[prost(message, tag = "41")]
-    Unfreezing(Statement),
+    UnfreezeVoted(SignedMessage),
     #[prost(message, tag = "42")]
     Unfrozen(UnfreezeCertificate),
     #[prost(message, tag = "100")]
-    EpochVoted(Statement),
+    EpochVoted(SignedMessage),
     #[prost(message, tag = "101")]
     EpochActive(EpochCertificate),
     #[prost(bytes = "vec", tag = "102")]
     EpochErased(Vec<u8>),
     #[prost(message, tag = "43")]
-    KeyEndVoted(Statement),
+    RetirementVoted(SignedMessage),
     #[prost(message, tag = "44")]
-    KeyEndCertified(KeyEndCertificate),
+    RetirementCertified(RetirementCertificate),
     #[prost(string, tag = "45")]
     KeyErased(String),
     #[prost(message, tag = "110")]
     BackedUp(BackedUp),
     #[prost(message, tag = "50")]
-    Waiting(approval::WaitingBody),
+    ApprovalPending(approval::ApprovalPendingBody),
     #[prost(message, tag = "51")]
-    Said(Envelope),
+    ApproverDecided(Envelope),
     #[prost(message, tag = "52")]
     Cancelled(Envelope),
     #[prost(message, tag = "53")]
-    Reported(Envelope),
+    OutcomeReported(Envelope),
     #[prost(message, tag = "60")]
     Bundle(bundle::BundleBody),
     #[prost(message, tag = "70")]
-    Certified(Certificate),
+    Certified(QuorumCertificate),
     #[prost(message, tag = "71")]
     DomainChanged(token::DomainChangedBody),
     #[prost(message, tag = "72")]
     TokensUsed(token::TokensUsedBody),
     #[prost(message, tag = "80")]
-    Accepted(Statement),
+    RestoreAccepted(SignedMessage),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -147,7 +147,7 @@ struct Content {
     #[prost(bytes = "vec", tag = "1")]
     id: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
 }
 
 /// [`Origin`] as protobuf.
@@ -168,7 +168,7 @@ struct Released {
     #[prost(uint32, tag = "3")]
     attempt: u32,
     #[prost(message, optional, tag = "4")]
-    certificate: Option<Certificate>,
+    certificate: Option<QuorumCertificate>,
     #[prost(bytes = "vec", tag = "5")]
     partial_digest: Vec<u8>,
 }
@@ -182,7 +182,7 @@ struct Banned {
     #[prost(string, tag = "3")]
     peer: String,
     #[prost(string, tag = "4")]
-    what: String,
+    check: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -198,9 +198,9 @@ struct BackedUp {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct HandedOver {
+struct StateSynced {
     #[prost(string, repeated, tag = "1")]
-    tellers: Vec<String>,
+    sync_sources: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -216,39 +216,39 @@ struct SessionFailed {
     #[prost(bytes = "vec", optional, tag = "1")]
     request_id: Option<Vec<u8>>,
     #[prost(string, tag = "2")]
-    what: String,
+    reason: String,
     #[prost(string, optional, tag = "3")]
     culprit: Option<String>,
     #[prost(string, repeated, tag = "4")]
     missing: Vec<String>,
 }
 
-impl From<&Event> for Leaf {
+impl From<&Event> for Entry {
     fn from(e: &Event) -> Self {
         Self {
-            version: LEAF_VERSION,
+            version: ENTRY_VERSION,
             node: e.node.as_str().into(),
             incarnation: e.incarnation.0,
             time_ms: e.time.0,
-            body: Some(Body::from(&e.what)),
+            body: Some(Body::from(&e.body)),
         }
     }
 }
 
-impl From<&What> for Body {
-    fn from(what: &What) -> Self {
+impl From<&EventBody> for Body {
+    fn from(what: &EventBody) -> Self {
         match what {
-            What::Boot { boot_cert, bundle, version } => Self::Boot(Boot {
+            EventBody::Boot { boot_cert, bundle, version } => Self::Boot(Boot {
                 boot_cert: Some(boot_cert.clone()),
                 bundle: bundle.0.to_vec(),
                 version: version.clone(),
             }),
-            What::IntentReceived { envelope, from, digest } => Self::IntentReceived(IntentReceived {
+            EventBody::IntentReceived { envelope, from, digest } => Self::IntentReceived(IntentReceived {
                 envelope: Some(envelope.clone()),
                 digest: digest.0.to_vec(),
                 from: Some(from.into()),
             }),
-            What::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
+            EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, limits } => {
                 Self::Decided(decided::DecidedBody {
                     tenant: tenant.as_str().into(),
                     request_id: request_id.0.to_vec(),
@@ -259,66 +259,66 @@ impl From<&What> for Body {
                     limits: limits.iter().map(Into::into).collect(),
                 })
             }
-            What::Content { id, piece } => Self::Content(Content { id: id.0.0.to_vec(), piece: piece.clone() }),
-            What::Voted { vote } => Self::Voted(vote.clone()),
-            What::Released { tenant, request_id, attempt, certificate, partial_digest } => Self::Released(Released {
+            EventBody::Content { id, chunk } => Self::Content(Content { id: id.0.0.to_vec(), chunk: chunk.clone() }),
+            EventBody::Voted { vote } => Self::Voted(vote.clone()),
+            EventBody::Released { tenant, request_id, attempt, certificate, partial_digest } => Self::Released(Released {
                 tenant: tenant.as_str().into(),
                 request_id: request_id.0.to_vec(),
                 attempt: attempt.0,
                 certificate: Some(certificate.clone()),
                 partial_digest: partial_digest.0.to_vec(),
             }),
-            What::Certified { certificate } => Self::Certified(certificate.clone()),
-            What::Abandoned { statement } => Self::Abandoned(statement.clone()),
-            What::Completed { tenant, request_id, intent_digest, key, signatures } => {
+            EventBody::Certified { certificate } => Self::Certified(certificate.clone()),
+            EventBody::Abandoned { message } => Self::Abandoned(message.clone()),
+            EventBody::Completed { tenant, request_id, intent_digest, key, signatures } => {
                 Self::Completed(completed::CompletedBody::new(tenant, request_id, intent_digest, key, signatures))
             }
-            What::KeyPending { record } => Self::KeyPending(record.clone()),
-            What::KeyActive { certificate } => Self::KeyActive(certificate.clone()),
-            What::HsmKeyPending { record } => Self::HsmKeyPending(record.clone()),
-            What::HsmKeyActive { certificate } => Self::HsmKeyActive(certificate.clone()),
-            What::KekMade(made) => Self::KekMade(made.into()),
-            What::KekChanged(changed) => Self::KekChanged(changed.into()),
-            What::HomeRestored(restored) => Self::HomeRestored(restored.into()),
-            What::Wrapped(wrapped) => Self::Wrapped(wrapped.into()),
-            What::DomainChanged(changed) => Self::DomainChanged(changed.into()),
-            What::TokensUsed(used) => Self::TokensUsed(used.into()),
-            What::Frozen { statement } => Self::Frozen(statement.clone()),
-            What::Unfreezing { statement } => Self::Unfreezing(statement.clone()),
-            What::Unfrozen { certificate } => Self::Unfrozen(certificate.clone()),
-            What::EpochVoted { vote } => Self::EpochVoted(vote.clone()),
-            What::EpochActive { certificate } => Self::EpochActive(certificate.clone()),
-            What::EpochErased { record } => Self::EpochErased(record.clone()),
-            What::KeyEndVoted { vote } => Self::KeyEndVoted(vote.clone()),
-            What::KeyEndCertified { certificate } => Self::KeyEndCertified(certificate.clone()),
-            What::KeyErased { key } => Self::KeyErased(key.as_str().into()),
-            What::BackedUp { key, epoch, file, recovery_key } => Self::BackedUp(BackedUp {
+            EventBody::KeyPending { record } => Self::KeyPending(record.clone()),
+            EventBody::KeyActive { certificate } => Self::KeyActive(certificate.clone()),
+            EventBody::HsmKeyPending { record } => Self::HsmKeyPending(record.clone()),
+            EventBody::HsmKeyActive { certificate } => Self::HsmKeyActive(certificate.clone()),
+            EventBody::KekCreated(created) => Self::KekCreated(created.into()),
+            EventBody::KekChanged(changed) => Self::KekChanged(changed.into()),
+            EventBody::HsmKeyRestored(restored) => Self::HsmKeyRestored(restored.into()),
+            EventBody::Wrapped(wrapped) => Self::Wrapped(wrapped.into()),
+            EventBody::DomainChanged(changed) => Self::DomainChanged(changed.into()),
+            EventBody::TokensUsed(used) => Self::TokensUsed(used.into()),
+            EventBody::Frozen { message } => Self::Frozen(message.clone()),
+            EventBody::UnfreezeVoted { message } => Self::UnfreezeVoted(message.clone()),
+            EventBody::Unfrozen { certificate } => Self::Unfrozen(certificate.clone()),
+            EventBody::EpochVoted { vote } => Self::EpochVoted(vote.clone()),
+            EventBody::EpochActive { certificate } => Self::EpochActive(certificate.clone()),
+            EventBody::EpochErased { record } => Self::EpochErased(record.clone()),
+            EventBody::RetirementVoted { vote } => Self::RetirementVoted(vote.clone()),
+            EventBody::RetirementCertified { certificate } => Self::RetirementCertified(certificate.clone()),
+            EventBody::KeyErased { key } => Self::KeyErased(key.as_str().into()),
+            EventBody::BackedUp { key, epoch, file, recovery_key } => Self::BackedUp(BackedUp {
                 key: key.as_str().into(),
                 epoch: epoch.0,
                 file: file.0.to_vec(),
                 recovery_key: recovery_key.0.to_vec(),
             }),
-            What::Waiting(waiting) => Self::Waiting(waiting.into()),
-            What::Said { approval } => Self::Said(approval.clone()),
-            What::Cancelled { cancellation } => Self::Cancelled(cancellation.clone()),
-            What::Reported { outcome } => Self::Reported(outcome.clone()),
-            What::Bundle(event) => Self::Bundle(event.into()),
-            What::Accepted { statement } => Self::Accepted(statement.clone()),
-            What::Banned { key, epoch, peer, what } => Self::Banned(Banned {
+            EventBody::ApprovalPending(pending) => Self::ApprovalPending(pending.into()),
+            EventBody::ApproverDecided { approval } => Self::ApproverDecided(approval.clone()),
+            EventBody::Cancelled { cancellation } => Self::Cancelled(cancellation.clone()),
+            EventBody::OutcomeReported { outcome } => Self::OutcomeReported(outcome.clone()),
+            EventBody::Bundle(event) => Self::Bundle(event.into()),
+            EventBody::RestoreAccepted { message } => Self::RestoreAccepted(message.clone()),
+            EventBody::Banned { key, epoch, peer, check: what } => Self::Banned(Banned {
                 key: key.as_str().into(),
                 epoch: epoch.0,
                 peer: peer.as_str().into(),
-                what: what.clone(),
+                check: what.clone(),
             }),
-            What::HandedOver { tellers } => {
-                Self::HandedOver(HandedOver { tellers: tellers.iter().map(ToString::to_string).collect() })
+            EventBody::StateSynced { sync_sources } => {
+                Self::StateSynced(StateSynced { sync_sources: sync_sources.iter().map(ToString::to_string).collect() })
             }
-            What::BanLifted { key, peer } => {
+            EventBody::BanLifted { key, peer } => {
                 Self::BanLifted(BanLifted { key: key.as_str().into(), peer: peer.as_str().into() })
             }
-            What::SessionFailed { request_id, what, culprit, missing } => Self::SessionFailed(SessionFailed {
+            EventBody::SessionFailed { request_id, reason: what, culprit, missing } => Self::SessionFailed(SessionFailed {
                 request_id: request_id.map(|r| r.0.to_vec()),
-                what: what.clone(),
+                reason: what.clone(),
                 culprit: culprit.as_ref().map(|c| c.as_str().into()),
                 missing: missing.iter().map(|m| m.as_str().into()).collect(),
             }),
@@ -335,34 +335,34 @@ impl From<&Origin> for From_ {
     }
 }
 
-impl TryFrom<Leaf> for Event {
-    type Error = BadLeaf;
+impl TryFrom<Entry> for Event {
+    type Error = BadLogEntry;
 
-    fn try_from(w: Leaf) -> Result<Self, BadLeaf> {
+    fn try_from(w: Entry) -> Result<Self, BadLogEntry> {
         Ok(Self {
             node: node("node", &w.node)?,
             incarnation: Incarnation(w.incarnation),
             time: UnixMillis(w.time_ms),
-            what: w.body.ok_or(BadLeaf::Field("what"))?.try_into()?,
+            body: w.body.ok_or(BadLogEntry::Field("what"))?.try_into()?,
         })
     }
 }
 
-impl TryFrom<Body> for What {
-    type Error = BadLeaf;
+impl TryFrom<Body> for EventBody {
+    type Error = BadLogEntry;
 
-    fn try_from(body: Body) -> Result<Self, BadLeaf> {
+    fn try_from(body: Body) -> Result<Self, BadLogEntry> {
         Ok(match body {
             Body::Boot(b) => Self::Boot {
-                boot_cert: b.boot_cert.ok_or(BadLeaf::Field("boot_cert"))?,
+                boot_cert: b.boot_cert.ok_or(BadLogEntry::Field("boot_cert"))?,
                 bundle: digest("bundle", &b.bundle)?,
                 version: b.version,
             },
             Body::IntentReceived(i) => Self::IntentReceived {
-                envelope: i.envelope.ok_or(BadLeaf::Field("envelope"))?,
+                envelope: i.envelope.ok_or(BadLogEntry::Field("envelope"))?,
                 digest: digest("digest", &i.digest)?,
-                from: match i.from.ok_or(BadLeaf::Field("from"))? {
-                    From_::Client(c) => Origin::Client(ClientId::parse(&c).map_err(|_| BadLeaf::Field("from"))?),
+                from: match i.from.ok_or(BadLogEntry::Field("from"))? {
+                    From_::Client(c) => Origin::Client(ClientId::parse(&c).map_err(|_| BadLogEntry::Field("from"))?),
                     From_::Peer(n) => Origin::Peer(node("from", &n)?),
                 },
             },
@@ -370,41 +370,41 @@ impl TryFrom<Body> for What {
                 tenant: tenant(&d.tenant)?,
                 request_id: request_id(&d.request_id)?,
                 intent_digest: digest("intent_digest", &d.intent_digest)?,
-                verdict: d.verdict.ok_or(BadLeaf::Field("verdict"))?.into(),
+                verdict: d.verdict.ok_or(BadLogEntry::Field("verdict"))?.into(),
                 bundle: digest("bundle", &d.bundle)?,
                 summary: d.summary,
                 limits: d.limits.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             },
-            Body::Content(c) => Self::Content { id: ContentId(digest("id", &c.id)?), piece: c.piece },
+            Body::Content(c) => Self::Content { id: ContentId(digest("id", &c.id)?), chunk: c.chunk },
             Body::Voted(vote) => Self::Voted { vote },
             Body::Released(r) => Self::Released {
                 tenant: tenant(&r.tenant)?,
                 request_id: request_id(&r.request_id)?,
                 attempt: Attempt(r.attempt),
-                certificate: r.certificate.ok_or(BadLeaf::Field("certificate"))?,
+                certificate: r.certificate.ok_or(BadLogEntry::Field("certificate"))?,
                 partial_digest: digest("partial_digest", &r.partial_digest)?,
             },
             Body::Certified(certificate) => Self::Certified { certificate },
-            Body::Abandoned(statement) => Self::Abandoned { statement },
+            Body::Abandoned(message) => Self::Abandoned { message },
             Body::Completed(completed) => completed.try_into()?,
             Body::KeyPending(record) => Self::KeyPending { record },
             Body::KeyActive(certificate) => Self::KeyActive { certificate },
             Body::HsmKeyPending(record) => Self::HsmKeyPending { record },
             Body::HsmKeyActive(certificate) => Self::HsmKeyActive { certificate },
-            Body::KekMade(made) => Self::KekMade(made.try_into()?),
+            Body::KekCreated(created) => Self::KekCreated(created.try_into()?),
             Body::KekChanged(changed) => Self::KekChanged(changed.try_into()?),
-            Body::HomeRestored(restored) => Self::HomeRestored(restored.try_into()?),
+            Body::HsmKeyRestored(restored) => Self::HsmKeyRestored(restored.try_into()?),
             Body::Wrapped(wrapped) => Self::Wrapped(wrapped.try_into()?),
             Body::DomainChanged(changed) => Self::DomainChanged(changed.try_into()?),
             Body::TokensUsed(used) => Self::TokensUsed(used.try_into()?),
-            Body::Frozen(statement) => Self::Frozen { statement },
-            Body::Unfreezing(statement) => Self::Unfreezing { statement },
+            Body::Frozen(message) => Self::Frozen { message },
+            Body::UnfreezeVoted(message) => Self::UnfreezeVoted { message },
             Body::Unfrozen(certificate) => Self::Unfrozen { certificate },
             Body::EpochVoted(vote) => Self::EpochVoted { vote },
             Body::EpochActive(certificate) => Self::EpochActive { certificate },
             Body::EpochErased(record) => Self::EpochErased { record },
-            Body::KeyEndVoted(vote) => Self::KeyEndVoted { vote },
-            Body::KeyEndCertified(certificate) => Self::KeyEndCertified { certificate },
+            Body::RetirementVoted(vote) => Self::RetirementVoted { vote },
+            Body::RetirementCertified(certificate) => Self::RetirementCertified { certificate },
             Body::KeyErased(name) => Self::KeyErased { key: key(&name)? },
             Body::BackedUp(b) => Self::BackedUp {
                 key: key(&b.key)?,
@@ -412,22 +412,22 @@ impl TryFrom<Body> for What {
                 file: digest("file", &b.file)?,
                 recovery_key: digest("recovery_key", &b.recovery_key)?,
             },
-            Body::Waiting(waiting) => Self::Waiting(waiting.try_into()?),
-            Body::Said(approval) => Self::Said { approval },
+            Body::ApprovalPending(pending) => Self::ApprovalPending(pending.try_into()?),
+            Body::ApproverDecided(approval) => Self::ApproverDecided { approval },
             Body::Cancelled(cancellation) => Self::Cancelled { cancellation },
-            Body::Reported(outcome) => Self::Reported { outcome },
+            Body::OutcomeReported(outcome) => Self::OutcomeReported { outcome },
             Body::Bundle(event) => Self::Bundle(event.try_into()?),
-            Body::Accepted(statement) => Self::Accepted { statement },
+            Body::RestoreAccepted(message) => Self::RestoreAccepted { message },
             Body::Banned(b) => {
-                Self::Banned { key: key(&b.key)?, epoch: Epoch(b.epoch), peer: node("peer", &b.peer)?, what: b.what }
+                Self::Banned { key: key(&b.key)?, epoch: Epoch(b.epoch), peer: node("peer", &b.peer)?, check: b.check }
             }
-            Body::HandedOver(h) => {
-                Self::HandedOver { tellers: h.tellers.iter().map(|t| node("tellers", t)).collect::<Result<_, _>>()? }
+            Body::StateSynced(h) => {
+                Self::StateSynced { sync_sources: h.sync_sources.iter().map(|t| node("tellers", t)).collect::<Result<_, _>>()? }
             }
             Body::BanLifted(b) => Self::BanLifted { key: key(&b.key)?, peer: node("peer", &b.peer)? },
             Body::SessionFailed(s) => Self::SessionFailed {
                 request_id: s.request_id.as_deref().map(request_id).transpose()?,
-                what: s.what,
+                reason: s.reason,
                 culprit: s.culprit.as_deref().map(|c| node("culprit", c)).transpose()?,
                 missing: s.missing.iter().map(|m| node("missing", m)).collect::<Result<_, _>>()?,
             },

@@ -2,11 +2,11 @@
 //! Its work with other nodes is in their logs, and must be in its own (S-5.1).
 
 use super::FINDINGS_MAX;
-use super::finding::{Finding, Problem, Witness};
+use super::finding::{Finding, Problem, EntryRef};
 use super::ledger::{Fact, Request, Scope};
 use super::machines::Machine;
-use super::walk::{Seen, Walk};
-use super::warning::{Oddity, Warning};
+use super::walk::{LoggedFact, Walk};
+use super::warning::{WarningKind, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::vote::VoteBody;
 use tally_domain::{Attempt, NodeName, UnixMillis};
@@ -20,43 +20,43 @@ pub const CLOCK_SLACK_MS: u64 = 5_000;
 pub const EXPORT_SLACK_MS: u64 = 60_000;
 
 /// One attempt of one request.
-type Try = (Request, Attempt);
+type AttemptKey = (Request, Attempt);
 
 /// A node's actions according to its own log.
-struct Own<'a> {
+struct OwnLog<'a> {
     walk: &'a Walk<'a>,
     /// Time of its last entry, or `None` if the log is empty.
-    ends: Option<UnixMillis>,
-    votes: BTreeSet<Try>,
-    releases: BTreeSet<Try>,
+    ends_at: Option<UnixMillis>,
+    votes: BTreeSet<AttemptKey>,
+    releases: BTreeSet<AttemptKey>,
 }
 
 /// The time and log position of the evidence for an event.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Shown<'a> {
+struct Evidence<'a> {
     time: UnixMillis,
     node: &'a NodeName,
-    leaf: u64,
+    entry_index: u64,
 }
 
-impl Shown<'_> {
-    fn witness(&self) -> Witness {
-        Witness { node: self.node.clone(), leaf: self.leaf }
+impl Evidence<'_> {
+    fn entry_ref(&self) -> EntryRef {
+        EntryRef { node: self.node.clone(), entry_index: self.entry_index }
     }
 }
 
 /// An event that is missing from a log.
-enum Absent {
+enum Omitted {
     Vote,
     Release,
 }
 
 /// The attempts of a request by number, each with its signers.
-type Tries = BTreeMap<Attempt, Vec<Machine>>;
+type Attempts = BTreeMap<Attempt, Vec<Machine>>;
 
 /// All logs by their machines, and the outcome.
-struct Absence<'a> {
-    own: BTreeMap<&'a Machine, Own<'a>>,
+struct OmissionCheck<'a> {
+    own: BTreeMap<&'a Machine, OwnLog<'a>>,
     /// The latest end time of any log.
     latest: UnixMillis,
     findings: Vec<Finding>,
@@ -65,34 +65,34 @@ struct Absence<'a> {
 
 /// Checks every given log against all the others.
 pub(super) fn check(walks: &[Walk<'_>], scope: Scope) -> (Vec<Finding>, Vec<Warning>) {
-    let mut absence = Absence {
+    let mut checker = OmissionCheck {
         own: walks.iter().map(|walk| (&walk.machine, own(walk))).collect(),
         latest: walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0)),
         findings: Vec::new(),
         warnings: Vec::new(),
     };
-    absence.votes(walks);
+    checker.votes(walks);
     // With fewer logs, the attempt that led to a signature may be in none of them.
     if scope == Scope::AllSigners {
-        absence.releases(walks);
+        checker.releases(walks);
     }
-    (absence.findings, absence.warnings)
+    (checker.findings, checker.warnings)
 }
 
-fn own<'a>(walk: &'a Walk<'_>) -> Own<'a> {
-    let ends = (walk.report.entries > 0).then_some(walk.time);
-    let mut own = Own { walk, ends, votes: BTreeSet::new(), releases: BTreeSet::new() };
+fn own<'a>(walk: &'a Walk<'_>) -> OwnLog<'a> {
+    let ends_at = (walk.report.entries > 0).then_some(walk.time);
+    let mut own = OwnLog { walk, ends_at, votes: BTreeSet::new(), releases: BTreeSet::new() };
     for seen in &walk.facts {
         match &seen.fact {
-            Fact::Vote { voter, body } if *voter == walk.machine => drop(own.votes.insert(named(body))),
-            Fact::Release { body, .. } => drop(own.releases.insert(named(body))),
+            Fact::Vote { voter, body } if *voter == walk.machine => drop(own.votes.insert(attempt_key(body))),
+            Fact::Release { body, .. } => drop(own.releases.insert(attempt_key(body))),
             _ => {}
         }
     }
     own
 }
 
-fn named(body: &VoteBody) -> Try {
+fn attempt_key(body: &VoteBody) -> AttemptKey {
     ((body.tenant.clone(), body.request_id), body.attempt)
 }
 
@@ -101,108 +101,108 @@ fn signers(walk: &Walk<'_>, body: &VoteBody) -> Vec<Machine> {
 }
 
 /// Every fact with its log and its place.
-fn facts<'a>(walks: &'a [Walk<'a>]) -> impl Iterator<Item = (&'a Walk<'a>, Shown<'a>, &'a Fact)> {
+fn facts<'a>(walks: &'a [Walk<'a>]) -> impl Iterator<Item = (&'a Walk<'a>, Evidence<'a>, &'a Fact)> {
     walks.iter().flat_map(|walk| {
-        let shown = |seen: &'a Seen| Shown { time: seen.time, node: &walk.report.node, leaf: seen.leaf };
-        walk.facts.iter().map(move |seen| (walk, shown(seen), &seen.fact))
+        let evidence = |seen: &'a LoggedFact| Evidence { time: seen.time, node: &walk.report.node, entry_index: seen.entry_index };
+        walk.facts.iter().map(move |seen| (walk, evidence(seen), &seen.fact))
     })
 }
 
 /// Keeps the earliest place of each.
-fn note<'a, K: Ord>(first: &mut BTreeMap<K, Shown<'a>>, what: K, shown: Shown<'a>) {
-    let earliest = first.entry(what).or_insert_with(|| shown.clone());
-    if shown < *earliest {
-        *earliest = shown;
+fn record_earliest<'a, K: Ord>(first: &mut BTreeMap<K, Evidence<'a>>, key: K, evidence: Evidence<'a>) {
+    let earliest = first.entry(key).or_insert_with(|| evidence.clone());
+    if evidence < *earliest {
+        *earliest = evidence;
     }
 }
 
-impl<'a> Absence<'a> {
+impl<'a> OmissionCheck<'a> {
     /// Checks that each vote in a certificate is in its voter's own log. A node logs a vote before sending it (S-3.3).
     fn votes(&mut self, walks: &'a [Walk<'_>]) {
         let mut first = BTreeMap::new();
-        for (walk, shown, fact) in facts(walks) {
+        for (walk, evidence, fact) in facts(walks) {
             let (body, voters) = match fact {
                 Fact::Release { body, .. } => (body, signers(walk, body)),
                 // A vote from a certificate in the home node's log, where all voters are known.
                 Fact::Vote { voter, body }
-                    if body.home().is_some_and(|home| home == shown.node && *home != voter.node) =>
+                    if body.home().is_some_and(|home| home == evidence.node && *home != voter.node) =>
                 {
                     (body, vec![voter.clone()])
                 }
                 _ => continue,
             };
             for voter in voters {
-                if self.own.get(&voter).is_some_and(|own| !own.votes.contains(&named(body))) {
-                    note(&mut first, (voter, named(body)), shown.clone());
+                if self.own.get(&voter).is_some_and(|own| !own.votes.contains(&attempt_key(body))) {
+                    record_earliest(&mut first, (voter, attempt_key(body)), evidence.clone());
                 }
             }
         }
-        for ((voter, what), shown) in first {
-            self.judge(&voter, what, &shown, Absent::Vote);
+        for ((voter, key), evidence) in first {
+            self.classify(&voter, key, &evidence, Omitted::Vote);
         }
     }
 
     /// Checks that each signature has an attempt for which all signers logged a release. A certificate alone does not
     /// imply releases: a signer may have crashed first, and the request continued with another attempt.
     fn releases(&mut self, walks: &'a [Walk<'_>]) {
-        let (mut signed, mut tries) = (BTreeMap::new(), BTreeMap::<Request, Tries>::new());
-        for (walk, shown, fact) in facts(walks) {
+        let (mut signed, mut attempts) = (BTreeMap::new(), BTreeMap::<Request, Attempts>::new());
+        for (walk, evidence, fact) in facts(walks) {
             match fact {
-                Fact::Completion { request, .. } => note(&mut signed, request.clone(), shown),
+                Fact::Completion { request, .. } => record_earliest(&mut signed, request.clone(), evidence),
                 Fact::Release { body, .. } => {
-                    let (request, attempt) = named(body);
-                    tries.entry(request).or_default().insert(attempt, signers(walk, body));
+                    let (request, attempt) = attempt_key(body);
+                    attempts.entry(request).or_default().insert(attempt, signers(walk, body));
                 }
                 _ => {}
             }
         }
-        for (request, shown) in signed {
-            let of_request = tries.remove(&request).unwrap_or_default();
+        for (request, evidence) in signed {
+            let of_request = attempts.remove(&request).unwrap_or_default();
             let lacking = of_request.into_iter().map(|(attempt, signers)| {
-                let what = (request.clone(), attempt);
-                let lacks = |own: &Own| !own.releases.contains(&what);
+                let key = (request.clone(), attempt);
+                let lacks = |own: &OwnLog| !own.releases.contains(&key);
                 let without: Vec<_> = signers.into_iter().filter(|s| self.own.get(s).is_none_or(lacks)).collect();
-                (without, what)
+                (without, key)
             });
             // If no attempt is complete, assume that the one with the fewest missing releases produced the signature.
-            let Some((without, what)) = lacking.min_by_key(|(without, _)| without.len()) else { continue };
+            let Some((without, key)) = lacking.min_by_key(|(without, _)| without.len()) else { continue };
             for signer in &without {
                 // A log that lacks the vote too has its finding already.
-                if self.own.get(signer).is_some_and(|own| own.votes.contains(&what)) {
-                    self.judge(signer, what.clone(), &shown, Absent::Release);
+                if self.own.get(signer).is_some_and(|own| own.votes.contains(&key)) {
+                    self.classify(signer, key.clone(), &evidence, Omitted::Release);
                 }
             }
         }
     }
 
     /// Distinguishes a shortened log from one whose export ended just before the event.
-    fn judge(&mut self, machine: &Machine, ((_, request), attempt): Try, shown: &Shown<'_>, absent: Absent) {
+    fn classify(&mut self, machine: &Machine, ((_, request), attempt): AttemptKey, evidence: &Evidence<'_>, omitted: Omitted) {
         let (node, own) = (&machine.node, self.own.get(machine));
-        if own.is_some_and(|own| own.walk.restores.has_forgotten(shown.time)) {
-            let what = Oddity::Forgotten { node: node.clone(), request, attempt };
-            self.warnings.push(Warning { node: shown.node.clone(), leaf: shown.leaf, what });
+        if own.is_some_and(|own| own.walk.restores.was_lost(evidence.time)) {
+            let kind = WarningKind::LostInRestore { node: node.clone(), request, attempt };
+            self.warnings.push(Warning { node: evidence.node.clone(), entry_index: evidence.entry_index, kind });
             return;
         }
-        let ends = own.and_then(|own| own.ends);
+        let ends_at = own.and_then(|own| own.ends_at);
         // A node logs its start before it votes, so a log without entries must have been emptied.
-        let goes_on = ends.is_none_or(|ends| ends > shown.time.plus(CLOCK_SLACK_MS));
-        let shown_by = shown.witness();
-        let problem = match absent {
-            Absent::Vote if goes_on => Problem::VoteRemoved { voter: node.clone(), request, attempt, shown_by },
-            Absent::Release if goes_on => Problem::ReleaseRemoved { signer: node.clone(), request, attempt, shown_by },
+        let continues = ends_at.is_none_or(|ends_at| ends_at > evidence.time.plus(CLOCK_SLACK_MS));
+        let evidence_at = evidence.entry_ref();
+        let problem = match omitted {
+            Omitted::Vote if continues => Problem::VoteRemoved { voter: node.clone(), request, attempt, evidence_at },
+            Omitted::Release if continues => Problem::ReleaseRemoved { signer: node.clone(), request, attempt, evidence_at },
             // No later export can exist for a former machine.
             _ if own.is_some_and(|own| own.walk.report.former) => return,
-            _ if self.latest > shown.time.plus(EXPORT_SLACK_MS) => {
-                Problem::EndsEarly { node: node.clone(), request, attempt, shown_by }
+            _ if self.latest > evidence.time.plus(EXPORT_SLACK_MS) => {
+                Problem::EndsEarly { node: node.clone(), request, attempt, evidence_at }
             }
             _ => {
-                let what = Oddity::NotYetInOwnLog { node: node.clone(), request, attempt };
-                self.warnings.push(Warning { node: shown.node.clone(), leaf: shown.leaf, what });
+                let kind = WarningKind::NotYetInOwnLog { node: node.clone(), request, attempt };
+                self.warnings.push(Warning { node: evidence.node.clone(), entry_index: evidence.entry_index, kind });
                 return;
             }
         };
         if self.findings.len() < FINDINGS_MAX {
-            self.findings.push(Finding { node: node.clone(), leaf: None, problem });
+            self.findings.push(Finding { node: node.clone(), entry_index: None, problem });
         }
     }
 }

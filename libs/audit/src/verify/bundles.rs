@@ -3,7 +3,7 @@
 
 use super::finding::{BundleProblem, Finding, Problem};
 use super::walk::Walk;
-use crate::event::{BundleEvent, Event, What};
+use crate::event::{BundleEvent, Event, EventBody};
 use std::collections::BTreeMap;
 use tally_domain::activation::BundleName;
 use tally_domain::roster::Roster;
@@ -17,31 +17,31 @@ pub struct BundleFacts {
     /// Its nodes and clients.
     pub roster: Roster,
     /// The time lock for permissive changes to this bundle.
-    pub loosening_delay_ms: u64,
+    pub time_lock_ms: u64,
     /// Whether it is a restrictive change to its predecessor.
-    pub tightens: bool,
+    pub restrictive: bool,
 }
 
 /// The signed bundles of a cluster: the first one and its successors, each signed by the admins of its predecessor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Bundles {
     first: Option<Digest>,
-    known: BTreeMap<Digest, BundleFacts>,
+    by_digest: BTreeMap<Digest, BundleFacts>,
 }
 
 /// The default when the caller supplies no bundles.
-pub(super) static NONE: Bundles = Bundles { first: None, known: BTreeMap::new() };
+pub(super) static NONE: Bundles = Bundles { first: None, by_digest: BTreeMap::new() };
 
 impl Bundles {
     /// A chain that begins with a pinned bundle.
-    pub fn after(first: Digest, known: impl IntoIterator<Item = BundleFacts>) -> Self {
-        Self { first: Some(first), known: known.into_iter().map(|facts| (facts.name.digest, facts)).collect() }
+    pub fn from_pinned(first: Digest, by_digest: impl IntoIterator<Item = BundleFacts>) -> Self {
+        Self { first: Some(first), by_digest: by_digest.into_iter().map(|facts| (facts.name.digest, facts)).collect() }
     }
 
     /// Adds the bundles of another branch, which were signed and never became active.
     #[must_use]
-    pub fn and(mut self, others: Self) -> Self {
-        self.known.extend(others.known);
+    pub fn merge(mut self, others: Self) -> Self {
+        self.by_digest.extend(others.by_digest);
         self
     }
 
@@ -50,20 +50,20 @@ impl Bundles {
     }
 
     pub(super) fn get(&self, digest: &Digest) -> Option<&BundleFacts> {
-        self.known.get(digest)
+        self.by_digest.get(digest)
     }
 
     /// Whether the caller supplied bundles. Without them, bundle contents cannot be checked.
-    pub(super) fn are_given(&self) -> bool {
+    pub(super) fn are_supplied(&self) -> bool {
         self.first.is_some()
     }
 }
 
 /// Returns the encoded signed bundles in these entries. Skips unreadable entries, which verification reports.
 pub fn envelopes(entries: &[Vec<u8>]) -> impl Iterator<Item = Vec<u8>> {
-    entries.iter().filter_map(|leaf| match Event::from_leaf(leaf).ok()?.what {
-        What::Bundle(
-            BundleEvent::Began { envelope }
+    entries.iter().filter_map(|entry| match Event::from_entry(entry).ok()?.body {
+        EventBody::Bundle(
+            BundleEvent::Pinned { envelope }
             | BundleEvent::Seen { envelope, .. }
             | BundleEvent::Activated { envelope, .. }
             | BundleEvent::Forked { envelope },
@@ -79,18 +79,18 @@ pub(super) fn check(walks: &[Walk<'_>]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for walk in walks {
         let node = &walk.report.node;
-        let mut find = |leaf, problem: BundleProblem| {
-            findings.push(Finding { node: node.clone(), leaf: Some(leaf), problem: Problem::Bundle(problem) });
+        let mut add_finding = |entry_index, problem: BundleProblem| {
+            findings.push(Finding { node: node.clone(), entry_index: Some(entry_index), problem: Problem::Bundle(problem) });
         };
-        for (leaf, voter, previous, digest) in &walk.bundles.votes {
+        for (entry_index, voter, previous, digest) in &walk.bundles.votes {
             if votes.entry((voter, *previous)).or_insert(*digest) != digest {
-                find(*leaf, BundleProblem::TwoVotes { voter: voter.clone(), previous: *previous });
+                add_finding(*entry_index, BundleProblem::TwoVotes { voter: voter.clone(), previous: *previous });
             }
         }
-        for (leaf, previous, digest) in &walk.bundles.activations {
+        for (entry_index, previous, digest) in &walk.bundles.activations {
             let (first, other) = active.entry(*previous).or_insert((*digest, node));
             if first != digest {
-                find(*leaf, BundleProblem::TwoActive { previous: *previous, other: other.clone() });
+                add_finding(*entry_index, BundleProblem::TwoActive { previous: *previous, other: other.clone() });
             }
         }
     }

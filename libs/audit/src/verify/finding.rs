@@ -16,11 +16,11 @@ pub use bundle::BundleProblem;
 pub use freeze::FreezeProblem;
 pub use home::HomeProblem;
 pub use kek::KekProblem;
-pub use key_end::KeyEndProblem;
+pub use key_end::RetirementProblem;
 pub use problem::Problem;
 pub use restore::RestoreProblem;
 pub use token::TokenProblem;
-pub use witness::Witness;
+pub use witness::EntryRef;
 
 use std::fmt;
 use tally_domain::NodeName;
@@ -31,15 +31,15 @@ pub struct Finding {
     /// The node that owns the log.
     pub node: NodeName,
     /// Index of the audit log entry, or `None` for the log as a whole.
-    pub leaf: Option<u64>,
+    pub entry_index: Option<u64>,
     /// The fault.
     pub problem: Problem,
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.leaf {
-            Some(leaf) => write!(f, "log of {}, entry {leaf}: {}", self.node, self.problem),
+        match self.entry_index {
+            Some(entry_index) => write!(f, "log of {}, entry {entry_index}: {}", self.node, self.problem),
             None => write!(f, "log of {}: {}", self.node, self.problem),
         }
     }

@@ -2,10 +2,10 @@
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
-use super::lines::{Lines, Overlap};
+use super::lines::{BucketReservations, Overlap};
 use super::machines::Machine;
-use super::signature::{self, MadeWith};
-use super::warning::{Oddity, Warning};
+use super::signature::{self, KeyKind};
+use super::warning::{WarningKind, Warning};
 use crate::event::LoggedSignature;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -39,7 +39,7 @@ pub(super) enum Fact {
     /// A promise never to release.
     Abandonment { by: Machine, request: Request, attempt: Attempt },
     /// Signatures that verify.
-    Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, how: How },
+    Completion { request: Request, intent_digest: Digest, completion: Rc<Completion>, method: SigningMethod },
     /// A key that all its participants certified.
     Key { record: Rc<KeyRecord> },
     /// A node assigned a name to an HSM key.
@@ -55,7 +55,7 @@ pub(super) type FirstVersion = Option<(KekId, KeyCheckValue)>;
 
 /// The way a signature was produced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum How {
+pub(super) enum SigningMethod {
     /// By the signer set S together.
     Threshold {
         /// The scheme under which the signature verifies.
@@ -64,7 +64,7 @@ pub(super) enum How {
         voted: bool,
     },
     /// The HSM of the node of the log.
-    Resident,
+    Hsm,
 }
 
 /// The signatures of one request, and their key.
@@ -75,49 +75,49 @@ pub(super) struct Completion {
 
 /// Where something was seen.
 #[derive(Clone)]
-pub(super) struct LeafPosition {
+pub(super) struct EntryPosition {
     node: NodeName,
-    leaf: u64,
+    entry_index: u64,
 }
 
 /// The signatures of a request as one entry records them.
-struct Signed {
-    place: LeafPosition,
+struct SignedRequest {
+    position: EntryPosition,
     request: Request,
     intent_digest: Digest,
     completion: Rc<Completion>,
-    how: How,
+    method: SigningMethod,
 }
 
 /// Records the first occurrence of every fact that must be unique.
 pub(super) struct Ledger {
     scope: Scope,
     votes: BTreeMap<(Machine, Request, Attempt), Rc<VoteBody>>,
-    digests: BTreeMap<Request, (Rc<VoteBody>, LeafPosition)>,
+    digests: BTreeMap<Request, (Rc<VoteBody>, EntryPosition)>,
     nonces: BTreeMap<Digest, Rc<VoteBody>>,
     partials: BTreeMap<(Machine, Digest), Digest>,
     /// Whether each machine released or abandoned each attempt.
-    ends: BTreeMap<(Machine, Request, Attempt), End>,
-    signatures: BTreeMap<Request, (Rc<Completion>, LeafPosition)>,
+    outcomes: BTreeMap<(Machine, Request, Attempt), AttemptOutcome>,
+    signatures: BTreeMap<Request, (Rc<Completion>, EntryPosition)>,
     /// Keyed by the first half of a signature: r, or R for Ed25519. The value includes a digest of the whole signature
     /// and the signed data.
     nonce_points: BTreeMap<(KeyName, Vec<u8>), (Request, Digest)>,
-    keys: BTreeMap<KeyName, (Rc<KeyRecord>, LeafPosition)>,
-    epochs: BTreeMap<(KeyName, Epoch), (Rc<KeyRecord>, LeafPosition)>,
+    keys: BTreeMap<KeyName, (Rc<KeyRecord>, EntryPosition)>,
+    epochs: BTreeMap<(KeyName, Epoch), (Rc<KeyRecord>, EntryPosition)>,
     names: BTreeMap<(Machine, KeyName), Rc<HsmKeyRecord>>,
-    hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, LeafPosition)>,
-    signed: Vec<Signed>,
+    hsm_keys: BTreeMap<KeyName, (Rc<HsmKeyRecord>, EntryPosition)>,
+    signed: Vec<SignedRequest>,
     /// The certified limit reservations, and the reservations that each node has voted for.
-    certified: Lines,
-    voted: BTreeMap<Machine, Lines>,
-    kek_uses: Vec<(LeafPosition, KeyName, FirstVersion)>,
+    certified: BucketReservations,
+    voted: BTreeMap<Machine, BucketReservations>,
+    kek_uses: Vec<(EntryPosition, KeyName, FirstVersion)>,
     findings: Vec<Finding>,
     warnings: Vec<Warning>,
 }
 
 /// How a node ended its part in an attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
+enum AttemptOutcome {
     Released,
     Abandoned,
 }
@@ -130,7 +130,7 @@ impl Ledger {
             digests: BTreeMap::new(),
             nonces: BTreeMap::new(),
             partials: BTreeMap::new(),
-            ends: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             signatures: BTreeMap::new(),
             nonce_points: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -138,7 +138,7 @@ impl Ledger {
             names: BTreeMap::new(),
             hsm_keys: BTreeMap::new(),
             signed: Vec::new(),
-            certified: Lines::default(),
+            certified: BucketReservations::default(),
             voted: BTreeMap::new(),
             kek_uses: Vec::new(),
             findings: Vec::new(),
@@ -147,89 +147,89 @@ impl Ledger {
     }
 
     /// Compares one fact with all before it.
-    pub(super) fn enter(&mut self, node: &NodeName, leaf: u64, fact: &Fact) {
-        let place = LeafPosition { node: node.clone(), leaf };
+    pub(super) fn add(&mut self, node: &NodeName, entry_index: u64, fact: &Fact) {
+        let position = EntryPosition { node: node.clone(), entry_index };
         let checked = match fact {
             Fact::Vote { voter, body } => {
-                self.voted.entry(voter.clone()).or_default().add(body, &place);
+                self.voted.entry(voter.clone()).or_default().add(body, &position);
                 self.vote(voter, body)
             }
             Fact::Certificate { body } => {
-                self.certified.add(body, &place);
-                if let Err(problem) = self.certified_digest(body, &place) {
-                    self.find(&place, problem);
+                self.certified.add(body, &position);
+                if let Err(problem) = self.certified_digest(body, &position) {
+                    self.add_finding(&position, problem);
                 }
                 self.nonce(body)
             }
             Fact::Release { by, body, partial } => self.release(by, body, *partial),
-            Fact::Abandonment { by, request, attempt } => self.end(by, request, *attempt, End::Abandoned),
-            Fact::Completion { request, intent_digest, completion, how } => {
-                self.signed.push(Signed {
-                    place: place.clone(),
+            Fact::Abandonment { by, request, attempt } => self.record_outcome(by, request, *attempt, AttemptOutcome::Abandoned),
+            Fact::Completion { request, intent_digest, completion, method } => {
+                self.signed.push(SignedRequest {
+                    position: position.clone(),
                     request: request.clone(),
                     intent_digest: *intent_digest,
                     completion: Rc::clone(completion),
-                    how: *how,
+                    method: *method,
                 });
-                if let Err(problem) = self.nonce_point(request, completion, *how) {
-                    self.find(&place, problem);
+                if let Err(problem) = self.nonce_point(request, completion, *method) {
+                    self.add_finding(&position, problem);
                 }
-                self.completion(request, completion, &place)
+                self.completion(request, completion, &position)
             }
-            Fact::Key { record } => self.key(record, &place),
+            Fact::Key { record } => self.key(record, &position),
             Fact::Name { voter, record } => self.name(voter, record),
-            Fact::HsmKey { record } => self.hsm_key(record, &place),
+            Fact::HsmKey { record } => self.hsm_key(record, &position),
             Fact::KekUse { kek, first } => {
-                self.kek_uses.push((place.clone(), kek.clone(), *first));
+                self.kek_uses.push((position.clone(), kek.clone(), *first));
                 Ok(())
             }
         };
         if let Err(problem) = checked {
-            self.find(&place, problem);
+            self.add_finding(&position, problem);
         }
     }
 
     /// Checks every signature against its certificate and key, which may appear in any log. Returns all findings and
     /// warnings.
-    pub(super) fn close(mut self) -> (Vec<Finding>, Vec<Warning>) {
+    pub(super) fn finish(mut self) -> (Vec<Finding>, Vec<Warning>) {
         for signed in std::mem::take(&mut self.signed) {
-            if let Err(problem) = self.signed_is_certified(&signed) {
-                self.find(&signed.place, problem);
+            if let Err(problem) = self.check_certified(&signed) {
+                self.add_finding(&signed.position, problem);
             }
-            if let Err(problem) = self.signed_with_certified_key(&signed) {
-                self.find(&signed.place, problem);
-            }
-        }
-        for (place, kek, first) in std::mem::take(&mut self.kek_uses) {
-            if let Err(problem) = self.used_at_home(&place, kek, first) {
-                self.find(&place, problem.into());
+            if let Err(problem) = self.check_signing_key(&signed) {
+                self.add_finding(&signed.position, problem);
             }
         }
-        self.close_lines();
+        for (position, kek, first) in std::mem::take(&mut self.kek_uses) {
+            if let Err(problem) = self.check_kek_use(&position, kek, first) {
+                self.add_finding(&position, problem.into());
+            }
+        }
+        self.check_overlaps();
         (self.findings, self.warnings)
     }
 
     /// Checks invariant I4 over all certified reservations, and identifies nodes that voted for overlapping ones.
-    fn close_lines(&mut self) {
-        for Overlap { place, line, request, other } in std::mem::take(&mut self.certified).overlaps() {
-            self.find(&place, Problem::ClaimsOverlap { line: line.0, request: request.1, other: other.1 });
+    fn check_overlaps(&mut self) {
+        for Overlap { position, bucket, request, other } in std::mem::take(&mut self.certified).overlaps() {
+            self.add_finding(&position, Problem::ReservationsOverlap { bucket: bucket.0, request: request.1, other: other.1 });
         }
-        for (voter, lines) in std::mem::take(&mut self.voted) {
-            for Overlap { place, request, other, .. } in lines.overlaps() {
-                let problem = Problem::ClaimedTwice { voter: voter.node.clone(), request: request.1, other: other.1 };
-                self.find(&place, problem);
+        for (voter, reservations) in std::mem::take(&mut self.voted) {
+            for Overlap { position, request, other, .. } in reservations.overlaps() {
+                let problem = Problem::ReservedTwice { voter: voter.node.clone(), request: request.1, other: other.1 };
+                self.add_finding(&position, problem);
             }
         }
     }
 
-    fn find(&mut self, place: &LeafPosition, problem: Problem) {
+    fn add_finding(&mut self, position: &EntryPosition, problem: Problem) {
         if self.findings.len() < FINDINGS_MAX {
-            self.findings.push(Finding { node: place.node.clone(), leaf: Some(place.leaf), problem });
+            self.findings.push(Finding { node: position.node.clone(), entry_index: Some(position.entry_index), problem });
         }
     }
 
-    fn warn(&mut self, place: &LeafPosition, what: Oddity) {
-        self.warnings.push(Warning { node: place.node.clone(), leaf: place.leaf, what });
+    fn warn(&mut self, position: &EntryPosition, kind: WarningKind) {
+        self.warnings.push(Warning { node: position.node.clone(), entry_index: position.entry_index, kind });
     }
 
     /// Checks that a signer casts only one vote per attempt. Voters outside S are exempt, because they guard only
@@ -247,9 +247,9 @@ impl Ledger {
     }
 
     /// Checks that all attempts of a request certify the same digest.
-    fn certified_digest(&mut self, body: &Rc<VoteBody>, place: &LeafPosition) -> Result<(), Problem> {
+    fn certified_digest(&mut self, body: &Rc<VoteBody>, position: &EntryPosition) -> Result<(), Problem> {
         let request = (body.tenant.clone(), body.request_id);
-        let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), place.clone()));
+        let (first, at) = self.digests.entry(request).or_insert_with(|| (Rc::clone(body), position.clone()));
         if (first.digest, first.intent_digest) == (body.digest, body.intent_digest) {
             return Ok(());
         }
@@ -270,11 +270,11 @@ impl Ledger {
         if *self.partials.entry((by.clone(), body.nonce_binding)).or_insert(partial) != partial {
             return Err(Problem::TwoPartials { request: body.request_id });
         }
-        self.end(by, &(body.tenant.clone(), body.request_id), body.attempt, End::Released)
+        self.record_outcome(by, &(body.tenant.clone(), body.request_id), body.attempt, AttemptOutcome::Released)
     }
 
-    fn end(&mut self, by: &Machine, request: &Request, attempt: Attempt, end: End) -> Result<(), Problem> {
-        if *self.ends.entry((by.clone(), request.clone(), attempt)).or_insert(end) == end {
+    fn record_outcome(&mut self, by: &Machine, request: &Request, attempt: Attempt, outcome: AttemptOutcome) -> Result<(), Problem> {
+        if *self.outcomes.entry((by.clone(), request.clone(), attempt)).or_insert(outcome) == outcome {
             return Ok(());
         }
         Err(Problem::ReleasedAndAbandoned { node: by.node.clone(), request: request.1, attempt })
@@ -283,13 +283,13 @@ impl Ledger {
     /// Checks that a nonce point appears in only one signature, because two equations with one nonce reveal the key. An
     /// HSM may sign the same data twice with the same nonce (RFC 8032 requires this for Ed25519). That is safe, because
     /// the identical signatures form a single equation.
-    fn nonce_point(&mut self, request: &Request, c: &Rc<Completion>, how: How) -> Result<(), Problem> {
-        for one in &c.signatures {
-            let point = one.signature.iter().take(32).copied().collect();
-            let equation = Digest::of(&[one.signature.as_slice(), &one.to_sign].concat());
+    fn nonce_point(&mut self, request: &Request, c: &Rc<Completion>, method: SigningMethod) -> Result<(), Problem> {
+        for logged in &c.signatures {
+            let point = logged.signature.iter().take(32).copied().collect();
+            let equation = Digest::of(&[logged.signature.as_slice(), &logged.to_sign].concat());
             let first = self.nonce_points.entry((c.key.clone(), point));
-            let (first, its_equation) = first.or_insert_with(|| (request.clone(), equation));
-            if *its_equation != equation || (first != request && how != How::Resident) {
+            let (first, first_equation) = first.or_insert_with(|| (request.clone(), equation));
+            if *first_equation != equation || (first != request && method != SigningMethod::Hsm) {
                 return Err(Problem::SameNonce { key: c.key.clone(), request: request.1, other: first.1 });
             }
         }
@@ -297,8 +297,8 @@ impl Ledger {
     }
 
     /// Checks that a request has only one result.
-    fn completion(&mut self, request: &Request, c: &Rc<Completion>, place: &LeafPosition) -> Result<(), Problem> {
-        let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), place.clone()));
+    fn completion(&mut self, request: &Request, c: &Rc<Completion>, position: &EntryPosition) -> Result<(), Problem> {
+        let (first, at) = self.signatures.entry(request.clone()).or_insert_with(|| (Rc::clone(c), position.clone()));
         // A wrong path is a finding of its own.
         let same = |(a, b): (&LoggedSignature, &LoggedSignature)| {
             (&a.signature, &a.to_sign, &a.public_key) == (&b.signature, &b.to_sign, &b.public_key)
@@ -310,13 +310,13 @@ impl Ledger {
     }
 
     /// Checks that a name has only one key, and each epoch only one record.
-    fn key(&mut self, record: &Rc<KeyRecord>, place: &LeafPosition) -> Result<(), Problem> {
-        let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), place.clone()));
+    fn key(&mut self, record: &Rc<KeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
+        let (first, at) = self.keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         if first.identity() != record.identity() {
             return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
         }
         let of_epoch = self.epochs.entry((record.name.clone(), record.epoch));
-        let (first, at) = of_epoch.or_insert_with(|| (Rc::clone(record), place.clone()));
+        let (first, at) = of_epoch.or_insert_with(|| (Rc::clone(record), position.clone()));
         if first != record {
             return Err(Problem::TwoKeys { key: record.name.clone(), other: at.node.clone() });
         }
@@ -332,11 +332,11 @@ impl Ledger {
         if *first == *record {
             return Ok(());
         }
-        Err(Problem::NameGivenTwice { voter: voter.node.clone(), key: record.name.clone() })
+        Err(Problem::NameAssignedTwice { voter: voter.node.clone(), key: record.name.clone() })
     }
 
-    fn hsm_key(&mut self, record: &Rc<HsmKeyRecord>, place: &LeafPosition) -> Result<(), Problem> {
-        let first = self.hsm_keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), place.clone()));
+    fn hsm_key(&mut self, record: &Rc<HsmKeyRecord>, position: &EntryPosition) -> Result<(), Problem> {
+        let first = self.hsm_keys.entry(record.name.clone()).or_insert_with(|| (Rc::clone(record), position.clone()));
         let other = match self.keys.get(&record.name) {
             Some((_, at)) => at,
             None if first.0 == *record => return Ok(()),
@@ -345,11 +345,11 @@ impl Ledger {
         Err(Problem::TwoKeys { key: record.name.clone(), other: other.node.clone() })
     }
 
-    fn signed_is_certified(&mut self, signed: &Signed) -> Result<(), Problem> {
+    fn check_certified(&mut self, signed: &SignedRequest) -> Result<(), Problem> {
         let request = signed.request.1;
-        let How::Threshold { scheme, voted } = signed.how else { return Ok(()) };
+        let SigningMethod::Threshold { scheme, voted } = signed.method else { return Ok(()) };
         if let Some((body, _)) = self.digests.get(&signed.request) {
-            let digest = signature::digest_in_votes(MadeWith::Threshold(scheme), &signed.completion.signatures);
+            let digest = signature::digest_in_votes(KeyKind::Threshold(scheme), &signed.completion.signatures);
             let same = digest == Some(body.digest) && signed.intent_digest == body.intent_digest;
             return if same { Ok(()) } else { Err(Problem::NotCertified { request }) };
         }
@@ -358,29 +358,29 @@ impl Ledger {
         }
         // Another attempt, of other signers, may have completed what this node voted for.
         if voted {
-            self.warn(&signed.place, Oddity::CertificateElsewhere { request });
+            self.warn(&signed.position, WarningKind::CertificateElsewhere { request });
         }
         Ok(())
     }
 
-    fn signed_with_certified_key(&mut self, signed: &Signed) -> Result<(), Problem> {
-        let Signed { completion, request, .. } = signed;
+    fn check_signing_key(&mut self, signed: &SignedRequest) -> Result<(), Problem> {
+        let SignedRequest { completion, request, .. } = signed;
         let key = completion.key.clone();
-        let How::Threshold { scheme, .. } = signed.how else { return self.signed_at_home(signed) };
+        let SigningMethod::Threshold { scheme, .. } = signed.method else { return self.check_hsm_signature(signed) };
         let mut each = completion.signatures.iter();
         let mut are_children = |record| each.all(|s| signature::is_child(record, &s.path, &s.public_key, &s.to_sign));
         match self.keys.get(&key) {
             Some((record, _)) if record.scheme == scheme && are_children(record) => {}
             Some(_) => return Err(Problem::OtherKey { request: request.1, key }),
             None if self.scope == Scope::AllSigners => return Err(Problem::NoKey { request: request.1, key }),
-            None => self.warn(&signed.place, Oddity::KeyElsewhere { key }),
+            None => self.warn(&signed.position, WarningKind::KeyElsewhere { key }),
         }
         Ok(())
     }
 
     /// The home node's own log must contain the key's record, so a missing record is a fault in every scope.
-    fn signed_at_home(&self, signed: &Signed) -> Result<(), Problem> {
-        let Signed { completion, request, place, .. } = signed;
+    fn check_hsm_signature(&self, signed: &SignedRequest) -> Result<(), Problem> {
+        let SignedRequest { completion, request, position, .. } = signed;
         let (key, request) = (completion.key.clone(), request.1);
         match self.hsm_keys.get(&key) {
             None => Err(Problem::NoKey { request, key }),
@@ -389,7 +389,7 @@ impl Ledger {
             {
                 Err(Problem::OtherKey { request, key })
             }
-            Some((record, _)) if record.home != place.node => {
+            Some((record, _)) if record.home != position.node => {
                 Err(Problem::NotHome { request, key, home: record.home.clone() })
             }
             Some(_) => Ok(()),
@@ -397,10 +397,10 @@ impl Ledger {
     }
 
     /// The home node's own log must contain the KEK's record, so a missing record is a fault in every scope.
-    fn used_at_home(&self, place: &LeafPosition, kek: KeyName, first: FirstVersion) -> Result<(), KekProblem> {
+    fn check_kek_use(&self, position: &EntryPosition, kek: KeyName, first: FirstVersion) -> Result<(), KekProblem> {
         match self.hsm_keys.get(&kek) {
             None => Err(KekProblem::NoKek { kek }),
-            Some((record, _)) if record.home != place.node => {
+            Some((record, _)) if record.home != position.node => {
                 Err(KekProblem::NotHome { kek, home: record.home.clone() })
             }
             Some((record, _)) => match record.material {

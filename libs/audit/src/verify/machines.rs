@@ -1,11 +1,11 @@
 //! Tracks the machines that a cluster has had. A replaced node keeps its name, so logs and votes are attributed to a
 //! name and an identity key together. A new machine is not accountable for anything that the old one signed.
 
-use super::Basis;
+use super::TrustedInputs;
 use super::finding::{BundleProblem, Finding, Problem};
 use super::ledger::Scope;
 use super::walk::Walk;
-use super::warning::{Oddity, Warning};
+use super::warning::{WarningKind, Warning};
 use crate::merkle::{Frontier, leaf_hash};
 use std::collections::BTreeSet;
 use tally_domain::roster::Roster;
@@ -21,7 +21,7 @@ pub(super) struct Machine {
 impl Machine {
     /// The machine that has this name in a roster.
     pub(super) fn of(roster: &Roster, node: &NodeName) -> Self {
-        Self { node: node.clone(), identity: roster.node(node).map(|seated| seated.identity.to_string()) }
+        Self { node: node.clone(), identity: roster.node(node).map(|member| member.identity.to_string()) }
     }
 
     pub(super) fn is_in(&self, roster: &Roster) -> bool {
@@ -31,16 +31,16 @@ impl Machine {
 
 /// The prefix of a machine's log that a node had seen when the machine left the roster.
 pub(super) struct LastSeen {
-    pub(super) leaf: u64,
+    pub(super) entry_index: u64,
     pub(super) machine: Machine,
     pub(super) size: u64,
     pub(super) root: Digest,
 }
 
 /// The roster of the last bundle that any log has activated.
-pub(super) fn last_roster<'a>(basis: Basis<'a>, walks: &[Walk<'a>]) -> &'a Roster {
-    let activated = activated(walks).filter_map(|digest| basis.bundles.get(digest));
-    activated.max_by_key(|facts| facts.name.version).map_or(basis.roster, |facts| &facts.roster)
+pub(super) fn last_roster<'a>(trusted: TrustedInputs<'a>, walks: &[Walk<'a>]) -> &'a Roster {
+    let activated = activated(walks).filter_map(|digest| trusted.bundles.get(digest));
+    activated.max_by_key(|facts| facts.name.version).map_or(trusted.roster, |facts| &facts.roster)
 }
 
 fn activated<'w>(walks: &'w [Walk<'_>]) -> impl Iterator<Item = &'w Digest> {
@@ -51,40 +51,40 @@ fn activated<'w>(walks: &'w [Walk<'_>]) -> impl Iterator<Item = &'w Digest> {
 /// so one former signer's log may be missing or end early.
 pub(super) fn scope(last: &Roster, walks: &[Walk<'_>]) -> Scope {
     let signers = |roster: &Roster| roster.signers().map(|n| Machine::of(roster, &n.name)).collect::<BTreeSet<_>>();
-    let is_whole = |machine: &Machine| {
+    let is_complete = |machine: &Machine| {
         let seen = walks.iter().flat_map(|walk| &walk.bundles.left).filter(|seen| seen.machine == *machine);
         let size = seen.map(|seen| seen.size).max().unwrap_or(0);
         walks.iter().any(|walk| walk.machine == *machine && walk.report.entries >= size)
     };
-    let lacking: BTreeSet<_> = last.history().flat_map(signers).filter(|machine| !is_whole(machine)).collect();
-    if lacking.len() <= 1 && lacking.is_disjoint(&signers(last)) { Scope::AllSigners } else { Scope::SomeLogs }
+    let incomplete: BTreeSet<_> = last.history().flat_map(signers).filter(|machine| !is_complete(machine)).collect();
+    if incomplete.len() <= 1 && incomplete.is_disjoint(&signers(last)) { Scope::AllSigners } else { Scope::SomeLogs }
 }
 
 /// Checks that new machines began with a bundle that was active, and that the logs of former ones are those that their
 /// peers saw.
-pub(super) fn check(basis: Basis<'_>, walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
+pub(super) fn check(trusted: TrustedInputs<'_>, walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
     let (mut findings, mut warnings) = (Vec::new(), Vec::new());
     for walk in walks {
         let node = &walk.report.node;
-        if let (Some(pinned), Some(found)) = (basis.bundles.first(), walk.bundles.joined_under)
+        if let (Some(pinned), Some(found)) = (trusted.bundles.first(), walk.bundles.joined_under)
             && !activated(walks).any(|digest| *digest == found)
         {
             let problem = BundleProblem::NotPinned { pinned, found }.into();
-            findings.push(Finding { node: node.clone(), leaf: None, problem });
+            findings.push(Finding { node: node.clone(), entry_index: None, problem });
         }
-        for LastSeen { leaf, machine, size, root } in walk.bundles.left.iter().filter(|seen| seen.size > 0) {
+        for LastSeen { entry_index: entry, machine, size, root } in walk.bundles.left.iter().filter(|seen| seen.size > 0) {
             let entries = walks.iter().find(|old| old.machine == *machine).map_or(&[][..], |old| old.entries);
             let Some(seen) = usize::try_from(*size).ok().and_then(|size| entries.get(..size)) else {
-                let what =
-                    Oddity::FormerLogShort { node: machine.node.clone(), seen: *size, given: entries.len() as u64 };
-                warnings.push(Warning { node: node.clone(), leaf: *leaf, what });
+                let kind =
+                    WarningKind::FormerLogShort { node: machine.node.clone(), seen: *size, supplied: entries.len() as u64 };
+                warnings.push(Warning { node: node.clone(), entry_index: *entry, kind });
                 continue;
             };
             let mut frontier = Frontier::new();
-            seen.iter().for_each(|leaf| frontier.append(leaf_hash(leaf)));
+            seen.iter().for_each(|entry| frontier.append(leaf_hash(entry)));
             if frontier.root() != *root {
-                let problem = Problem::from(BundleProblem::OtherFormerLog { node: machine.node.clone(), size: *size });
-                findings.push(Finding { node: node.clone(), leaf: Some(*leaf), problem });
+                let problem = Problem::from(BundleProblem::FormerLogDiffers { node: machine.node.clone(), size: *size });
+                findings.push(Finding { node: node.clone(), entry_index: Some(*entry), problem });
             }
         }
     }

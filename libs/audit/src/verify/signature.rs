@@ -16,9 +16,9 @@ use tally_domain::{DerivationPath, Digest, HsmKeyRecord, HsmScheme, PublicKey, S
 
 /// The kind of key that made a valid signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MadeWith {
+pub(super) enum KeyKind {
     Threshold(Scheme),
-    Resident,
+    Hsm,
 }
 
 /// Whether `public_key` at `path` is the key in an HSM that has the name.
@@ -27,20 +27,20 @@ pub(super) fn is_key(record: &HsmKeyRecord, path: &DerivationPath, public_key: &
 }
 
 /// The kind of key that made a request's signatures, if all verify and agree on it.
-pub(super) fn all_verify(signatures: &[LoggedSignature]) -> Option<MadeWith> {
-    let mut each = signatures.iter().map(|one| verifies(&one.public_key, &one.to_sign, &one.signature));
+pub(super) fn all_verify(signatures: &[LoggedSignature]) -> Option<KeyKind> {
+    let mut each = signatures.iter().map(|logged| verifies(&logged.public_key, &logged.to_sign, &logged.signature));
     let first = each.next()?;
-    first.filter(|_| each.all(|made| made == first))
+    first.filter(|_| each.all(|kind| kind == first))
 }
 
 /// The digest that votes have for the signatures of one request.
-pub(super) fn digest_in_votes(made: MadeWith, signatures: &[LoggedSignature]) -> Option<Digest> {
-    let each = signatures.iter().map(|one| {
-        let digest = match made {
-            MadeWith::Threshold(scheme) => digest_to_sign(scheme, &one.to_sign),
-            MadeWith::Resident => digest_of_resident(&one.public_key, &one.to_sign),
+pub(super) fn digest_in_votes(kind: KeyKind, signatures: &[LoggedSignature]) -> Option<Digest> {
+    let each = signatures.iter().map(|logged| {
+        let digest = match kind {
+            KeyKind::Threshold(scheme) => digest_to_sign(scheme, &logged.to_sign),
+            KeyKind::Hsm => digest_for_hsm_key(&logged.public_key, &logged.to_sign),
         };
-        Some((&one.path, digest?))
+        Some((&logged.path, digest?))
     });
     Some(voted_digest(&each.collect::<Option<Vec<_>>>()?))
 }
@@ -48,19 +48,19 @@ pub(super) fn digest_in_votes(made: MadeWith, signatures: &[LoggedSignature]) ->
 /// Verifies a signature as ECDSA over the 32-byte digest with low s, RSA-PSS over the digest, Ed25519 over the message,
 /// or BIP-340 over the digest. For BIP-340, the Merkle root of the output's scripts may follow the digest. The public
 /// key's length selects the scheme, except between Ed25519 and BIP-340. No signature is valid under both.
-fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<MadeWith> {
+fn verifies(public_key: &[u8], to_sign: &[u8], signature: &[u8]) -> Option<KeyKind> {
     match public_key.len() {
-        33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| MadeWith::Threshold(Scheme::EcdsaSecp256k1)),
+        33 => ecdsa_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::EcdsaSecp256k1)),
         32 => {
             let ed25519 = dsse::VerifyingKey::ed25519(public_key);
             if ed25519.is_ok_and(|key| key.verify(to_sign, signature).is_ok()) {
-                return Some(MadeWith::Threshold(Scheme::Ed25519));
+                return Some(KeyKind::Threshold(Scheme::Ed25519));
             }
-            bip340_verifies(public_key, to_sign, signature).map(|()| MadeWith::Threshold(Scheme::Taproot))
+            bip340_verifies(public_key, to_sign, signature).map(|()| KeyKind::Threshold(Scheme::Taproot))
         }
         _ => {
             let key = PublicKey::from_spki(public_key).ok()?;
-            key.verify(to_sign, signature).is_ok().then_some(MadeWith::Resident)
+            key.verify(to_sign, signature).is_ok().then_some(KeyKind::Hsm)
         }
     }
 }
@@ -98,7 +98,7 @@ fn digest_to_sign(scheme: Scheme, to_sign: &[u8]) -> Option<Digest> {
 }
 
 /// The same for a key in an HSM.
-fn digest_of_resident(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
+fn digest_for_hsm_key(public_key: &[u8], to_sign: &[u8]) -> Option<Digest> {
     match PublicKey::from_spki(public_key).ok()?.scheme() {
         HsmScheme::Ed25519 => Some(Digest::of(to_sign)),
         HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::from_slice(to_sign),
@@ -172,7 +172,7 @@ mod tests {
     const HALF_OF_P256: &str = "7fffffff800000007fffffffffffffffde737d56d38bcf4279dce5617e3192a8";
 
     /// Wycheproof accepts both high and low s. Only low s is accepted here, so that a request has a single signature.
-    fn ecdsa_verdicts(name: TestName, half: &str, public_key: impl Fn(&[u8]) -> Vec<u8>, wanted: MadeWith) {
+    fn ecdsa_verdicts(name: TestName, half: &str, public_key: impl Fn(&[u8]) -> Vec<u8>, expected: KeyKind) {
         let mut seen = [0, 0];
         for group in ecdsa::TestSet::load(name).unwrap().test_groups {
             let key = public_key(&group.key.key);
@@ -180,7 +180,7 @@ mod tests {
                 let low = test.sig.get(32..).is_some_and(|s| hex::encode(s).as_str() <= half);
                 let valid = test.result == TestResult::Valid && low;
                 let found = verifies(&key, &Sha256::digest(&*test.msg), &test.sig);
-                assert_eq!(found, valid.then_some(wanted), "{}", test.tc_id);
+                assert_eq!(found, valid.then_some(expected), "{}", test.tc_id);
                 seen[usize::from(valid)] += 1;
             }
         }
@@ -193,8 +193,8 @@ mod tests {
             let key = k256::ecdsa::VerifyingKey::from_sec1_bytes(point).unwrap();
             key.to_sec1_point(true).as_bytes().to_vec()
         };
-        let made_with = MadeWith::Threshold(Scheme::EcdsaSecp256k1);
-        ecdsa_verdicts(TestName::EcdsaSecp256k1Sha256P1363, HALF_OF_SECP256K1, compressed, made_with);
+        let kind = KeyKind::Threshold(Scheme::EcdsaSecp256k1);
+        ecdsa_verdicts(TestName::EcdsaSecp256k1Sha256P1363, HALF_OF_SECP256K1, compressed, kind);
     }
 
     #[test]
@@ -204,7 +204,7 @@ mod tests {
             (HsmScheme::EcdsaSecp256k1, TestName::EcdsaSecp256k1Sha256P1363, HALF_OF_SECP256K1),
         ] {
             let spki = |point: &[u8]| PublicKey::from_key(scheme, point).unwrap().to_spki();
-            ecdsa_verdicts(name, half, spki, MadeWith::Resident);
+            ecdsa_verdicts(name, half, spki, KeyKind::Hsm);
         }
     }
 
@@ -215,10 +215,10 @@ mod tests {
             let spki = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap().to_spki();
             for test in group.tests {
                 let valid = test.result == TestResult::Valid;
-                for (key, made_with) in
-                    [(&group.key.pk[..], MadeWith::Threshold(Scheme::Ed25519)), (&spki[..], MadeWith::Resident)]
+                for (key, kind) in
+                    [(&group.key.pk[..], KeyKind::Threshold(Scheme::Ed25519)), (&spki[..], KeyKind::Hsm)]
                 {
-                    assert_eq!(verifies(key, &test.msg, &test.sig), valid.then_some(made_with), "{}", test.tc_id);
+                    assert_eq!(verifies(key, &test.msg, &test.sig), valid.then_some(kind), "{}", test.tc_id);
                 }
                 seen[usize::from(valid)] += 1;
             }
@@ -235,7 +235,7 @@ mod tests {
             for test in group.tests {
                 let valid = test.result == TestResult::Valid;
                 let found = verifies(&key, &Sha256::digest(&*test.msg), &test.sig);
-                assert_eq!(found, valid.then_some(MadeWith::Resident), "{}", test.tc_id);
+                assert_eq!(found, valid.then_some(KeyKind::Hsm), "{}", test.tc_id);
             }
         }
     }

@@ -14,26 +14,26 @@ mod restored;
 mod rosters;
 mod tokens;
 
-pub(super) use frozen::Word;
-pub(super) use key_ends::signed_unaware;
+pub(super) use frozen::PeerMessage;
+pub(super) use key_ends::signed_after_retirement;
 
 use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
 use super::ledger::{Completion, Fact, Request};
 use super::machines::Machine;
-use super::warning::{Oddity, Warning};
-use super::{Approvers, Basis, FINDINGS_MAX, PermitLine, RefusalLine, Report};
+use super::warning::{WarningKind, Warning};
+use super::{BundleRules, TrustedInputs, FINDINGS_MAX, PermitLine, RefusalLine, Report};
 use crate::checkpoint::{self, Checkpoint};
-use crate::event::{Event, Verdict, What};
+use crate::event::{Event, Verdict, EventBody};
 use crate::merkle::{Frontier, leaf_hash};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use tally_domain::boot::{BootCert, Statement};
+use tally_domain::boot::{BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::key::KeyRecord;
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::roster::Roster;
-use tally_domain::vote::{Abandonment, Certificate, VOTE_TYPE, VoteBody};
+use tally_domain::vote::{Abandonment, QuorumCertificate, VOTE_TYPE, VoteBody};
 use tally_domain::{Attempt, Digest, Incarnation, Intent, KeyName, NodeName, RequestId, UnixMillis};
 
 /// Tolerance for out-of-order timestamps. An entry is timestamped when its write batch is built, but ordered by when
@@ -44,9 +44,9 @@ const DISORDER_MS: u64 = 1_000;
 /// The check of one log by itself.
 pub(super) struct Walk<'a> {
     roster: &'a Roster,
-    approvers: &'a [&'a dyn Approvers],
+    rules: &'a [&'a dyn BundleRules],
     approvals: approvals::Trace,
-    known: &'a Bundles,
+    signed_bundles: &'a Bundles,
     /// The machine that wrote the log, and whether it joined after the first bundle.
     pub(super) machine: Machine,
     joined: bool,
@@ -56,7 +56,7 @@ pub(super) struct Walk<'a> {
     /// The faults found so far.
     pub(super) findings: Vec<Finding>,
     /// Facts to check across entries and logs, with their positions.
-    pub(super) facts: Vec<Seen>,
+    pub(super) facts: Vec<LoggedFact>,
     /// Time of the last entry that was read.
     pub(super) time: UnixMillis,
     /// The log's freezes and bundles.
@@ -64,7 +64,7 @@ pub(super) struct Walk<'a> {
     pub(super) bundles: bundles::Trace,
     /// The log's restores from older copies.
     pub(super) restores: restored::Trace,
-    leaf: u64,
+    entry_index: u64,
     incarnation: Option<Incarnation>,
     intents: BTreeMap<Digest, Result<Intent, Problem>>,
     contents: contents::Contents<'a>,
@@ -79,22 +79,22 @@ pub(super) struct Walk<'a> {
     /// The active record of each threshold key.
     records: BTreeMap<KeyName, Rc<KeyRecord>>,
     /// The state of each retired key, and the request that led to it.
-    key_ends: BTreeMap<KeyName, (EndState, RequestId)>,
+    retirements: BTreeMap<KeyName, (RetirementState, RequestId)>,
     keks: keks::Keks,
 }
 
 /// A fact, with the position and time of its entry.
-pub(super) struct Seen {
-    pub(super) leaf: u64,
+pub(super) struct LoggedFact {
+    pub(super) entry_index: u64,
     pub(super) time: UnixMillis,
     pub(super) fact: Fact,
 }
 
 impl<'a> Walk<'a> {
     /// Verifies the checkpoint and every entry of one log.
-    pub(super) fn over(basis: Basis<'a>, node: &NodeName, entries: &'a [Vec<u8>], note: &str) -> Self {
+    pub(super) fn run(trusted: TrustedInputs<'a>, node: &NodeName, entries: &'a [Vec<u8>], note: &str) -> Self {
         let mut frontier = Frontier::new();
-        entries.iter().for_each(|leaf| frontier.append(leaf_hash(leaf)));
+        entries.iter().for_each(|entry| frontier.append(leaf_hash(entry)));
         let report = Report {
             node: node.clone(),
             former: false,
@@ -107,21 +107,21 @@ impl<'a> Walk<'a> {
             releases: 0,
             signatures: 0,
             keys: 0,
-            key_ends: Vec::new(),
+            retirements: Vec::new(),
             wraps: 0,
             tokens: 0,
             warnings: Vec::new(),
         };
-        let roster = rosters::first(basis, entries);
+        let roster = rosters::first(trusted, entries);
         let machine = Machine::of(roster, node);
-        let mut this = Self {
+        let mut walk = Self {
             roster,
-            joined: !machine.is_in(basis.roster),
+            joined: !machine.is_in(trusted.roster),
             machine,
             entries,
-            approvers: basis.approvers,
+            rules: trusted.rules,
             approvals: approvals::Trace::default(),
-            known: basis.bundles,
+            signed_bundles: trusted.bundles,
             report,
             findings: Vec::new(),
             facts: Vec::new(),
@@ -129,7 +129,7 @@ impl<'a> Walk<'a> {
             freezes: frozen::Trace::default(),
             bundles: bundles::Trace::default(),
             restores: restored::Trace::default(),
-            leaf: 0,
+            entry_index: 0,
             incarnation: None,
             intents: BTreeMap::new(),
             contents: contents::Contents::default(),
@@ -139,141 +139,141 @@ impl<'a> Walk<'a> {
             signatures: BTreeMap::new(),
             keys: BTreeSet::new(),
             records: BTreeMap::new(),
-            key_ends: BTreeMap::new(),
+            retirements: BTreeMap::new(),
             keks: keks::Keks::default(),
         };
-        this.checkpoint(node, note);
+        walk.checkpoint(node, note);
         for entry in entries {
-            match Event::from_leaf(entry) {
-                Ok(event) => this.event(event, entry),
-                Err(bad) => this.find(bad),
+            match Event::from_entry(entry) {
+                Ok(event) => walk.event(event, entry),
+                Err(bad) => walk.add_finding(bad),
             }
-            this.leaf += 1;
+            walk.entry_index += 1;
         }
-        this.report.signatures = this.signatures.values().sum();
-        this.report.keys = this.keys.len() as u64;
-        this
+        walk.report.signatures = walk.signatures.values().sum();
+        walk.report.keys = walk.keys.len() as u64;
+        walk
     }
 
     fn checkpoint(&mut self, node: &NodeName, note: &str) {
-        let Some(in_roster) = self.roster.node(node) else { return self.find_in_log(Problem::UnknownNode) };
+        let Some(in_roster) = self.roster.node(node) else { return self.add_log_finding(Problem::UnknownNode) };
         let origin = checkpoint::origin(&self.roster.cluster, node);
-        match Checkpoint::open(note, &origin, &origin, &in_roster.identity) {
-            Err(bad) => self.find_in_log(Problem::Checkpoint(bad)),
+        match Checkpoint::verify(note, &origin, &origin, &in_roster.identity) {
+            Err(bad) => self.add_log_finding(Problem::Checkpoint(bad)),
             Ok(c) if c.size != self.report.entries => {
-                self.find_in_log(Problem::Size { checkpoint: c.size, entries: self.report.entries });
+                self.add_log_finding(Problem::Size { checkpoint: c.size, entries: self.report.entries });
             }
             Ok(c) if c.root != self.report.root => {
-                self.find_in_log(Problem::Root { checkpoint: c.root, found: self.report.root });
+                self.add_log_finding(Problem::Root { checkpoint: c.root, found: self.report.root });
             }
             Ok(_) => {}
         }
     }
 
-    fn find(&mut self, problem: impl Into<Problem>) {
-        self.push(Some(self.leaf), problem.into());
+    fn add_finding(&mut self, problem: impl Into<Problem>) {
+        self.push(Some(self.entry_index), problem.into());
     }
 
-    fn find_in_log(&mut self, problem: Problem) {
+    fn add_log_finding(&mut self, problem: Problem) {
         self.push(None, problem);
     }
 
-    fn push(&mut self, leaf: Option<u64>, problem: Problem) {
+    fn push(&mut self, entry_index: Option<u64>, problem: Problem) {
         if self.findings.len() < FINDINGS_MAX {
-            self.findings.push(Finding { node: self.report.node.clone(), leaf, problem });
+            self.findings.push(Finding { node: self.report.node.clone(), entry_index, problem });
         }
     }
 
-    fn warn(&mut self, what: Oddity) {
-        self.report.warnings.push(Warning { node: self.report.node.clone(), leaf: self.leaf, what });
+    fn warn(&mut self, kind: WarningKind) {
+        self.report.warnings.push(Warning { node: self.report.node.clone(), entry_index: self.entry_index, kind });
     }
 
-    fn fact(&mut self, fact: Fact) {
-        self.facts.push(Seen { leaf: self.leaf, time: self.time, fact });
+    fn add_fact(&mut self, fact: Fact) {
+        self.facts.push(LoggedFact { entry_index: self.entry_index, time: self.time, fact });
     }
 
-    fn event(&mut self, event: Event, leaf: &'a [u8]) {
+    fn event(&mut self, event: Event, entry: &'a [u8]) {
         if event.node != self.report.node {
-            return self.find(Problem::OtherNode { said: event.node });
+            return self.add_finding(Problem::OtherNode { claimed: event.node });
         }
-        if let What::Boot { boot_cert, .. } = &event.what {
+        if let EventBody::Boot { boot_cert, .. } = &event.body {
             self.boot(boot_cert, &event);
         } else if self.incarnation != Some(event.incarnation) {
-            self.find(Problem::NotBooted { said: event.incarnation });
+            self.add_finding(Problem::NotBooted { claimed: event.incarnation });
         } else if event.time.plus(DISORDER_MS) < self.time {
-            self.warn(Oddity::ClockWentBack { ms: self.time.0 - event.time.0 });
+            self.warn(WarningKind::ClockWentBack { ms: self.time.0 - event.time.0 });
         }
         self.time = event.time;
-        let checked = match event.what {
-            What::SessionFailed { .. } | What::HandedOver { .. } => Ok(()),
-            What::Boot { bundle, .. } => self.booted_under(bundle),
-            What::IntentReceived { envelope, digest, .. } => self.intent(&envelope, digest),
-            What::Content { id, .. } => {
-                self.contents.add(id, leaf);
+        let checked = match event.body {
+            EventBody::SessionFailed { .. } | EventBody::StateSynced { .. } => Ok(()),
+            EventBody::Boot { bundle, .. } => self.booted_under(bundle),
+            EventBody::IntentReceived { envelope, digest, .. } => self.intent(&envelope, digest),
+            EventBody::Content { id, .. } => {
+                self.contents.add(id, entry);
                 Ok(())
             }
-            What::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, .. } => {
+            EventBody::Decided { tenant, request_id, intent_digest, verdict, bundle, summary, .. } => {
                 self.decided((tenant, request_id), intent_digest, verdict, bundle, summary)
             }
-            What::Voted { vote } => self.voted(&vote),
-            What::Released { tenant, request_id, attempt, certificate, partial_digest } => {
+            EventBody::Voted { vote } => self.voted(&vote),
+            EventBody::Released { tenant, request_id, attempt, certificate, partial_digest } => {
                 self.released((tenant, request_id), attempt, &certificate, partial_digest)
             }
-            What::Certified { certificate } => self.certified(&certificate),
-            What::Abandoned { statement } => self.abandoned(&statement),
-            What::Completed { tenant, request_id, intent_digest, key, signatures } => {
+            EventBody::Certified { certificate } => self.certified(&certificate),
+            EventBody::Abandoned { message } => self.abandoned(&message),
+            EventBody::Completed { tenant, request_id, intent_digest, key, signatures } => {
                 self.completed((tenant, request_id), intent_digest, Completion { key, signatures })
             }
-            What::KeyPending { record } => self.key_pending(&record),
-            What::KeyActive { certificate } => self.key_active(&certificate),
-            What::HsmKeyPending { record } => self.hsm_key_pending(&record),
-            What::HsmKeyActive { certificate } => self.hsm_key_active(&certificate),
-            What::KekMade(made) => self.kek_made(made),
-            What::KekChanged(changed) => self.kek_changed(changed),
-            What::HomeRestored(restored) => self.home_restored(restored),
-            What::Wrapped(wrapped) => self.wrapped(wrapped),
-            What::DomainChanged(changed) => self.domain_changed(changed),
-            What::TokensUsed(used) => self.tokens_used(used),
-            What::Frozen { statement } => self.frozen(&statement),
-            What::Unfreezing { statement } => self.unfreezing(&statement),
-            What::Unfrozen { certificate } => self.unfrozen(&certificate),
-            What::EpochVoted { vote } => self.epoch_voted(&vote),
-            What::EpochActive { certificate } => self.epoch_active(&certificate),
-            What::EpochErased { record } => self.epoch_erased(&record),
-            What::KeyEndVoted { vote } => self.key_end_voted(&vote),
-            What::KeyEndCertified { certificate } => self.key_end_certified(&certificate),
-            What::KeyErased { key } => self.key_erased(key),
+            EventBody::KeyPending { record } => self.key_pending(&record),
+            EventBody::KeyActive { certificate } => self.key_active(&certificate),
+            EventBody::HsmKeyPending { record } => self.hsm_key_pending(&record),
+            EventBody::HsmKeyActive { certificate } => self.hsm_key_active(&certificate),
+            EventBody::KekCreated(created) => self.kek_created(created),
+            EventBody::KekChanged(changed) => self.kek_changed(changed),
+            EventBody::HsmKeyRestored(restored) => self.hsm_key_restored(restored),
+            EventBody::Wrapped(wrapped) => self.wrapped(wrapped),
+            EventBody::DomainChanged(changed) => self.domain_changed(changed),
+            EventBody::TokensUsed(used) => self.tokens_used(used),
+            EventBody::Frozen { message } => self.frozen(&message),
+            EventBody::UnfreezeVoted { message } => self.unfreeze_voted(&message),
+            EventBody::Unfrozen { certificate } => self.unfrozen(&certificate),
+            EventBody::EpochVoted { vote } => self.epoch_voted(&vote),
+            EventBody::EpochActive { certificate } => self.epoch_active(&certificate),
+            EventBody::EpochErased { record } => self.epoch_erased(&record),
+            EventBody::RetirementVoted { vote } => self.retirement_voted(&vote),
+            EventBody::RetirementCertified { certificate } => self.retirement_certified(&certificate),
+            EventBody::KeyErased { key } => self.key_erased(key),
             // Checking that the file decrypts needs the recovery key, so it is left to recovery drills.
-            What::BackedUp { .. } => Ok(()),
-            What::Waiting(waiting) => self.waiting(&waiting),
-            What::Said { approval } => self.approval(&approval),
-            What::Cancelled { cancellation } => self.cancelled(&cancellation),
-            What::Reported { outcome } => self.reported(&outcome),
-            What::Bundle(event) => self.bundle(&event),
-            What::Accepted { statement } => self.accepted(&statement),
-            What::Banned { key, peer, .. } => {
-                self.warn(Oddity::Banned { peer, key });
+            EventBody::BackedUp { .. } => Ok(()),
+            EventBody::ApprovalPending(pending) => self.approval_pending(&pending),
+            EventBody::ApproverDecided { approval } => self.approval(&approval),
+            EventBody::Cancelled { cancellation } => self.cancelled(&cancellation),
+            EventBody::OutcomeReported { outcome } => self.reported(&outcome),
+            EventBody::Bundle(event) => self.bundle(&event),
+            EventBody::RestoreAccepted { message } => self.restore_accepted(&message),
+            EventBody::Banned { key, peer, .. } => {
+                self.warn(WarningKind::Banned { peer, key });
                 Ok(())
             }
-            What::BanLifted { key, peer } => {
-                self.warn(Oddity::BanLifted { peer, key });
+            EventBody::BanLifted { key, peer } => {
+                self.warn(WarningKind::BanLifted { peer, key });
                 Ok(())
             }
         };
         if let Err(problem) = checked {
-            self.find(problem);
+            self.add_finding(problem);
         }
     }
 
     fn boot(&mut self, boot_cert: &Envelope, event: &Event) {
         let now = event.incarnation;
-        match BootCert::open(boot_cert, self.roster) {
-            Err(bad) => self.find(Problem::BootCert(bad)),
-            Ok(cert) if cert.node != self.report.node || cert.incarnation != now => self.find(Problem::OtherBoot),
+        match BootCert::verify(boot_cert, self.roster) {
+            Err(bad) => self.add_finding(Problem::BootCert(bad)),
+            Ok(cert) if cert.node != self.report.node || cert.incarnation != now => self.add_finding(Problem::OtherBoot),
             Ok(cert) => self.started(&cert, event),
         }
         if let Some(before) = self.incarnation.filter(|before| *before >= now) {
-            self.find(Problem::BootNotNewer { before, now });
+            self.add_finding(Problem::BootNotNewer { before, now });
         }
         self.incarnation = Some(now);
     }
@@ -288,19 +288,19 @@ impl<'a> Walk<'a> {
         if self.intents.get(&digest).is_some_and(Result::is_ok) {
             return Ok(());
         }
-        let believed = self.believe(envelope);
-        if believed.is_ok() || !self.intents.contains_key(&digest) {
-            self.intents.insert(digest, believed);
+        let verified = self.verify_intent(envelope);
+        if verified.is_ok() || !self.intents.contains_key(&digest) {
+            self.intents.insert(digest, verified);
         }
         Ok(())
     }
 
-    fn believe(&self, envelope: &Envelope) -> Result<Intent, Problem> {
+    fn verify_intent(&self, envelope: &Envelope) -> Result<Intent, Problem> {
         let client = Intent::claimed_client(envelope)?;
-        let known = self.roster.client(&client).ok_or(Problem::UnknownClient { client: client.clone() })?;
-        let intent = known.open_intent(envelope)?;
+        let roster_client = self.roster.client(&client).ok_or(Problem::UnknownClient { client: client.clone() })?;
+        let intent = roster_client.verify_intent(envelope)?;
         self.contents.check(&intent)?;
-        if intent.tenant == known.tenant { Ok(intent) } else { Err(Problem::OtherTenant { client }) }
+        if intent.tenant == roster_client.tenant { Ok(intent) } else { Err(Problem::OtherTenant { client }) }
     }
 
     fn decided(
@@ -311,11 +311,11 @@ impl<'a> Walk<'a> {
         bundle: Digest,
         summary: String,
     ) -> Result<(), Problem> {
-        let leaf = self.leaf;
-        self.is_active(request_id, bundle)?;
+        let entry_index = self.entry_index;
+        self.check_active(request_id, bundle)?;
         match verdict {
             Verdict::Refused { reason, rule, condition } => {
-                let line = RefusalLine { leaf, tenant, request_id, reason, rule, condition, summary };
+                let line = RefusalLine { entry_index, tenant, request_id, reason, rule, condition, summary };
                 self.report.refusals.push(line);
                 Ok(())
             }
@@ -326,23 +326,23 @@ impl<'a> Walk<'a> {
                 if (&intent.tenant, intent.request_id) != (&tenant, request_id) {
                     return Err(Problem::IntentMismatch { request: request_id, field: "request_id" });
                 }
-                let statements = self.statements(intent, &rule, bundle);
+                let attestations = self.attestations(intent, &rule, bundle);
                 self.approvals.permitted((tenant.clone(), request_id), &rule, bundle);
                 self.permits.insert(((tenant.clone(), request_id), intent_digest, bundle));
-                let said = statements.clone().unwrap_or_default();
-                self.report.permits.push(PermitLine { leaf, tenant, request_id, rule, summary, statements: said });
-                statements.map(drop)
+                let descriptions = attestations.clone().unwrap_or_default();
+                self.report.permits.push(PermitLine { entry_index, tenant, request_id, rule, summary, attestations: descriptions });
+                attestations.map(drop)
             }
         }
     }
 
-    fn voted(&mut self, vote: &Statement) -> Result<(), Problem> {
+    fn voted(&mut self, vote: &SignedMessage) -> Result<(), Problem> {
         let (cert, bytes) = vote.open(VOTE_TYPE, self.roster).map_err(Problem::Vote)?;
         let body = Rc::new(VoteBody::from_bytes(bytes).map_err(Problem::Vote)?);
         if cert.node != self.report.node || Some(cert.incarnation) != self.incarnation {
             return Err(Problem::OtherVoter { voter: cert.node });
         }
-        self.fact(Fact::Vote { voter: self.machine.clone(), body: Rc::clone(&body) });
+        self.add_fact(Fact::Vote { voter: self.machine.clone(), body: Rc::clone(&body) });
         let request = (body.tenant.clone(), body.request_id);
         if body.signers.contains(&self.report.node) {
             self.votes.insert((request.clone(), body.attempt), Rc::clone(&body));
@@ -350,15 +350,15 @@ impl<'a> Walk<'a> {
         if !self.permits.contains(&(request, body.intent_digest, body.bundle)) {
             return Err(Problem::VoteNotPermitted { request: body.request_id });
         }
-        self.vote_is_approved(&body)?;
-        self.intent_is_not_frozen(body.intent_digest)
+        self.check_vote_approvals(&body)?;
+        self.check_intent_not_frozen(body.intent_digest)
     }
 
     fn released(
         &mut self,
         request: Request,
         attempt: Attempt,
-        certificate: &Certificate,
+        certificate: &QuorumCertificate,
         partial: Digest,
     ) -> Result<(), Problem> {
         self.report.releases += 1;
@@ -372,21 +372,21 @@ impl<'a> Walk<'a> {
             return Err(Problem::NotASigner);
         }
         for voter in certificate.voters(roster) {
-            self.fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
+            self.add_fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
         }
-        self.fact(Fact::Certificate { body: Rc::clone(&body) });
-        self.fact(Fact::Release { by: self.machine.clone(), body: Rc::clone(&body), partial });
-        self.is_not_cancelled(&request)?;
+        self.add_fact(Fact::Certificate { body: Rc::clone(&body) });
+        self.add_fact(Fact::Release { by: self.machine.clone(), body: Rc::clone(&body), partial });
+        self.check_not_cancelled(&request)?;
         match self.votes.get(&(request, attempt)) {
-            Some(own) if **own == *body => self.intent_is_not_frozen(body.intent_digest),
+            Some(own) if **own == *body => self.check_intent_not_frozen(body.intent_digest),
             _ => Err(Problem::ReleaseWithoutVote { request: request_id }),
         }
     }
 
-    fn abandoned(&mut self, statement: &Statement) -> Result<(), Problem> {
-        let (by, what) = Abandonment::open(statement, self.roster).map_err(Problem::Abandonment)?;
+    fn abandoned(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (by, abandonment) = Abandonment::verify(message, self.roster).map_err(Problem::Abandonment)?;
         let by = Machine::of(self.roster, &by);
-        self.fact(Fact::Abandonment { by, request: (what.tenant, what.request_id), attempt: what.attempt });
+        self.add_fact(Fact::Abandonment { by, request: (abandonment.tenant, abandonment.request_id), attempt: abandonment.attempt });
         Ok(())
     }
 

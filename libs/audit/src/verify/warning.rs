@@ -1,7 +1,7 @@
 //! Warnings: events that are allowed, but that an auditor should review.
 
 use std::fmt;
-use tally_domain::time::span_words;
+use tally_domain::time::format_duration;
 use tally_domain::{Attempt, KeyName, NodeName, RequestId};
 
 /// Something that is allowed but worth a look, and where.
@@ -10,24 +10,24 @@ pub struct Warning {
     /// The node that owns the log.
     pub node: NodeName,
     /// Index of the audit log entry.
-    pub leaf: u64,
+    pub entry_index: u64,
     /// The event.
-    pub what: Oddity,
+    pub kind: WarningKind,
 }
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "log of {}, entry {}: {}", self.node, self.leaf, self.what)
+        write!(f, "log of {}, entry {}: {}", self.node, self.entry_index, self.kind)
     }
 }
 
 /// An event that is worth a look.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Oddity {
+pub enum WarningKind {
     /// A former machine's log is missing, or was exported before its end.
     #[error(
-        "{node}'s former machine had {seen} audit log entries, but only {given} were supplied; verification has not \
+        "{node}'s former machine had {seen} audit log entries, but only {supplied} were supplied; verification has not \
          checked what it did on its own after those entries"
     )]
     FormerLogShort {
@@ -36,24 +36,24 @@ pub enum Oddity {
         /// Number of log entries that it had presented.
         seen: u64,
         /// Number of its entries supplied for verification.
-        given: u64,
+        supplied: u64,
     },
     /// The node accepted a certificate or a freeze from an earlier roster after the roster had changed.
     #[error(
         "the quorum certificate or freeze was signed under an earlier roster but logged after the roster changed; \
          other logs should have recorded it before the change"
     )]
-    OfEarlierVoters,
+    EarlierRoster,
     /// A bundle became active without a node that it still lists.
     #[error("policy bundle {version} became active without {node}, which the other operators had declared gone")]
-    CountedOut {
+    NodeExcluded {
         /// The bundle's number.
         version: u64,
         /// The node.
         node: NodeName,
     },
     /// The node's clock went back.
-    #[error("the node's clock went back by {}", span_words(*.ms))]
+    #[error("the node's clock went back by {}", format_duration(*.ms))]
     ClockWentBack {
         /// The size of the jump, in milliseconds.
         ms: u64,
@@ -111,7 +111,7 @@ pub enum Oddity {
          older copy, and operators have accepted the restore",
         .attempt.0
     )]
-    Forgotten {
+    LostInRestore {
         /// The node.
         node: NodeName,
         /// The request.
@@ -125,7 +125,7 @@ pub enum Oddity {
         "{node}'s log no longer has a message that it signed about a freeze or a key's retirement or destruction: \
          it was restored from an older copy, and operators have accepted the restore"
     )]
-    WordForgotten {
+    MessageLostInRestore {
         /// The node.
         node: NodeName,
     },
@@ -149,7 +149,7 @@ pub enum Oddity {
         "{node}'s log ends just before a message that it signed about a freeze or a key's retirement or \
          destruction; this is harmless if the nodes were running during the export; export again to include it"
     )]
-    WordNotYetInOwnLog {
+    MessageNotYetInOwnLog {
         /// The node.
         node: NodeName,
     },

@@ -3,10 +3,10 @@
 
 use super::FINDINGS_MAX;
 use super::absence::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
-use super::finding::{Finding, FreezeProblem, Witness};
+use super::finding::{Finding, FreezeProblem, EntryRef};
 use super::machines::Machine;
-use super::walk::{Walk, Word};
-use super::warning::{Oddity, Warning};
+use super::walk::{Walk, PeerMessage};
+use super::warning::{WarningKind, Warning};
 use std::collections::BTreeMap;
 use tally_domain::{Digest, NodeName, UnixMillis};
 
@@ -14,41 +14,41 @@ use tally_domain::{Digest, NodeName, UnixMillis};
 pub(super) fn check(walks: &[Walk<'_>]) -> (Vec<Finding>, Vec<Warning>) {
     let logs: BTreeMap<&Machine, &Walk<'_>> = walks.iter().map(|walk| (&walk.machine, walk)).collect();
     let latest = walks.iter().map(|walk| walk.time).max().unwrap_or(UnixMillis(0));
-    let mut first: BTreeMap<(&Machine, Digest), (&NodeName, &Word)> = BTreeMap::new();
+    let mut first: BTreeMap<(&Machine, Digest), (&NodeName, &PeerMessage)> = BTreeMap::new();
     for walk in walks {
-        for word in &walk.freezes.others {
-            let shown = first.entry((&word.by, word.digest)).or_insert((&walk.report.node, word));
-            if word.time < shown.1.time {
-                *shown = (&walk.report.node, word);
+        for message in &walk.freezes.others {
+            let earliest = first.entry((&message.by, message.digest)).or_insert((&walk.report.node, message));
+            if message.time < earliest.1.time {
+                *earliest = (&walk.report.node, message);
             }
         }
     }
     let (mut findings, mut warnings) = (Vec::new(), Vec::new());
-    for ((by, digest), (node, word)) in first {
+    for ((by, digest), (node, message)) in first {
         let Some(own) = logs.get(by).filter(|own| !own.freezes.own.contains(&digest)) else { continue };
         let by = &by.node;
-        if own.restores.has_forgotten(word.time) {
-            let what = Oddity::WordForgotten { node: by.clone() };
-            warnings.push(Warning { node: node.clone(), leaf: word.leaf, what });
+        if own.restores.was_lost(message.time) {
+            let kind = WarningKind::MessageLostInRestore { node: by.clone() };
+            warnings.push(Warning { node: node.clone(), entry_index: message.entry_index, kind });
             continue;
         }
-        let shown_by = Witness { node: node.clone(), leaf: word.leaf };
+        let evidence_at = EntryRef { node: node.clone(), entry_index: message.entry_index };
         // A node logs its start first, so a log without entries must have been emptied.
-        let goes_on = own.report.entries == 0 || own.time > word.time.plus(CLOCK_SLACK_MS);
-        let problem = if goes_on {
-            FreezeProblem::WordRemoved { by: by.clone(), shown_by }
+        let continues = own.report.entries == 0 || own.time > message.time.plus(CLOCK_SLACK_MS);
+        let problem = if continues {
+            FreezeProblem::MessageRemoved { by: by.clone(), evidence_at }
         } else if own.report.former {
             // No later export can exist for a former machine.
             continue;
-        } else if latest > word.time.plus(EXPORT_SLACK_MS) {
-            FreezeProblem::EndsEarly { by: by.clone(), shown_by }
+        } else if latest > message.time.plus(EXPORT_SLACK_MS) {
+            FreezeProblem::EndsEarly { by: by.clone(), evidence_at }
         } else {
-            let what = Oddity::WordNotYetInOwnLog { node: by.clone() };
-            warnings.push(Warning { node: node.clone(), leaf: word.leaf, what });
+            let kind = WarningKind::MessageNotYetInOwnLog { node: by.clone() };
+            warnings.push(Warning { node: node.clone(), entry_index: message.entry_index, kind });
             continue;
         };
         if findings.len() < FINDINGS_MAX {
-            findings.push(Finding { node: by.clone(), leaf: None, problem: problem.into() });
+            findings.push(Finding { node: by.clone(), entry_index: None, problem: problem.into() });
         }
     }
     (findings, warnings)

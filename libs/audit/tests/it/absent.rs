@@ -1,52 +1,52 @@
 //! If a node shortens its log and signs a new checkpoint, the other nodes' logs expose it.
 
 use crate::support::world::*;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_audit::verify::*;
-use tally_domain::boot::{BadStatement, BootCert};
+use tally_domain::boot::{BadSignedMessage, BootCert};
 use tally_domain::restored::{Acceptance, Start};
 use tally_domain::*;
 
 /// A node's events, each with its time in seconds.
-type Story = Vec<(u64, What)>;
+type Timeline = Vec<(u64, EventBody)>;
 
 /// Requests 1 and 2, at seconds 100 and 200, by nodes 1 and 2; node 3 only learns the signatures.
-fn story(w: &World, i: usize) -> Story {
-    let mut story = vec![(0, w.boot(i)), (1, w.key_active(HOT))];
+fn timeline(w: &World, i: usize) -> Timeline {
+    let mut timeline = vec![(0, w.boot(i)), (1, w.key_active(HOT))];
     for n in [1, 2] {
         let (at, intent) = (100 * u64::from(n), w.intent(n, HOT));
         if i < 2 {
-            story.extend(w.request_at(i, &intent, &[0, 1]).into_iter().map(|what| (at, what)));
+            timeline.extend(w.request_at(i, &intent, &[0, 1]).into_iter().map(|body| (at, body)));
         }
-        story.push((at + 1, w.completed(&intent)));
+        timeline.push((at + 1, w.completed(&intent)));
     }
-    story
+    timeline
 }
 
 /// An event that involves no other node.
-fn alone(at: u64) -> (u64, What) {
-    (at, What::SessionFailed { request_id: None, what: "SIGNERS".into(), culprit: None, missing: Vec::new() })
+fn local_event(at: u64) -> (u64, EventBody) {
+    (at, EventBody::SessionFailed { request_id: None, reason: "SIGNERS".into(), culprit: None, missing: Vec::new() })
 }
 
-fn before(second: u64, mut story: Story) -> Story {
-    story.retain(|(at, _)| *at < second);
-    story
+fn before(second: u64, mut timeline: Timeline) -> Timeline {
+    timeline.retain(|(at, _)| *at < second);
+    timeline
 }
 
 /// The log, with a checkpoint by the node itself; it verifies as long as nobody looks at other logs.
-fn export(w: &World, i: usize, story: Story) -> ExportedLog {
-    let (times, whats): (Vec<_>, Vec<_>) = story.into_iter().unzip();
-    let mut events = w.events(i, whats);
+fn export(w: &World, i: usize, timeline: Timeline) -> ExportedLog {
+    let (times, bodies): (Vec<_>, Vec<_>) = timeline.into_iter().unzip();
+    let mut events = w.events(i, bodies);
     events.iter_mut().zip(times).for_each(|(event, at)| event.time = UnixMillis(at * 1_000));
-    let log = w.seal(i, events.iter().map(|event| event.to_leaf()).collect());
+    let log = w.sign_log(i, events.iter().map(|event| event.to_entry()).collect());
     verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint).unwrap();
     log
 }
 
 /// All logs, with one node's replaced.
-fn with(w: &World, i: usize, replaced: Story) -> Vec<ExportedLog> {
-    let story = |n| if n == i { replaced.clone() } else { story(w, n) };
-    (0..3).map(|n| export(w, n, story(n))).collect()
+fn logs_with(w: &World, i: usize, replaced: Timeline) -> Vec<ExportedLog> {
+    let timeline = |n| if n == i { replaced.clone() } else { timeline(w, n) };
+    (0..3).map(|n| export(w, n, timeline(n))).collect()
 }
 
 fn findings(w: &World, logs: &[ExportedLog]) -> Vec<Finding> {
@@ -55,17 +55,17 @@ fn findings(w: &World, logs: &[ExportedLog]) -> Vec<Finding> {
 
 /// The finding for a vote by node 2 that is in node 1's log but missing from node 2's.
 fn vote_removed(n: u8) -> Finding {
-    let shown_by = Witness { node: node_name(0), leaf: if n == 1 { 5 } else { 10 } };
-    let problem = Problem::VoteRemoved { voter: node_name(1), request: request(n), attempt: Attempt(1), shown_by };
-    Finding { node: node_name(1), leaf: None, problem }
+    let evidence_at = EntryRef { node: node_name(0), entry_index: if n == 1 { 5 } else { 10 } };
+    let problem = Problem::VoteRemoved { voter: node_name(1), request: request(n), attempt: Attempt(1), evidence_at };
+    Finding { node: node_name(1), entry_index: None, problem }
 }
 
 #[test]
 fn s_5_1_an_emptied_log_is_found() {
     let w = World::new();
-    assert!(verify_together(&w.roster, &with(&w, 1, story(&w, 1))).unwrap().iter().all(|r| r.warnings.is_empty()));
+    assert!(verify_together(&w.roster, &logs_with(&w, 1, timeline(&w, 1))).unwrap().iter().all(|r| r.warnings.is_empty()));
     for emptied in [vec![], vec![(300, w.boot(1))]] {
-        assert_eq!(findings(&w, &with(&w, 1, emptied)), [vote_removed(1), vote_removed(2)]);
+        assert_eq!(findings(&w, &logs_with(&w, 1, emptied)), [vote_removed(1), vote_removed(2)]);
     }
     let text = vote_removed(2).to_string();
     let id = request(2);
@@ -81,104 +81,104 @@ fn s_5_1_an_emptied_log_is_found() {
 #[test]
 fn s_5_1_log_that_was_truncated_and_then_continued_is_detected() {
     let w = World::new();
-    let mut cut = before(200, story(&w, 1));
-    cut.push(alone(300));
-    assert_eq!(findings(&w, &with(&w, 1, cut)), [vote_removed(2)]);
+    let mut cut = before(200, timeline(&w, 1));
+    cut.push(local_event(300));
+    assert_eq!(findings(&w, &logs_with(&w, 1, cut)), [vote_removed(2)]);
     // Within the allowed clock skew, the omission is not proven yet.
-    let mut soon = before(200, story(&w, 1));
-    soon.push(alone(205));
-    verify_together(&w.roster, &with(&w, 1, soon)).unwrap();
+    let mut soon = before(200, timeline(&w, 1));
+    soon.push(local_event(205));
+    verify_together(&w.roster, &logs_with(&w, 1, soon)).unwrap();
 }
 
 /// Node 1's operator accepts a node, of which node 1 had seen the first start.
-fn acceptance(w: &World, of: usize) -> What {
-    let cert = BootCert::open(&w.boots[of].1, &w.roster).unwrap();
+fn acceptance(w: &World, of: usize) -> EventBody {
+    let cert = BootCert::verify(&w.boots[of].1, &w.roster).unwrap();
     let accepted =
-        Acceptance { node: node_name(of), leaves: 11, starts: vec![Start::of(&cert)], at: UnixMillis(310_000) };
-    What::Accepted { statement: accepted.sign(&w.boots[0].0, &w.boots[0].1) }
+        Acceptance { node: node_name(of), entries_seen: 11, starts: vec![Start::of(&cert)], at: UnixMillis(310_000) };
+    EventBody::RestoreAccepted { message: accepted.sign(&w.boots[0].0, &w.boots[0].1) }
 }
 
 #[test]
 fn entries_lost_in_an_accepted_restore_are_reported_as_forgotten_not_removed() {
     let w = World::new();
-    let mut restored = before(200, story(&w, 1));
-    restored.extend([alone(150), (300, w.second_boot(1).0), alone(301)]);
-    assert_eq!(findings(&w, &with(&w, 1, restored.clone())), [vote_removed(2)]);
+    let mut restored = before(200, timeline(&w, 1));
+    restored.extend([local_event(150), (300, w.second_boot(1).0), local_event(301)]);
+    assert_eq!(findings(&w, &logs_with(&w, 1, restored.clone())), [vote_removed(2)]);
 
     let last = restored.len();
     restored.push((311, acceptance(&w, 1)));
-    restored.push(alone(400));
-    let reports = verify_together(&w.roster, &with(&w, 1, restored.clone())).unwrap();
-    let forgotten = Oddity::Forgotten { node: node_name(1), request: request(2), attempt: Attempt(1) };
-    assert_eq!(reports[0].warnings, [Warning { node: node_name(0), leaf: 10, what: forgotten }]);
-    let told = Oddity::Restored { to: last as u64 - 2, by: node_name(0), seen: 11 };
-    assert_eq!(reports[1].warnings, [Warning { node: node_name(1), leaf: last as u64, what: told }]);
+    restored.push(local_event(400));
+    let reports = verify_together(&w.roster, &logs_with(&w, 1, restored.clone())).unwrap();
+    let forgotten = WarningKind::LostInRestore { node: node_name(1), request: request(2), attempt: Attempt(1) };
+    assert_eq!(reports[0].warnings, [Warning { node: node_name(0), entry_index: 10, kind: forgotten }]);
+    let warning = WarningKind::Restored { to: last as u64 - 2, by: node_name(0), seen: 11 };
+    assert_eq!(reports[1].warnings, [Warning { node: node_name(1), entry_index: last as u64, kind: warning }]);
 
     // The acceptance covers entries lost between the copy and the next start, but not earlier entries that were
     // removed.
     let mut cut = restored.clone();
-    cut.retain(|(at, what)| *at != 100 || !matches!(what, What::Voted { .. } | What::Released { .. }));
-    assert_eq!(findings(&w, &with(&w, 1, cut)), [vote_removed(1)]);
+    cut.retain(|(at, body)| *at != 100 || !matches!(body, EventBody::Voted { .. } | EventBody::Released { .. }));
+    assert_eq!(findings(&w, &logs_with(&w, 1, cut)), [vote_removed(1)]);
     // A node cannot accept itself, or use an acceptance of another node.
-    for (word, problem) in [
-        (acceptance(&w, 2), RestoreProblem::OtherNode { said: node_name(2) }),
-        (acceptance(&w, 0), RestoreProblem::Statement(BadStatement::Malformed)),
+    for (accepted, problem) in [
+        (acceptance(&w, 2), RestoreProblem::OtherNode { claimed: node_name(2) }),
+        (acceptance(&w, 0), RestoreProblem::InvalidMessage(BadSignedMessage::Malformed)),
     ] {
         let mut other = restored.clone();
-        other[last].1 = word;
-        let (times, whats): (Vec<_>, Vec<_>) = other.into_iter().unzip();
-        let mut events = w.events(1, whats);
+        other[last].1 = accepted;
+        let (times, bodies): (Vec<_>, Vec<_>) = other.into_iter().unzip();
+        let mut events = w.events(1, bodies);
         events.iter_mut().zip(times).for_each(|(event, at)| event.time = UnixMillis(at * 1_000));
-        let log = w.seal(1, events.iter().map(|event| event.to_leaf()).collect());
+        let log = w.sign_log(1, events.iter().map(|event| event.to_entry()).collect());
         let found = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint).unwrap_err();
-        assert_eq!(found, [Finding { node: node_name(1), leaf: Some(last as u64), problem: problem.into() }]);
+        assert_eq!(found, [Finding { node: node_name(1), entry_index: Some(last as u64), problem: problem.into() }]);
     }
 }
 
 #[test]
 fn s_5_1_removed_release_entry_is_detected() {
     let w = World::new();
-    let mut without = story(&w, 1);
-    without.retain(|(at, what)| !(*at == 200 && matches!(what, What::Released { .. })));
-    without.push(alone(300));
-    let shown_by = Witness { node: node_name(0), leaf: 11 };
-    let problem = Problem::ReleaseRemoved { signer: node_name(1), request: request(2), attempt: Attempt(1), shown_by };
-    assert_eq!(findings(&w, &with(&w, 1, without)), [Finding { node: node_name(1), leaf: None, problem }]);
+    let mut without = timeline(&w, 1);
+    without.retain(|(at, body)| !(*at == 200 && matches!(body, EventBody::Released { .. })));
+    without.push(local_event(300));
+    let evidence_at = EntryRef { node: node_name(0), entry_index: 11 };
+    let problem = Problem::ReleaseRemoved { signer: node_name(1), request: request(2), attempt: Attempt(1), evidence_at };
+    assert_eq!(findings(&w, &logs_with(&w, 1, without)), [Finding { node: node_name(1), entry_index: None, problem }]);
 }
 
 #[test]
 fn s_5_1_stale_export_is_detected_and_lag_between_live_exports_is_tolerated() {
     let w = World::new();
-    let older = before(200, story(&w, 1));
-    let live = verify_together(&w.roster, &with(&w, 1, older.clone())).unwrap();
-    let not_yet = Oddity::NotYetInOwnLog { node: node_name(1), request: request(2), attempt: Attempt(1) };
-    assert_eq!(live[0].warnings, [Warning { node: node_name(0), leaf: 10, what: not_yet }]);
+    let older = before(200, timeline(&w, 1));
+    let live = verify_together(&w.roster, &logs_with(&w, 1, older.clone())).unwrap();
+    let not_yet = WarningKind::NotYetInOwnLog { node: node_name(1), request: request(2), attempt: Attempt(1) };
+    assert_eq!(live[0].warnings, [Warning { node: node_name(0), entry_index: 10, kind: not_yet }]);
 
-    let mut logs = with(&w, 1, older);
-    let mut third = story(&w, 2);
-    third.push(alone(200 + EXPORT_SLACK_MS / 1_000));
+    let mut logs = logs_with(&w, 1, older);
+    let mut third = timeline(&w, 2);
+    third.push(local_event(200 + EXPORT_SLACK_MS / 1_000));
     logs[2] = export(&w, 2, third.clone());
     verify_together(&w.roster, &logs).unwrap();
-    third.push(alone(201 + EXPORT_SLACK_MS / 1_000));
+    third.push(local_event(201 + EXPORT_SLACK_MS / 1_000));
     logs[2] = export(&w, 2, third);
-    let shown_by = Witness { node: node_name(0), leaf: 10 };
-    let problem = Problem::EndsEarly { node: node_name(1), request: request(2), attempt: Attempt(1), shown_by };
-    assert_eq!(findings(&w, &logs), [Finding { node: node_name(1), leaf: None, problem }]);
+    let evidence_at = EntryRef { node: node_name(0), entry_index: 10 };
+    let problem = Problem::EndsEarly { node: node_name(1), request: request(2), attempt: Attempt(1), evidence_at };
+    assert_eq!(findings(&w, &logs), [Finding { node: node_name(1), entry_index: None, problem }]);
 }
 
 #[test]
 fn s_5_1_a_missing_log_is_found_unless_the_check_is_partial() {
     let w = World::new();
-    let logs = with(&w, 1, story(&w, 1));
+    let logs = logs_with(&w, 1, timeline(&w, 1));
     for (i, node) in [(0, 2), (1, 0), (2, 1)] {
         let two = [logs[i].clone(), logs[(i + 1) % 3].clone()];
-        let missing = Finding { node: node_name(node), leaf: None, problem: Problem::LogMissing };
+        let missing = Finding { node: node_name(node), entry_index: None, problem: Problem::LogMissing };
         assert_eq!(findings(&w, &two), [missing]);
         verify_partial(&w.roster, &two).unwrap();
     }
     // Other faults are reported as well.
-    let emptied = with(&w, 1, vec![(300, w.boot(1))]);
-    let missing = Finding { node: node_name(2), leaf: None, problem: Problem::LogMissing };
+    let emptied = logs_with(&w, 1, vec![(300, w.boot(1))]);
+    let missing = Finding { node: node_name(2), entry_index: None, problem: Problem::LogMissing };
     assert_eq!(findings(&w, &emptied[..2]), [missing, vote_removed(1), vote_removed(2)]);
 }
 
@@ -189,12 +189,12 @@ fn signer_crash_between_vote_and_release_is_not_reported_as_a_removed_entry() {
     let attempt = |i: usize, attempt: u32, signers: [usize; 2], at: u64| {
         let body = w.vote_body(&intent, attempt, &signers);
         let partial = format!("partial {attempt}");
-        let vote = What::Voted { vote: w.vote(i, &body) };
+        let vote = EventBody::Voted { vote: w.vote(i, &body) };
         vec![(at, vote), (at, w.released(&body, &signers, partial.as_bytes()))]
     };
     let begin =
         |i: usize| vec![(0, w.boot(i)), (1, w.key_active(HOT)), (2, w.received(&intent)), (2, w.permitted(&intent))];
-    let end = |i: usize| vec![(200, w.completed(&intent)), alone(300 + i as u64)];
+    let end = |i: usize| vec![(200, w.completed(&intent)), local_event(300 + i as u64)];
     // The second node votes in the first attempt and never receives the certificate.
     let died = attempt(1, 1, [0, 1], 3).into_iter().take(1).collect();
     let logs = [
@@ -202,6 +202,6 @@ fn signer_crash_between_vote_and_release_is_not_reported_as_a_removed_entry() {
         [begin(1), died, end(1)].concat(),
         [begin(2), attempt(2, 2, [0, 2], 100), end(2)].concat(),
     ];
-    let logs: Vec<_> = logs.into_iter().enumerate().map(|(i, story)| export(&w, i, story)).collect();
+    let logs: Vec<_> = logs.into_iter().enumerate().map(|(i, timeline)| export(&w, i, timeline)).collect();
     verify_together(&w.roster, &logs).unwrap();
 }

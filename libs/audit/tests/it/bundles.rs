@@ -3,10 +3,10 @@
 
 use crate::support::world::*;
 use prost::Message as _;
-use tally_audit::event::{BundleEvent, Event, What};
-use tally_audit::verify::{Basis, BundleFacts, BundleProblem, Bundles, ExportedLog, Oddity, Problem, verify_partial};
+use tally_audit::event::{BundleEvent, Event, EventBody};
+use tally_audit::verify::{TrustedInputs, BundleFacts, BundleProblem, Bundles, ExportedLog, WarningKind, Problem, verify_partial};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::{Digest, UnixMillis};
 
@@ -22,26 +22,26 @@ fn name(n: u8) -> BundleName {
     BundleName { version: n.into(), digest: content_digest(&envelope) }
 }
 
-fn facts(w: &World, n: u8, tightens: bool) -> BundleFacts {
-    BundleFacts { name: name(n), roster: w.roster.clone(), loosening_delay_ms: DAY_MS, tightens }
+fn facts(w: &World, n: u8, restrictive: bool) -> BundleFacts {
+    BundleFacts { name: name(n), roster: w.roster.clone(), time_lock_ms: DAY_MS, restrictive }
 }
 
-fn known(w: &World) -> Bundles {
-    Bundles::after(name(1).digest, [facts(w, 1, true), facts(w, 2, true), facts(w, 3, false)])
+fn signed_bundles(w: &World) -> Bundles {
+    Bundles::from_pinned(name(1).digest, [facts(w, 1, true), facts(w, 2, true), facts(w, 3, false)])
 }
 
-fn vote(w: &World, i: usize, previous: u8, n: u8) -> Statement {
+fn vote(w: &World, i: usize, previous: u8, n: u8) -> SignedMessage {
     let (key, cert) = &w.boots[i];
     BundleVote {
         cluster: w.roster.cluster.clone(),
         previous: name(previous).digest,
         bundle: name(n),
-        without: [].into(),
+        excluded: [].into(),
     }
     .sign(key, cert)
 }
 
-fn veto(w: &World, i: usize, n: u8) -> Statement {
+fn veto(w: &World, i: usize, n: u8) -> SignedMessage {
     let (key, cert) = &w.boots[i];
     let (cluster, intent) = (w.roster.cluster.clone(), Digest::of(b"intent"));
     BundleVeto { cluster, bundle: name(n), intent, time: UnixMillis(1) }.sign(key, cert)
@@ -51,32 +51,32 @@ fn certificate(w: &World, voters: &[usize], previous: u8, n: u8) -> BundleCertif
     BundleCertificate { votes: voters.iter().map(|i| vote(w, *i, previous, n)).collect() }
 }
 
-fn began(w: &World, i: usize) -> Vec<What> {
-    let boot = What::Boot { boot_cert: w.boots[i].1.clone(), bundle: name(1).digest, version: "0.1.0".into() };
-    vec![boot, What::Bundle(BundleEvent::Began { envelope: envelope(1) })]
+fn initial_events(w: &World, i: usize) -> Vec<EventBody> {
+    let boot = EventBody::Boot { boot_cert: w.boots[i].1.clone(), bundle: name(1).digest, version: "0.1.0".into() };
+    vec![boot, EventBody::Bundle(BundleEvent::Pinned { envelope: envelope(1) })]
 }
 
-fn seen(n: u8, tightens: bool) -> What {
-    What::Bundle(BundleEvent::Seen { envelope: envelope(n), tightens })
+fn seen(n: u8, restrictive: bool) -> EventBody {
+    EventBody::Bundle(BundleEvent::Seen { envelope: envelope(n), restrictive })
 }
 
-fn voted(w: &World, i: usize, previous: u8, n: u8) -> What {
-    What::Bundle(BundleEvent::Voted { statement: vote(w, i, previous, n) })
+fn voted(w: &World, i: usize, previous: u8, n: u8) -> EventBody {
+    EventBody::Bundle(BundleEvent::Voted { message: vote(w, i, previous, n) })
 }
 
-fn activated(w: &World, voters: &[usize], previous: u8, n: u8) -> What {
-    What::Bundle(BundleEvent::Activated { certificate: certificate(w, voters, previous, n), envelope: Vec::new() })
+fn activated(w: &World, voters: &[usize], previous: u8, n: u8) -> EventBody {
+    EventBody::Bundle(BundleEvent::Activated { certificate: certificate(w, voters, previous, n), envelope: Vec::new() })
 }
 
 /// Returns the faults of a log that has these events after its initial entries.
-fn problems(w: &World, i: usize, more: Vec<What>) -> Vec<BundleProblem> {
+fn problems(w: &World, i: usize, more: Vec<EventBody>) -> Vec<BundleProblem> {
     problems_of(w, &[(i, more)])
 }
 
-fn problems_of(w: &World, logs: &[(usize, Vec<What>)]) -> Vec<BundleProblem> {
+fn problems_of(w: &World, logs: &[(usize, Vec<EventBody>)]) -> Vec<BundleProblem> {
     let logs: Vec<ExportedLog> =
-        logs.iter().map(|(i, more)| log(w, *i, [began(w, *i), more.clone()].concat())).collect();
-    let findings = match verify_partial(Basis::from(&w.roster).under(&known(w)), &logs) {
+        logs.iter().map(|(i, more)| log(w, *i, [initial_events(w, *i), more.clone()].concat())).collect();
+    let findings = match verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(w)), &logs) {
         Ok(_) => return Vec::new(),
         Err(findings) => findings,
     };
@@ -87,13 +87,13 @@ fn problems_of(w: &World, logs: &[(usize, Vec<What>)]) -> Vec<BundleProblem> {
     findings.into_iter().map(|f| bundle(f.problem)).collect()
 }
 
-fn log(w: &World, i: usize, whats: Vec<What>) -> ExportedLog {
-    w.export(i, whats)
+fn log(w: &World, i: usize, bodies: Vec<EventBody>) -> ExportedLog {
+    w.export(i, bodies)
 }
 
-fn refused_under(bundle: u8) -> What {
+fn refused_under(bundle: u8) -> EventBody {
     use tally_audit::event::Verdict;
-    What::Decided {
+    EventBody::Decided {
         tenant: tenant(),
         request_id: request(1),
         intent_digest: Digest::of(b"nobody asked"),
@@ -112,9 +112,9 @@ fn unanimous_bundle_chain_verifies_and_decisions_follow_it() {
     assert_eq!(problems(&w, 0, good.clone()), []);
     let late = [good, vec![refused_under(1)]].concat();
     let (bundle, active) = (name(1).digest, name(2).digest);
-    assert_eq!(problems(&w, 0, late), [BundleProblem::DecidedUnderOther { request: request(1), bundle, active }]);
+    assert_eq!(problems(&w, 0, late), [BundleProblem::DecidedUnderInactive { request: request(1), bundle, active }]);
     let early = vec![refused_under(2)];
-    assert!(matches!(problems(&w, 0, early)[..], [BundleProblem::DecidedUnderOther { .. }]));
+    assert!(matches!(problems(&w, 0, early)[..], [BundleProblem::DecidedUnderInactive { .. }]));
 }
 
 #[test]
@@ -128,34 +128,34 @@ fn s_2_3_an_activation_needs_a_quorum_signatures_and_the_bundle_before_it() {
     let broken = problems(&w, 0, vec![activated(&w, &[0, 1, 2], 2, 3)]);
     assert_eq!(broken, [BundleProblem::BrokenChain { bundle: name(3), active: name(1).digest }]);
     let back = vec![activated(&w, &[0, 1, 2], 1, 3), activated(&w, &[0, 1, 2], 3, 2)];
-    assert_eq!(problems(&w, 0, back), [BundleProblem::WentBack { bundle: name(2), before: 3 }]);
+    assert_eq!(problems(&w, 0, back), [BundleProblem::Rollback { bundle: name(2), before: 3 }]);
 }
 
 #[test]
 fn s_2_4_a_start_under_another_bundle_is_found() {
     let w = World::new();
-    let (What::Boot { boot_cert, version, .. }, ..) = w.second_boot(0) else { panic!("a boot") };
+    let (EventBody::Boot { boot_cert, version, .. }, ..) = w.second_boot(0) else { panic!("a boot") };
     let again =
-        |bundle: u8| What::Boot { boot_cert: boot_cert.clone(), bundle: name(bundle).digest, version: version.clone() };
+        |bundle: u8| EventBody::Boot { boot_cert: boot_cert.clone(), bundle: name(bundle).digest, version: version.clone() };
     let up = vec![activated(&w, &[0, 1, 2], 1, 2)];
-    let whats = |last| [began(&w, 0), up.clone(), vec![last]].concat();
+    let bodies = |last| [initial_events(&w, 0), up.clone(), vec![last]].concat();
     let check = |last| {
-        let log = w.export(0, whats(last));
-        verify_partial(Basis::from(&w.roster).under(&known(&w)), &[log]).map(drop).map_err(|f| f[0].problem.clone())
+        let log = w.export(0, bodies(last));
+        verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log]).map(drop).map_err(|f| f[0].problem.clone())
     };
     assert_eq!(check(again(2)), Ok(()));
     let (before, now) = (name(2).digest, name(1).digest);
-    assert_eq!(check(again(1)), Err(Problem::Bundle(BundleProblem::OtherAtStart { before, now })));
+    assert_eq!(check(again(1)), Err(Problem::Bundle(BundleProblem::ChangedAtStart { before, now })));
 }
 
 #[test]
 fn bundle_votes_are_cast_once_by_the_node_itself_and_never_for_a_vetoed_bundle() {
     let w = World::new();
     let foreign = problems(&w, 0, vec![voted(&w, 1, 1, 2)]);
-    assert_eq!(foreign, [BundleProblem::NotItsOwn { by: node_name(1) }]);
-    let vetoed = vec![What::Bundle(BundleEvent::Vetoed { statement: veto(&w, 1, 3) }), voted(&w, 0, 1, 3)];
+    assert_eq!(foreign, [BundleProblem::ForeignVote { by: node_name(1) }]);
+    let vetoed = vec![EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 1, 3) }), voted(&w, 0, 1, 3)];
     assert_eq!(problems(&w, 0, vetoed), [BundleProblem::VotedVetoed { bundle: name(3) }]);
-    let own = vec![What::Bundle(BundleEvent::Vetoed { statement: veto(&w, 0, 3) })];
+    let own = vec![EventBody::Bundle(BundleEvent::Vetoed { message: veto(&w, 0, 3) })];
     assert_eq!(problems(&w, 0, own), [BundleProblem::VetoNotPermitted]);
     let twice = vec![voted(&w, 0, 1, 2), voted(&w, 0, 1, 3)];
     let two = BundleProblem::TwoVotes { voter: node_name(0), previous: name(1).digest };
@@ -172,23 +172,23 @@ fn bundle_votes_are_cast_once_by_the_node_itself_and_never_for_a_vetoed_bundle()
 #[test]
 fn permissive_change_logged_as_restrictive_and_early_vote_are_reported() {
     let w = World::new();
-    let tight = problems(&w, 0, vec![seen(3, true)]);
-    assert_eq!(tight, [BundleProblem::FalselyTight { bundle: name(3) }]);
-    let early = log(&w, 0, [began(&w, 0), vec![seen(3, false), voted(&w, 0, 1, 3)]].concat());
-    let reports = verify_partial(Basis::from(&w.roster).under(&known(&w)), &[early]).unwrap();
-    assert!(reports[0].warnings.iter().any(|warning| warning.what == Oddity::VotedEarly { version: 3 }));
+    let misclassified = problems(&w, 0, vec![seen(3, true)]);
+    assert_eq!(misclassified, [BundleProblem::FalselyRestrictive { bundle: name(3) }]);
+    let early = log(&w, 0, [initial_events(&w, 0), vec![seen(3, false), voted(&w, 0, 1, 3)]].concat());
+    let reports = verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[early]).unwrap();
+    assert!(reports[0].warnings.iter().any(|warning| warning.kind == WarningKind::VotedEarly { version: 3 }));
     let other = [
-        What::Boot { boot_cert: w.boots[0].1.clone(), bundle: name(2).digest, version: "0.1.0".into() },
-        What::Bundle(BundleEvent::Began { envelope: envelope(2) }),
+        EventBody::Boot { boot_cert: w.boots[0].1.clone(), bundle: name(2).digest, version: "0.1.0".into() },
+        EventBody::Bundle(BundleEvent::Pinned { envelope: envelope(2) }),
     ];
-    let findings = verify_partial(Basis::from(&w.roster).under(&known(&w)), &[log(&w, 0, other.to_vec())]).unwrap_err();
+    let findings = verify_partial(TrustedInputs::from(&w.roster).with_bundles(&signed_bundles(&w)), &[log(&w, 0, other.to_vec())]).unwrap_err();
     let expected = BundleProblem::NotPinned { pinned: name(1).digest, found: name(2).digest };
     assert_eq!(findings[0].problem, Problem::Bundle(expected));
-    let leaf = Event {
+    let entry = Event {
         node: node_name(0),
         incarnation: tally_domain::Incarnation(1),
         time: UnixMillis(1),
-        what: other[1].clone(),
+        body: other[1].clone(),
     };
-    assert_eq!(Event::from_leaf(&leaf.to_leaf()).unwrap(), leaf);
+    assert_eq!(Event::from_entry(&entry.to_entry()).unwrap(), entry);
 }

@@ -35,7 +35,7 @@ fn go_signed_notes_verify_and_are_reproduced_byte_for_byte() {
     let key = SigningKey::ed25519(&go_key(GO_PRIVATE));
     assert_eq!(key.verifying_key(), go_public(GO_PUBLIC));
     assert_eq!(hex::encode(note::key_id("PeterNeumann", &key.verifying_key())), "c74f20a3");
-    let text = note::open(GO_NOTE, "PeterNeumann", &key.verifying_key()).unwrap();
+    let text = note::verify(GO_NOTE, "PeterNeumann", &key.verifying_key()).unwrap();
     assert!(text.starts_with("If you") && text.ends_with("is.\n"));
     let again = note::assemble(text, "PeterNeumann", &key.verifying_key(), &key.sign(text.as_bytes()));
     assert_eq!(again, GO_NOTE);
@@ -44,7 +44,7 @@ fn go_signed_notes_verify_and_are_reproduced_byte_for_byte() {
 #[test]
 fn published_tree_head_verifies_as_a_checkpoint() {
     let key = go_public(SUMDB_PUBLIC);
-    let open = |origin: &str, name: &str| Checkpoint::open(SUMDB_NOTE, origin, name, &key);
+    let open = |origin: &str, name: &str| Checkpoint::verify(SUMDB_NOTE, origin, name, &key);
     let c = open("go.sum database tree", "sum.golang.org").unwrap();
     assert_eq!(c.size, 65_209_736);
     assert_eq!(STANDARD.encode(c.root.0), "5+uGFjx6xBZG8ip1+wi77v+grwbhhukIrxEUS8PXvRo=");
@@ -52,7 +52,7 @@ fn published_tree_head_verifies_as_a_checkpoint() {
     assert_eq!(open("another tree", "sum.golang.org"), Err(BadNote::OtherLog));
     assert_eq!(open("go.sum database tree", "sum.golang.com"), Err(BadNote::OtherKey));
     let changed = SUMDB_NOTE.replace("65209736", "65209737");
-    let found = Checkpoint::open(&changed, "go.sum database tree", "sum.golang.org", &key);
+    let found = Checkpoint::verify(&changed, "go.sum database tree", "sum.golang.org", &key);
     assert_eq!(found, Err(BadNote::Signature));
 }
 
@@ -64,9 +64,9 @@ fn checkpoints_verify_only_with_the_identity_key() {
     for key in [SigningKey::ed25519(&[4; 32]), SigningKey::p256(&[5; 32]).unwrap()] {
         let c = Checkpoint::of(&cluster, &node, &Frontier::new());
         let signed = c.with_signature(&name, &key.verifying_key(), &key.sign(&c.unsigned_note()));
-        assert_eq!(Checkpoint::open(&signed, &name, &name, &key.verifying_key()).unwrap(), c);
+        assert_eq!(Checkpoint::verify(&signed, &name, &name, &key.verifying_key()).unwrap(), c);
         let other = SigningKey::ed25519(&[6; 32]).verifying_key();
-        assert_eq!(Checkpoint::open(&signed, &name, &name, &other), Err(BadNote::OtherKey));
+        assert_eq!(Checkpoint::verify(&signed, &name, &name, &other), Err(BadNote::OtherKey));
     }
 }
 
@@ -76,7 +76,7 @@ fn non_canonical_checkpoints_are_rejected_even_if_signed() {
     let root = "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=";
     let open = |text: &str| {
         let signed = note::assemble(text, "log", &key.verifying_key(), &key.sign(text.as_bytes()));
-        Checkpoint::open(&signed, "log", "log", &key.verifying_key())
+        Checkpoint::verify(&signed, "log", "log", &key.verifying_key())
     };
     assert_eq!(open(&format!("log\n7\n{root}\n")).unwrap().size, 7);
     for text in [
@@ -98,7 +98,7 @@ fn non_canonical_checkpoints_are_rejected_even_if_signed() {
 #[test]
 fn malformed_notes_are_rejected() {
     let key = go_public(GO_PUBLIC);
-    let open = |n: &str| note::open(n, "PeterNeumann", &key).unwrap_err();
+    let open = |n: &str| note::verify(n, "PeterNeumann", &key).unwrap_err();
     let (_, line) = GO_NOTE.rsplit_once("\n\n").unwrap();
     assert_eq!(open(""), BadNote::Form);
     assert_eq!(open(GO_NOTE.trim_end()), BadNote::Form);

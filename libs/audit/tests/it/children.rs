@@ -5,7 +5,7 @@ use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use k256::elliptic_curve::PrimeField as _;
 use sha2::{Digest as _, Sha256, Sha512};
-use tally_audit::event::{LoggedSignature, What};
+use tally_audit::event::{LoggedSignature, EventBody};
 use tally_audit::verify::{Problem, verify_log};
 use tally_domain::key::KeyRecord;
 use tally_domain::signatures::{RawDigest, voted_digest};
@@ -14,23 +14,23 @@ use tally_domain::*;
 const TAP: &str = "tap";
 const SOLANA: &str = "solana";
 
-fn problems(w: &World, record: &KeyRecord, intent: &Intent, to_sign: &[u8], leaf: What) -> Vec<Problem> {
+fn problems(w: &World, record: &KeyRecord, intent: &Intent, to_sign: &[u8], entry: EventBody) -> Vec<Problem> {
     let mut body = w.vote_body(intent, 1, &[0, 1]);
     body.digest = match record.scheme {
         Scheme::Taproot if to_sign.len() == 32 => Digest::from_slice(to_sign).unwrap(),
         _ => Digest::of(to_sign),
     };
-    let active = What::KeyActive { certificate: w.key_certificate(record) };
-    let voted = What::Voted { vote: w.vote(0, &body) };
+    let active = EventBody::KeyActive { certificate: w.key_certificate(record) };
+    let voted = EventBody::Voted { vote: w.vote(0, &body) };
     let released = w.released(&body, &[0, 1], b"partial");
-    let log = vec![w.boot(0), active, w.received(intent), w.permitted(intent), voted, released, leaf];
+    let log = vec![w.boot(0), active, w.received(intent), w.permitted(intent), voted, released, entry];
     let log = w.export(0, log);
     let checked = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint);
     checked.map(|_| vec![]).unwrap_or_else(|findings| findings.into_iter().map(|f| f.problem).collect())
 }
 
-fn completed(intent: &Intent, signature: Vec<u8>, public_key: Vec<u8>, to_sign: &[u8]) -> What {
-    What::Completed {
+fn completed(intent: &Intent, signature: Vec<u8>, public_key: Vec<u8>, to_sign: &[u8]) -> EventBody {
+    EventBody::Completed {
         tenant: tenant(),
         request_id: intent.request_id,
         intent_digest: intent.digest(),
@@ -77,8 +77,8 @@ fn signature_list_must_match_the_request_and_the_vote() {
     };
     let check = |signatures: Vec<_>| {
         let (request_id, intent_digest, key) = (intent.request_id, intent.digest(), key_name(TAP));
-        let leaf = What::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
-        problems(&w, &record, &intent, &voted.0, leaf)
+        let entry = EventBody::Completed { tenant: tenant(), request_id, intent_digest, key, signatures };
+        problems(&w, &record, &intent, &voted.0, entry)
     };
     let request = request(1);
     assert_eq!(check([1, 2, 3].map(signed).into()), []);

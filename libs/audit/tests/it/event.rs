@@ -4,8 +4,8 @@ use crate::support::world::*;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
-use tally_audit::event::{BadLeaf, Event, LEAF_MAX_BYTES, LineStood, Verdict, What};
-use tally_audit::export::{BadEntries, LeafTooLarge, append_entry, encode_entries, parse_entries};
+use tally_audit::event::{BadLogEntry, Event, ENTRY_MAX_BYTES, BucketSnapshot, Verdict, EventBody};
+use tally_audit::export::{BadEntries, EntryTooLarge, append_entry, encode_entries, parse_entries};
 use tally_domain::restored::Acceptance;
 use tally_domain::*;
 
@@ -21,52 +21,52 @@ fn build_all_kinds() -> Vec<Event> {
     let w = World::new();
     let mut log = w.honest(0);
     let banned =
-        What::Banned { key: key_name(HOT), epoch: Epoch(1), peer: node_name(1), what: "check of OT failed".into() };
+        EventBody::Banned { key: key_name(HOT), epoch: Epoch(1), peer: node_name(1), check: "check of OT failed".into() };
     log.push(banned);
-    let accepted = Acceptance { node: node_name(0), leaves: 9, starts: Vec::new(), at: UnixMillis(7) };
-    log.push(What::Accepted { statement: accepted.sign(&w.boots[1].0, &w.boots[1].1) });
-    log.push(What::BanLifted { key: key_name(HOT), peer: node_name(1) });
+    let accepted = Acceptance { node: node_name(0), entries_seen: 9, starts: Vec::new(), at: UnixMillis(7) };
+    log.push(EventBody::RestoreAccepted { message: accepted.sign(&w.boots[1].0, &w.boots[1].1) });
+    log.push(EventBody::BanLifted { key: key_name(HOT), peer: node_name(1) });
     let jwt = w.hsm_record("jwt", 0, 7);
-    log.push(What::HsmKeyPending { record: jwt.to_bytes() });
+    log.push(EventBody::HsmKeyPending { record: jwt.to_bytes() });
     log.push(w.hsm_active(&jwt, &[0, 1]));
     log.push(w.hsm_completed(&w.intent(6, "jwt"), 7));
-    log.push(What::Certified { certificate: w.certificate(&w.vote_body(&w.intent(9, HOT), 1, &[0, 1]), &[0, 1]) });
-    log.extend(w.kek_life(0));
+    log.push(EventBody::Certified { certificate: w.certificate(&w.vote_body(&w.intent(9, HOT), 1, &[0, 1]), &[0, 1]) });
+    log.extend(w.kek_lifecycle(0));
     log.push(w.frozen(0, 7, &Scope::All));
     let lift = w.unfreeze_intent(8, &Scope::All, &[crate::support::frozen::freeze_name(0, 7)]);
-    log.push(w.unfreezing(0, &lift));
+    log.push(w.unfreeze_voted(0, &lift));
     log.push(w.unfrozen(&lift, &[0, 1]));
-    let waits = w.intent(9, NOTES);
-    log.push(crate::support::approvals::waiting(&waits));
-    log.push(w.said(&waits, "alice", approval::Verdict::Approve));
-    log.push(w.cancelled(&waits, None));
-    log.push(on_a_full_line(&waits));
-    log.push(What::SessionFailed {
+    let pending = w.intent(9, NOTES);
+    log.push(crate::support::approvals::approval_pending(&pending));
+    log.push(w.approver_decided(&pending, "alice", approval::Verdict::Approve));
+    log.push(w.cancelled(&pending, None));
+    log.push(denied_by_full_bucket(&pending));
+    log.push(EventBody::SessionFailed {
         request_id: None,
-        what: "DEADLINE".into(),
+        reason: "DEADLINE".into(),
         culprit: Some(node_name(2)),
         missing: vec![node_name(1)],
     });
     w.events(0, log)
 }
 
-fn on_a_full_line(intent: &Intent) -> What {
+fn denied_by_full_bucket(intent: &Intent) -> EventBody {
     let refused = Verdict::Refused { reason: "VELOCITY_LIMIT".into(), rule: String::new(), condition: String::new() };
-    let stood = LineStood {
+    let snapshot = BucketSnapshot {
         limit: LimitId::parse("notes-hour").unwrap(),
-        line: LineId(Digest([3; 32])),
+        bucket: BucketId(Digest([3; 32])),
         max: u128::MAX,
         window_ms: 3_600_000,
         amount: 7,
-        taken: u128::MAX - 6,
-        room_at: Some(UnixMillis(1_795_298_460_000)),
+        used: u128::MAX - 6,
+        available_at: Some(UnixMillis(1_795_298_460_000)),
     };
-    let free = LineStood { room_at: None, ..stood.clone() };
-    let mut what = decided(intent, refused);
-    if let What::Decided { limits, .. } = &mut what {
-        *limits = vec![stood, free];
+    let free = BucketSnapshot { available_at: None, ..snapshot.clone() };
+    let mut body = decided(intent, refused);
+    if let EventBody::Decided { limits, .. } = &mut body {
+        *limits = vec![snapshot, free];
     }
-    what
+    body
 }
 
 #[test]
@@ -75,21 +75,21 @@ fn every_event_kind_round_trips() {
     let kinds: BTreeSet<_> = events.iter().map(Event::kind).collect();
     assert_eq!(kinds.len(), 25);
     for event in events {
-        assert_eq!(Event::from_leaf(&event.to_leaf()).as_ref(), Ok(&event));
+        assert_eq!(Event::from_entry(&event.to_entry()).as_ref(), Ok(&event));
     }
 }
 
 #[test]
 fn s_2_0_every_bit_flip_in_an_entry_is_rejected_or_decodes_differently() {
     for event in all_kinds() {
-        let leaf = event.to_leaf();
-        for i in 0..leaf.len() {
+        let entry = event.to_entry();
+        for i in 0..entry.len() {
             for bit in 0..8 {
-                let mut bad = leaf.clone();
+                let mut bad = entry.clone();
                 bad[i] ^= 1 << bit;
-                if let Ok(read) = Event::from_leaf(&bad) {
+                if let Ok(read) = Event::from_entry(&bad) {
                     assert_ne!(read, event, "{} byte {i} bit {bit}", event.kind());
-                    assert_eq!(read.to_leaf(), bad, "{} byte {i} bit {bit}", event.kind());
+                    assert_eq!(read.to_entry(), bad, "{} byte {i} bit {bit}", event.kind());
                 }
             }
         }
@@ -98,30 +98,30 @@ fn s_2_0_every_bit_flip_in_an_entry_is_rejected_or_decodes_differently() {
 
 #[test]
 fn unknown_fields_versions_kinds_and_sizes_are_refused() {
-    let leaf = all_kinds().pop().unwrap().to_leaf();
-    let unknown = [&leaf[..], &[0xf8, 0x01, 1]].concat(); // field 31, varint 1
-    assert_eq!(Event::from_leaf(&unknown), Err(BadLeaf::NotCanonical));
-    assert_eq!(leaf[..2], [0x08, 1]);
-    let newer = [&[0x08, 2], &leaf[2..]].concat();
-    assert_eq!(Event::from_leaf(&newer), Err(BadLeaf::Version(2)));
-    assert_eq!(Event::from_leaf(&leaf[2..]), Err(BadLeaf::Version(0)));
-    assert_eq!(Event::from_leaf(&[]), Err(BadLeaf::Version(0)));
-    assert_eq!(Event::from_leaf(b"\x08\x01\x12\x01n"), Err(BadLeaf::Field("what")));
-    assert_eq!(Event::from_leaf(&vec![0; LEAF_MAX_BYTES + 1]), Err(BadLeaf::Oversized));
+    let entry = all_kinds().pop().unwrap().to_entry();
+    let unknown = [&entry[..], &[0xf8, 0x01, 1]].concat(); // field 31, varint 1
+    assert_eq!(Event::from_entry(&unknown), Err(BadLogEntry::NotCanonical));
+    assert_eq!(entry[..2], [0x08, 1]);
+    let newer = [&[0x08, 2], &entry[2..]].concat();
+    assert_eq!(Event::from_entry(&newer), Err(BadLogEntry::Version(2)));
+    assert_eq!(Event::from_entry(&entry[2..]), Err(BadLogEntry::Version(0)));
+    assert_eq!(Event::from_entry(&[]), Err(BadLogEntry::Version(0)));
+    assert_eq!(Event::from_entry(b"\x08\x01\x12\x01n"), Err(BadLogEntry::Field("what")));
+    assert_eq!(Event::from_entry(&vec![0; ENTRY_MAX_BYTES + 1]), Err(BadLogEntry::Oversized));
 }
 
 /// Written by the first version; every later one must read them.
 #[test]
 fn entries_written_by_the_first_version_still_decode() {
     let at =
-        |what| Event { node: node_name(0), incarnation: Incarnation(3), time: UnixMillis(1_795_298_460_000), what };
-    let failed = at(What::SessionFailed {
+        |body| Event { node: node_name(0), incarnation: Incarnation(3), time: UnixMillis(1_795_298_460_000), body };
+    let failed = at(EventBody::SessionFailed {
         request_id: Some(request(4)),
-        what: "PROTOCOL_VIOLATION".into(),
+        reason: "PROTOCOL_VIOLATION".into(),
         culprit: Some(node_name(1)),
         missing: Vec::new(),
     });
-    let decided = at(What::Decided {
+    let decided = at(EventBody::Decided {
         tenant: tenant(),
         request_id: request(5),
         intent_digest: Digest([6; 32]),
@@ -131,16 +131,16 @@ fn entries_written_by_the_first_version_still_decode() {
         limits: Vec::new(),
     });
     for (event, frozen) in [(failed, FROZEN_FAILED), (decided, FROZEN_DECIDED)] {
-        assert_eq!(hex::encode(event.to_leaf()), frozen);
-        assert_eq!(Event::from_leaf(&hex::decode(frozen).unwrap()), Ok(event));
+        assert_eq!(hex::encode(event.to_entry()), frozen);
+        assert_eq!(Event::from_entry(&hex::decode(frozen).unwrap()), Ok(event));
     }
 }
 
 #[test]
 fn entries_are_read_within_their_limits() {
-    let leaves: Vec<Vec<u8>> = vec![vec![1, 2, 3], vec![], vec![9; 300]];
-    let bytes = encode_entries(leaves.iter().map(Vec::as_slice)).unwrap();
-    assert_eq!(parse_entries(&bytes).unwrap(), leaves);
+    let entries: Vec<Vec<u8>> = vec![vec![1, 2, 3], vec![], vec![9; 300]];
+    let bytes = encode_entries(entries.iter().map(Vec::as_slice)).unwrap();
+    assert_eq!(parse_entries(&bytes).unwrap(), entries);
     assert_eq!(parse_entries(&[]), Ok(vec![]));
     for cut in 1..bytes.len() {
         let whole_entries = [7, 11].contains(&cut);
@@ -150,20 +150,20 @@ fn entries_are_read_within_their_limits() {
     let huge = [&bytes[..7], &[0, 0x10, 0, 1]].concat();
     assert_eq!(parse_entries(&huge), Err(BadEntries::Oversized { offset: 7, length: 0x10_0001 }));
     let mut out = Vec::new();
-    append_entry(&mut out, &vec![0; LEAF_MAX_BYTES]).unwrap();
-    let length = LEAF_MAX_BYTES + 1;
-    assert_eq!(append_entry(&mut out, &vec![0; length]), Err(LeafTooLarge { length }));
-    assert_eq!(out.len(), 4 + LEAF_MAX_BYTES);
+    append_entry(&mut out, &vec![0; ENTRY_MAX_BYTES]).unwrap();
+    let length = ENTRY_MAX_BYTES + 1;
+    assert_eq!(append_entry(&mut out, &vec![0; length]), Err(EntryTooLarge { length }));
+    assert_eq!(out.len(), 4 + ENTRY_MAX_BYTES);
 }
 
 proptest! {
     #[test]
     fn decoding_never_panics_and_is_strict(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-        if let Ok(event) = Event::from_leaf(&bytes) {
-            prop_assert_eq!(event.to_leaf(), bytes.clone());
+        if let Ok(event) = Event::from_entry(&bytes) {
+            prop_assert_eq!(event.to_entry(), bytes.clone());
         }
-        if let Ok(leaves) = parse_entries(&bytes) {
-            prop_assert_eq!(encode_entries(leaves.iter().map(Vec::as_slice)).unwrap(), bytes);
+        if let Ok(entries) = parse_entries(&bytes) {
+            prop_assert_eq!(encode_entries(entries.iter().map(Vec::as_slice)).unwrap(), bytes);
         }
     }
 
@@ -172,11 +172,11 @@ proptest! {
         which in 0usize..60, at in any::<prop::sample::Index>(), cut in any::<prop::sample::Index>(),
         put in proptest::collection::vec(any::<u8>(), 0..6),
     ) {
-        let leaf = all_kinds()[which % all_kinds().len()].to_leaf();
-        let (a, b) = (at.index(leaf.len()), cut.index(leaf.len()));
-        let bad = [&leaf[..a.min(b)], &put[..], &leaf[a.max(b)..]].concat();
-        if let Ok(event) = Event::from_leaf(&bad) {
-            prop_assert_eq!(event.to_leaf(), bad);
+        let entry = all_kinds()[which % all_kinds().len()].to_entry();
+        let (a, b) = (at.index(entry.len()), cut.index(entry.len()));
+        let bad = [&entry[..a.min(b)], &put[..], &entry[a.max(b)..]].concat();
+        if let Ok(event) = Event::from_entry(&bad) {
+            prop_assert_eq!(event.to_entry(), bad);
         }
     }
 }

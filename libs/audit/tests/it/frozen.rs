@@ -5,42 +5,42 @@ mod key_ends;
 use crate::support::frozen::*;
 use crate::support::keks::*;
 use crate::support::world::*;
-use tally_audit::event::{Event, What};
+use tally_audit::event::{Event, EventBody};
 use tally_audit::verify::{
-    CLOCK_SLACK_MS, EXPORT_SLACK_MS, ExportedLog, FreezeProblem, Oddity, Problem, Witness, verify_log, verify_partial,
+    CLOCK_SLACK_MS, EXPORT_SLACK_MS, ExportedLog, FreezeProblem, WarningKind, Problem, EntryRef, verify_log, verify_partial,
 };
-use tally_domain::boot::{BadStatement, Statement};
+use tally_domain::boot::{BadSignedMessage, SignedMessage};
 use tally_domain::*;
 
-fn problems(w: &World, i: usize, log: Vec<What>) -> Vec<Problem> {
+fn problems(w: &World, i: usize, log: Vec<EventBody>) -> Vec<Problem> {
     let log = w.export(i, log);
     let checked = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint);
     checked.map(|_| vec![]).unwrap_or_else(|findings| findings.into_iter().map(|f| f.problem).collect())
 }
 
-fn partial(w: &World, logs: &[ExportedLog]) -> (Vec<Problem>, Vec<Oddity>) {
+fn partial(w: &World, logs: &[ExportedLog]) -> (Vec<Problem>, Vec<WarningKind>) {
     match verify_partial(&w.roster, logs) {
-        Ok(reports) => (vec![], reports.into_iter().flat_map(|r| r.warnings).map(|w| w.what).collect()),
+        Ok(reports) => (vec![], reports.into_iter().flat_map(|r| r.warnings).map(|w| w.kind).collect()),
         Err(findings) => (findings.into_iter().map(|f| f.problem).collect(), vec![]),
     }
 }
 
 /// The events that node `i` logs when it freezes for request `n`.
-fn freezes(w: &World, i: usize, n: u8, scope: &Scope) -> Vec<What> {
+fn freezes(w: &World, i: usize, n: u8, scope: &Scope) -> Vec<EventBody> {
     let intent = w.freeze_intent(n, scope);
     vec![w.received(&intent), w.permitted(&intent), w.frozen(i, n, scope)]
 }
 
 /// The events that node `i` logs when it votes to lift freezes.
-fn wants_lifted(w: &World, i: usize, intent: &Intent) -> Vec<What> {
-    vec![w.received(intent), w.permitted(intent), w.unfreezing(i, intent)]
+fn unfreeze_vote_events(w: &World, i: usize, intent: &Intent) -> Vec<EventBody> {
+    vec![w.received(intent), w.permitted(intent), w.unfreeze_voted(i, intent)]
 }
 
-fn signs(w: &World, n: u8, key: &str) -> Vec<What> {
+fn signs(w: &World, n: u8, key: &str) -> Vec<EventBody> {
     w.request_at(0, &w.intent(n, key), &[0, 1])
 }
 
-fn start(w: &World) -> Vec<What> {
+fn start(w: &World) -> Vec<EventBody> {
     vec![w.boot(0), w.key_active(HOT), w.key_active(NOTES)]
 }
 
@@ -60,19 +60,19 @@ fn a_vote_or_release_after_a_freeze_and_before_its_lift_is_found() {
     let both = [used(2, HOT, &freeze), used(2, HOT, &freeze)];
     assert_eq!(problems(&w, 0, [frozen.clone(), signs(&w, 2, HOT)].concat()), both);
     // With the vote before the freeze and the release after it, only the release is a fault.
-    let mut astride = start(&w);
+    let mut interleaved = start(&w);
     let request = signs(&w, 2, HOT);
-    astride.extend_from_slice(&request[..3]);
-    astride.extend(freezes(&w, 0, 20, &hot));
-    astride.extend_from_slice(&request[3..]);
-    assert_eq!(problems(&w, 0, astride), [used(2, HOT, &freeze)]);
+    interleaved.extend_from_slice(&request[..3]);
+    interleaved.extend(freezes(&w, 0, 20, &hot));
+    interleaved.extend_from_slice(&request[3..]);
+    assert_eq!(problems(&w, 0, interleaved), [used(2, HOT, &freeze)]);
 
     // Logging a result that peers report does not count as using the key.
-    let told = [frozen.clone(), vec![w.completed(&w.intent(3, HOT))]].concat();
-    assert_eq!(problems(&w, 0, told), []);
+    let reported = [frozen.clone(), vec![w.completed(&w.intent(3, HOT))]].concat();
+    assert_eq!(problems(&w, 0, reported), []);
 
     let lift = w.unfreeze_intent(21, &hot, std::slice::from_ref(&freeze));
-    let lifted = [frozen, wants_lifted(&w, 0, &lift), vec![w.unfrozen(&lift, &[0, 1])]].concat();
+    let lifted = [frozen, unfreeze_vote_events(&w, 0, &lift), vec![w.unfrozen(&lift, &[0, 1])]].concat();
     assert_eq!(problems(&w, 0, [lifted.clone(), signs(&w, 2, HOT)].concat()), []);
     // Replaying a lifted freeze has no effect, but a new freeze does.
     let replayed = [lifted.clone(), vec![w.frozen(0, 20, &hot)], signs(&w, 2, HOT)].concat();
@@ -97,7 +97,7 @@ fn an_hsm_key_that_signs_while_it_is_frozen_is_found() {
     let w = World::new();
     let record = w.hsm_record("jwt", 0, 7);
     let intent = Intent { path: DerivationPath::default(), ..w.intent(1, "jwt") };
-    let home = vec![w.boot(0), What::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])];
+    let home = vec![w.boot(0), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])];
     let frozen = freezes(&w, 0, 20, &of_key("jwt"));
     let signed = vec![w.received(&intent), w.permitted(&intent), w.hsm_completed(&intent, 7)];
     assert_eq!(problems(&w, 0, [home.clone(), signed.clone(), frozen.clone()].concat()), []);
@@ -108,7 +108,7 @@ fn an_hsm_key_that_signs_while_it_is_frozen_is_found() {
 fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
     let w = World::new();
     let (first, at) = (KekNumber::FIRST, UnixMillis(1));
-    let born = [vec![w.boot(0)], w.kek_birth(0)].concat();
+    let created = [vec![w.boot(0)], w.kek_creation(0)].concat();
     let scheduled = w.kek_change(99, KekChange::Destroy(first, 0), KekEvent::DestructionScheduled { at });
     let destroyed = |freeze: &FreezeName| {
         let (kek, freeze) = (key_name(VAULT), freeze.clone());
@@ -116,8 +116,8 @@ fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
     };
     for scope in [of_key(VAULT), Scope::All] {
         let (freezes, freeze) = (freezes(&w, 0, 20, &scope), freeze_name(0, 20));
-        let after = |log: Vec<What>| problems(&w, 0, [born.clone(), freezes.clone(), log].concat());
-        assert_eq!(after(w.kek_call(101, draw(), 1, None)), [used(101, VAULT, &freeze)]);
+        let after = |log: Vec<EventBody>| problems(&w, 0, [created.clone(), freezes.clone(), log].concat());
+        assert_eq!(after(w.kek_call(101, generate_data_key(), 1, None)), [used(101, VAULT, &freeze)]);
         assert_eq!(after(w.kek_rotation(102, 2)), [used(102, VAULT, &freeze)]);
         assert_eq!(
             after(w.kek_change(103, KekChange::Disable(first), KekEvent::Disabled)),
@@ -127,20 +127,20 @@ fn a_kek_that_is_used_changed_or_destroyed_while_it_is_frozen_is_found() {
         // A destruction scheduled earlier becomes due during the freeze, which starts before its first or its second
         // stage.
         let end = [due(KekEvent::Destroying), due(KekEvent::Destroyed)];
-        let log = [born.clone(), scheduled.clone(), freezes.clone(), end.to_vec()].concat();
+        let log = [created.clone(), scheduled.clone(), freezes.clone(), end.to_vec()].concat();
         assert_eq!(problems(&w, 0, log), [destroyed(&freeze), destroyed(&freeze)]);
         let [destroying, gone] = end;
-        let log = [born.clone(), scheduled.clone(), vec![destroying], freezes.clone(), vec![gone]].concat();
+        let log = [created.clone(), scheduled.clone(), vec![destroying], freezes.clone(), vec![gone]].concat();
         assert_eq!(problems(&w, 0, log), [destroyed(&freeze)]);
 
         let lift = w.unfreeze_intent(21, &scope, std::slice::from_ref(&freeze));
-        let lifted = [wants_lifted(&w, 0, &lift), vec![w.unfrozen(&lift, &[0, 1])]].concat();
-        assert_eq!(after([lifted, w.kek_call(101, draw(), 1, None), scheduled.clone()].concat()), []);
+        let lifted = [unfreeze_vote_events(&w, 0, &lift), vec![w.unfrozen(&lift, &[0, 1])]].concat();
+        assert_eq!(after([lifted, w.kek_call(101, generate_data_key(), 1, None), scheduled.clone()].concat()), []);
     }
-    let made = [vec![w.boot(0)], freezes(&w, 0, 20, &Scope::All), w.kek_birth(0)].concat();
+    let made = [vec![w.boot(0)], freezes(&w, 0, 20, &Scope::All), w.kek_creation(0)].concat();
     assert_eq!(problems(&w, 0, made), [used(100, VAULT, &freeze_name(0, 20))]);
     // Another key's freeze leaves it alone.
-    assert_eq!(problems(&w, 0, [vec![w.boot(0)], freezes(&w, 0, 20, &of_key(HOT)), w.kek_life(0)].concat()), []);
+    assert_eq!(problems(&w, 0, [vec![w.boot(0)], freezes(&w, 0, 20, &of_key(HOT)), w.kek_lifecycle(0)].concat()), []);
 }
 
 #[test]
@@ -148,8 +148,8 @@ fn unfreeze_needs_matching_votes_from_a_majority() {
     let w = World::new();
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
-    let log = |last: What| [start(&w), freezes(&w, 0, 20, &hot), wants_lifted(&w, 0, &lift), vec![last]].concat();
-    let none = [Problem::from(FreezeProblem::NoMajority(BadStatement::Malformed))];
+    let log = |last: EventBody| [start(&w), freezes(&w, 0, 20, &hot), unfreeze_vote_events(&w, 0, &lift), vec![last]].concat();
+    let none = [Problem::from(FreezeProblem::NoMajority(BadSignedMessage::Malformed))];
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0]))), none);
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[0, 0]))), none);
     assert_eq!(problems(&w, 0, log(w.unfrozen(&lift, &[]))), none);
@@ -164,7 +164,7 @@ fn own_freeze_messages_need_a_matching_intent_and_its_permit() {
     let w = World::new();
     let hot = of_key(HOT);
     let unpermitted = [Problem::from(FreezeProblem::NotPermitted)];
-    let only = |what: What| vec![w.boot(0), what];
+    let only = |body: EventBody| vec![w.boot(0), body];
     assert_eq!(problems(&w, 0, only(w.frozen(0, 20, &hot))), unpermitted);
     let received = vec![w.boot(0), w.received(&w.freeze_intent(20, &hot)), w.frozen(0, 20, &hot)];
     assert_eq!(problems(&w, 0, received), unpermitted);
@@ -177,52 +177,52 @@ fn own_freeze_messages_need_a_matching_intent_and_its_permit() {
         intent: intent.digest(),
         time: UnixMillis(1),
     };
-    let more = What::Frozen { statement: freeze.sign(&w.boots[0].0, &w.boots[0].1) };
+    let more = EventBody::Frozen { message: freeze.sign(&w.boots[0].0, &w.boots[0].1) };
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.received(&intent), w.permitted(&intent), more]), unpermitted);
     // Another node's freeze needs no permit in this log.
     assert_eq!(problems(&w, 0, only(w.frozen(1, 20, &hot))), []);
 
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(0, 20)]);
-    assert_eq!(problems(&w, 0, only(w.unfreezing(0, &lift))), unpermitted);
-    let other = [Problem::from(FreezeProblem::NotItsOwn { by: node_name(1) })];
-    assert_eq!(problems(&w, 0, only(w.unfreezing(1, &lift))), other);
-    let unlogged = FreezeProblem::WordRemoved { by: node_name(0), shown_by: Witness { node: node_name(0), leaf: 1 } };
+    assert_eq!(problems(&w, 0, only(w.unfreeze_voted(0, &lift))), unpermitted);
+    let other = [Problem::from(FreezeProblem::ForeignVote { by: node_name(1) })];
+    assert_eq!(problems(&w, 0, only(w.unfreeze_voted(1, &lift))), other);
+    let unlogged = FreezeProblem::MessageRemoved { by: node_name(0), evidence_at: EntryRef { node: node_name(0), entry_index: 1 } };
     assert_eq!(problems(&w, 0, only(w.unfrozen(&lift, &[0, 1]))), [Problem::from(unlogged)]);
 
-    let nonsense = Statement { signed: None, boot_cert: None };
-    let malformed = [Problem::from(FreezeProblem::Statement(BadStatement::Malformed))];
-    assert_eq!(problems(&w, 0, only(What::Frozen { statement: nonsense.clone() })), malformed);
-    assert_eq!(problems(&w, 0, only(What::Unfreezing { statement: nonsense })), malformed);
+    let nonsense = SignedMessage { signed: None, boot_cert: None };
+    let malformed = [Problem::from(FreezeProblem::InvalidMessage(BadSignedMessage::Malformed))];
+    assert_eq!(problems(&w, 0, only(EventBody::Frozen { message: nonsense.clone() })), malformed);
+    assert_eq!(problems(&w, 0, only(EventBody::UnfreezeVoted { message: nonsense })), malformed);
 }
 
 /// Exports a log whose last entry has the time `last`.
-fn until(w: &World, i: usize, log: Vec<What>, last: u64) -> ExportedLog {
+fn until(w: &World, i: usize, log: Vec<EventBody>, last: u64) -> ExportedLog {
     let mut events = w.events(i, log);
     events.last_mut().unwrap().time = UnixMillis(last);
-    w.seal(i, events.iter().map(Event::to_leaf).collect())
+    w.sign_log(i, events.iter().map(Event::to_entry).collect())
 }
 
 #[test]
 fn freeze_not_logged_by_its_node_is_detected_once_that_log_continues() {
     let w = World::new();
     let quiet = |i: usize| vec![w.boot(i), w.key_active(HOT)];
-    let shown = [quiet(1), vec![w.frozen(0, 20, &Scope::All)]].concat();
-    let shown_by = Witness { node: node_name(1), leaf: 2 };
+    let peer_log = [quiet(1), vec![w.frozen(0, 20, &Scope::All)]].concat();
+    let evidence_at = EntryRef { node: node_name(1), entry_index: 2 };
     let moment = 5_000;
-    let removed = Problem::from(FreezeProblem::WordRemoved { by: node_name(0), shown_by: shown_by.clone() });
-    let logs = |ends: u64| [until(&w, 0, quiet(0), ends), until(&w, 1, shown.clone(), moment)];
+    let removed = Problem::from(FreezeProblem::MessageRemoved { by: node_name(0), evidence_at: evidence_at.clone() });
+    let logs = |ends: u64| [until(&w, 0, quiet(0), ends), until(&w, 1, peer_log.clone(), moment)];
     assert_eq!(partial(&w, &logs(moment + CLOCK_SLACK_MS + 1)), (vec![removed], vec![]));
     // Its export may have ended a moment before.
-    let not_yet = Oddity::WordNotYetInOwnLog { node: node_name(0) };
+    let not_yet = WarningKind::MessageNotYetInOwnLog { node: node_name(0) };
     assert_eq!(partial(&w, &logs(moment)), (vec![], vec![not_yet]));
     // It is a fault if other logs continue much longer.
     let third = until(&w, 2, quiet(2), moment + EXPORT_SLACK_MS + 1);
     let [own, other] = logs(moment);
-    let ends = Problem::from(FreezeProblem::EndsEarly { by: node_name(0), shown_by });
+    let ends = Problem::from(FreezeProblem::EndsEarly { by: node_name(0), evidence_at });
     assert_eq!(partial(&w, &[own, other, third]), (vec![ends], vec![]));
 
     let logged = [quiet(0), freezes(&w, 0, 20, &Scope::All)].concat();
-    let logs = [until(&w, 0, logged, moment * 4), until(&w, 1, shown, moment)];
+    let logs = [until(&w, 0, logged, moment * 4), until(&w, 1, peer_log, moment)];
     assert_eq!(partial(&w, &logs), (vec![], vec![]));
 }
 
@@ -232,12 +232,12 @@ fn unfreeze_vote_not_logged_by_its_node_is_detected() {
     let hot = of_key(HOT);
     let lift = w.unfreeze_intent(21, &hot, &[freeze_name(1, 20)]);
     let lifted =
-        [vec![w.boot(1)], freezes(&w, 1, 20, &hot), wants_lifted(&w, 1, &lift), vec![w.unfrozen(&lift, &[1, 2])]];
+        [vec![w.boot(1)], freezes(&w, 1, 20, &hot), unfreeze_vote_events(&w, 1, &lift), vec![w.unfrozen(&lift, &[1, 2])]];
     let log = until(&w, 1, lifted.concat(), 5_000);
     let silent = until(&w, 2, vec![w.boot(2), w.key_active(HOT)], 20_000);
-    let shown_by = Witness { node: node_name(1), leaf: 7 };
-    let removed = Problem::from(FreezeProblem::WordRemoved { by: node_name(2), shown_by });
+    let evidence_at = EntryRef { node: node_name(1), entry_index: 7 };
+    let removed = Problem::from(FreezeProblem::MessageRemoved { by: node_name(2), evidence_at });
     assert_eq!(partial(&w, &[log.clone(), silent]), (vec![removed], vec![]));
-    let said = [vec![w.boot(2)], wants_lifted(&w, 2, &lift)].concat();
-    assert_eq!(partial(&w, &[log, until(&w, 2, said, 20_000)]), (vec![], vec![]));
+    let voted = [vec![w.boot(2)], unfreeze_vote_events(&w, 2, &lift)].concat();
+    assert_eq!(partial(&w, &[log, until(&w, 2, voted, 20_000)]), (vec![], vec![]));
 }

@@ -2,21 +2,21 @@
 
 use crate::support::keks::*;
 use crate::support::world::*;
-use tally_audit::event::What;
-use tally_audit::verify::{ExportedLog, HomeProblem, Problem, Witness, verify_log, verify_partial};
-use tally_domain::boot::BadStatement;
-use tally_domain::vote::{BadCertificate, Certificate, HomeTask, VoteBody};
+use tally_audit::event::EventBody;
+use tally_audit::verify::{ExportedLog, HomeProblem, Problem, EntryRef, verify_log, verify_partial};
+use tally_domain::boot::BadSignedMessage;
+use tally_domain::vote::{BadCertificate, QuorumCertificate, HomeTask, VoteBody};
 use tally_domain::*;
 
 const JWT: &str = "jwt";
 const ISSUED: UnixMillis = UnixMillis(10_000_000);
 const ALL: &[usize] = &[0, 1, 2];
 
-fn claims(from: u128) -> Claims {
+fn reservations(from: u128) -> Reservations {
     let limit = LimitId::parse("day").unwrap();
-    let charge = Charge { limit, line: LineId(Digest([9; 32])), max: 100, window_ms: 60_000, amount: 1 };
-    let piece = Interval::new(from, from + 1).unwrap();
-    Claims::new(ISSUED, vec![LineClaim::new(&charge, vec![piece]).unwrap()]).unwrap()
+    let charge = Charge { limit, bucket: BucketId(Digest([9; 32])), max: 100, window_ms: 60_000, amount: 1 };
+    let range = Interval::new(from, from + 1).unwrap();
+    Reservations::new(ISSUED, vec![BucketReservation::new(&charge, vec![range]).unwrap()]).unwrap()
 }
 
 fn task(intent: &Intent, digest: Digest) -> HomeTask {
@@ -29,7 +29,7 @@ fn task(intent: &Intent, digest: Digest) -> HomeTask {
         bundle: bundle(),
         rule: "payouts-small".into(),
         approvals: Vec::new(),
-        once: None,
+        exclusion_key: None,
     }
 }
 
@@ -40,32 +40,32 @@ fn message(w: &World, n: u8) -> Intent {
 /// The vote body for node 1 to sign a message with its HSM, reserving one unit of a limit.
 fn body(w: &World, n: u8, from: u128) -> VoteBody {
     let intent = message(w, n);
-    task(&intent, Digest::of(&intent.content)).body(Attempt(1), claims(from))
+    task(&intent, Digest::of(&intent.content)).body(Attempt(1), reservations(from))
 }
 
-fn known(w: &World, i: usize) -> Vec<What> {
+fn key_events(w: &World, i: usize) -> Vec<EventBody> {
     let record = w.hsm_record(JWT, 0, 7);
-    vec![w.boot(i), What::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
+    vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
 }
 
 /// The events that a node logs when it votes.
-fn voted(w: &World, i: usize, n: u8, body: &VoteBody) -> Vec<What> {
+fn voted(w: &World, i: usize, n: u8, body: &VoteBody) -> Vec<EventBody> {
     let intent = message(w, n);
-    vec![w.received(&intent), w.permitted(&intent), What::Voted { vote: w.vote(i, body) }]
+    vec![w.received(&intent), w.permitted(&intent), EventBody::Voted { vote: w.vote(i, body) }]
 }
 
-fn certified(w: &World, body: &VoteBody, voters: &[usize]) -> What {
-    What::Certified { certificate: w.certificate(body, voters) }
+fn certified(w: &World, body: &VoteBody, voters: &[usize]) -> EventBody {
+    EventBody::Certified { certificate: w.certificate(body, voters) }
 }
 
 /// The events that the home node logs for one signature under a limit.
-fn signed(w: &World, n: u8, from: u128) -> Vec<What> {
+fn signed(w: &World, n: u8, from: u128) -> Vec<EventBody> {
     let body = body(w, n, from);
     [voted(w, 0, n, &body), vec![certified(w, &body, ALL), w.hsm_completed(&message(w, n), 7)]].concat()
 }
 
-fn problems(w: &World, i: usize, log: Vec<What>) -> Vec<Problem> {
-    let log = w.export(i, [known(w, i), log].concat());
+fn problems(w: &World, i: usize, log: Vec<EventBody>) -> Vec<Problem> {
+    let log = w.export(i, [key_events(w, i), log].concat());
     let checked = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint);
     checked.map(|_| vec![]).unwrap_or_else(|findings| findings.into_iter().map(|f| f.problem).collect())
 }
@@ -79,51 +79,51 @@ fn work_with_a_prior_quorum_certificate_verifies_per_log_and_across_logs() {
     let w = World::new();
     let home = [signed(&w, 1, 0), signed(&w, 2, 1)].concat();
     assert_eq!(problems(&w, 0, home.clone()), []);
-    let voter = |i| [known(&w, i), voted(&w, i, 1, &body(&w, 1, 0)), voted(&w, i, 2, &body(&w, 2, 1))].concat();
-    let logs = [w.export(0, [known(&w, 0), home].concat()), w.export(1, voter(1)), w.export(2, voter(2))];
+    let voter = |i| [key_events(&w, i), voted(&w, i, 1, &body(&w, 1, 0)), voted(&w, i, 2, &body(&w, 2, 1))].concat();
+    let logs = [w.export(0, [key_events(&w, 0), home].concat()), w.export(1, voter(1)), w.export(2, voter(2))];
     assert_eq!(across(&w, &logs), []);
 }
 
 #[test]
 fn i4_unit_reserved_by_both_an_hsm_and_a_threshold_signature_is_detected() {
     let w = World::new();
-    let home = w.export(0, [known(&w, 0), signed(&w, 1, 5)].concat());
+    let home = w.export(0, [key_events(&w, 0), signed(&w, 1, 5)].concat());
     let hot = w.intent(2, HOT);
-    let session = VoteBody { claims: Some(claims(5)), ..w.vote_body(&hot, 1, &[1, 2]) };
-    let vote = What::Voted { vote: w.vote(1, &session) };
+    let session = VoteBody { reservations: Some(reservations(5)), ..w.vote_body(&hot, 1, &[1, 2]) };
+    let vote = EventBody::Voted { vote: w.vote(1, &session) };
     let log = vec![w.boot(1), w.key_active(HOT), w.received(&hot), w.permitted(&hot), vote];
     let together = w.export(1, [log, vec![w.released(&session, ALL, b"partial")]].concat());
     let found = across(&w, &[home, together]);
-    let line = Digest([9; 32]);
-    assert!(found.contains(&Problem::ClaimsOverlap { line, request: request(2), other: request(1) }), "{found:?}");
+    let bucket = Digest([9; 32]);
+    assert!(found.contains(&Problem::ReservationsOverlap { bucket, request: request(2), other: request(1) }), "{found:?}");
     // Two overlapping reservations by the same home node.
     let twice = problems(&w, 0, [signed(&w, 1, 5), signed(&w, 2, 5)].concat());
-    assert_eq!(twice[0], Problem::ClaimsOverlap { line, request: request(2), other: request(1) });
+    assert_eq!(twice[0], Problem::ReservationsOverlap { bucket, request: request(2), other: request(1) });
 }
 
 #[test]
 fn quorum_certificate_must_be_complete_and_belong_to_the_home_node() {
     let w = World::new();
     let good = body(&w, 1, 0);
-    let with = |leaf: What| problems(&w, 0, [voted(&w, 0, 1, &good), vec![leaf]].concat());
+    let with = |entry: EventBody| problems(&w, 0, [voted(&w, 0, 1, &good), vec![entry]].concat());
     assert_eq!(with(certified(&w, &good, ALL)), []);
     let certificate = |bad| [Problem::Certificate(bad)];
     assert_eq!(with(certified(&w, &good, &[0, 1])), certificate(BadCertificate::TooFew));
-    assert_eq!(with(certified(&w, &good, &[1, 2])), certificate(BadCertificate::NotAllOfS));
+    assert_eq!(with(certified(&w, &good, &[1, 2])), certificate(BadCertificate::SignerSetMismatch));
     let mut votes = w.certificate(&good, ALL).votes;
     let last = votes[2].signed.as_mut().unwrap().payload.last_mut().unwrap();
     *last ^= 1;
-    let tampered = with(What::Certified { certificate: Certificate { votes } });
-    assert_eq!(tampered, certificate(BadCertificate::Vote(BadStatement::Signature)));
+    let tampered = with(EventBody::Certified { certificate: QuorumCertificate { votes } });
+    assert_eq!(tampered, certificate(BadCertificate::Vote(BadSignedMessage::Signature)));
     let other = w.certificate(&body(&w, 1, 1), &[2]).votes;
     let mixed = [w.certificate(&good, &[0, 1]).votes, other].concat();
     assert_eq!(
-        with(What::Certified { certificate: Certificate { votes: mixed } }),
+        with(EventBody::Certified { certificate: QuorumCertificate { votes: mixed } }),
         certificate(BadCertificate::Differ)
     );
 
     let elsewhere = [voted(&w, 1, 1, &good), vec![certified(&w, &good, ALL)]].concat();
-    let not_its_own = HomeProblem::NotItsOwn { request: request(1), home: node_name(0) };
+    let not_its_own = HomeProblem::ForeignCertificate { request: request(1), home: node_name(0) };
     assert_eq!(problems(&w, 1, elsewhere), [Problem::Home(not_its_own)]);
     let unvoted = problems(&w, 0, vec![certified(&w, &good, ALL)]);
     assert_eq!(unvoted, [Problem::Home(HomeProblem::NotVoted { request: request(1) })]);
@@ -137,8 +137,8 @@ fn quorum_certificate_for_one_kind_of_operation_is_invalid_for_the_other() {
     let released = [voted(&w, 0, 1, &good), vec![w.released(&good, ALL, b"partial")]].concat();
     assert_eq!(problems(&w, 0, released), other_kind);
     let hot = w.intent(2, HOT);
-    let session = VoteBody { claims: Some(claims(5)), ..w.vote_body(&hot, 1, &[0, 1]) };
-    let vote = What::Voted { vote: w.vote(0, &session) };
+    let session = VoteBody { reservations: Some(reservations(5)), ..w.vote_body(&hot, 1, &[0, 1]) };
+    let vote = EventBody::Voted { vote: w.vote(0, &session) };
     let log = vec![w.key_active(HOT), w.received(&hot), w.permitted(&hot), vote, certified(&w, &session, ALL)];
     assert_eq!(problems(&w, 0, log), other_kind);
 }
@@ -150,35 +150,35 @@ fn voted_operation_must_match_its_quorum_certificate() {
     let uncertified = [voted(&w, 0, 1, &good), vec![done.clone()]].concat();
     let problem = Problem::Home(HomeProblem::Uncertified { request: request(1) });
     assert_eq!(problems(&w, 0, uncertified), [problem]);
-    let other = task(&message(&w, 1), Digest::of(b"another")).body(Attempt(1), claims(0));
+    let other = task(&message(&w, 1), Digest::of(b"another")).body(Attempt(1), reservations(0));
     let otherwise = [voted(&w, 0, 1, &other), vec![certified(&w, &other, ALL), done]].concat();
-    let problem = Problem::Home(HomeProblem::OtherWork { request: request(1) });
+    let problem = Problem::Home(HomeProblem::OperationMismatch { request: request(1) });
     assert_eq!(problems(&w, 0, otherwise), [problem]);
 
-    let wish = w.wrap_wish(110, WrapCall::Unwrap { blob: blob() });
+    let intent = w.wrap_intent(110, WrapCall::Unwrap { blob: blob() });
     let certify = |digest| {
-        let body = task(&wish, digest).body(Attempt(1), claims(0));
-        let vote = What::Voted { vote: w.vote(0, &body) };
-        (vec![w.received(&wish), w.permitted(&wish), vote], certified(&w, &body, ALL))
+        let body = task(&intent, digest).body(Attempt(1), reservations(0));
+        let vote = EventBody::Voted { vote: w.vote(0, &body) };
+        (vec![w.received(&intent), w.permitted(&intent), vote], certified(&w, &body, ALL))
     };
-    let (asked, certificate) = certify(wish.digest());
-    let opened = |middle: &[What]| {
-        let log = [w.kek_birth(0), middle.to_vec(), vec![wrapped(&wish, 1, None)]].concat();
+    let (vote_events, certificate) = certify(intent.digest());
+    let unwrap_problems = |middle: &[EventBody]| {
+        let log = [w.kek_creation(0), middle.to_vec(), vec![wrapped(&intent, 1, None)]].concat();
         problems(&w, 0, log)
     };
-    assert_eq!(opened(&[asked.clone(), vec![certificate]].concat()), []);
-    assert_eq!(opened(&asked), [Problem::Home(HomeProblem::Uncertified { request: request(110) })]);
-    let (asked, certificate) = certify(Digest([1; 32]));
-    let problem = Problem::Home(HomeProblem::OtherWork { request: request(110) });
-    assert_eq!(opened(&[asked, vec![certificate]].concat()), [problem]);
+    assert_eq!(unwrap_problems(&[vote_events.clone(), vec![certificate]].concat()), []);
+    assert_eq!(unwrap_problems(&vote_events), [Problem::Home(HomeProblem::Uncertified { request: request(110) })]);
+    let (vote_events, certificate) = certify(Digest([1; 32]));
+    let problem = Problem::Home(HomeProblem::OperationMismatch { request: request(110) });
+    assert_eq!(unwrap_problems(&[vote_events, vec![certificate]].concat()), [problem]);
 }
 
 #[test]
 fn s_5_1_a_voter_whose_log_does_not_hold_its_vote_is_found() {
     let w = World::new();
-    let home = w.export(0, [known(&w, 0), signed(&w, 1, 0)].concat());
-    let emptied = w.seal(2, Vec::new());
-    let shown_by = Witness { node: node_name(0), leaf: 6 };
-    let problem = Problem::VoteRemoved { voter: node_name(2), request: request(1), attempt: Attempt(1), shown_by };
+    let home = w.export(0, [key_events(&w, 0), signed(&w, 1, 0)].concat());
+    let emptied = w.sign_log(2, Vec::new());
+    let evidence_at = EntryRef { node: node_name(0), entry_index: 6 };
+    let problem = Problem::VoteRemoved { voter: node_name(2), request: request(1), attempt: Attempt(1), evidence_at };
     assert_eq!(across(&w, &[home, emptied]), [problem]);
 }

@@ -1,7 +1,7 @@
 //! Offline verification of velocity limits.
 
 use crate::support::world::*;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_audit::verify::{ExportedLog, Problem, verify_log, verify_partial};
 use tally_domain::claim::horizon_ms;
 use tally_domain::vote::{BadCertificate, VoteBody};
@@ -10,38 +10,38 @@ use tally_domain::*;
 const WINDOW: u64 = 60_000;
 const ISSUED: UnixMillis = UnixMillis(10_000_000);
 
-fn line() -> LineId {
-    LineId(Digest([9; 32]))
+fn bucket() -> BucketId {
+    BucketId(Digest([9; 32]))
 }
 
-fn claims(pieces: &[(u128, u128)], at: UnixMillis) -> Claims {
-    let intervals: Vec<_> = pieces.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
+fn reservations(ranges: &[(u128, u128)], at: UnixMillis) -> Reservations {
+    let intervals: Vec<_> = ranges.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
     let amount = intervals.iter().map(|i| i.units()).sum();
     let limit = LimitId::parse("day").unwrap();
-    let charge = Charge { limit, line: line(), max: 100, window_ms: WINDOW, amount };
-    Claims::new(at, vec![LineClaim::new(&charge, intervals).unwrap()]).unwrap()
+    let charge = Charge { limit, bucket: bucket(), max: 100, window_ms: WINDOW, amount };
+    Reservations::new(at, vec![BucketReservation::new(&charge, intervals).unwrap()]).unwrap()
 }
 
 /// A request that nodes 1 and 2 sign and that reserves these ranges.
-struct Spent {
+struct Spend {
     n: u8,
-    pieces: &'static [(u128, u128)],
+    ranges: &'static [(u128, u128)],
     at: UnixMillis,
 }
 
-fn body(w: &World, spent: &Spent) -> VoteBody {
-    let claims = Some(claims(spent.pieces, spent.at));
-    VoteBody { claims, ..w.vote_body(&w.intent(spent.n, HOT), 1, &[0, 1]) }
+fn body(w: &World, spend: &Spend) -> VoteBody {
+    let reservations = Some(reservations(spend.ranges, spend.at));
+    VoteBody { reservations, ..w.vote_body(&w.intent(spend.n, HOT), 1, &[0, 1]) }
 }
 
 /// Builds a node's log in which each request is certified by the given voters.
-fn log(w: &World, i: usize, requests: &[(&Spent, &[usize])]) -> ExportedLog {
+fn log(w: &World, i: usize, requests: &[(&Spend, &[usize])]) -> ExportedLog {
     let mut log = vec![w.boot(i), w.key_active(HOT)];
-    for (spent, voters) in requests {
-        let (intent, body) = (w.intent(spent.n, HOT), body(w, spent));
-        log.extend([w.received(&intent), w.permitted(&intent), What::Voted { vote: w.vote(i, &body) }]);
+    for (spend, voters) in requests {
+        let (intent, body) = (w.intent(spend.n, HOT), body(w, spend));
+        log.extend([w.received(&intent), w.permitted(&intent), EventBody::Voted { vote: w.vote(i, &body) }]);
         if i < 2 {
-            log.push(w.released(&body, voters, &[spent.n]));
+            log.push(w.released(&body, voters, &[spend.n]));
         }
     }
     w.export(i, log)
@@ -56,45 +56,45 @@ const ALL: &[usize] = &[0, 1, 2];
 #[test]
 fn i4_reservations_that_are_disjoint_or_a_horizon_apart_verify() {
     let w = World::new();
-    let first = Spent { n: 1, pieces: &[(0, 10), (20, 30)], at: ISSUED };
-    let beside = Spent { n: 2, pieces: &[(10, 20), (30, 40)], at: ISSUED };
-    let later = Spent { n: 3, pieces: &[(5, 25)], at: ISSUED.plus(horizon_ms(WINDOW)) };
-    let logs: Vec<_> = (0..3).map(|i| log(&w, i, &[(&first, ALL), (&beside, ALL), (&later, ALL)])).collect();
+    let first = Spend { n: 1, ranges: &[(0, 10), (20, 30)], at: ISSUED };
+    let adjacent = Spend { n: 2, ranges: &[(10, 20), (30, 40)], at: ISSUED };
+    let later = Spend { n: 3, ranges: &[(5, 25)], at: ISSUED.plus(horizon_ms(WINDOW)) };
+    let logs: Vec<_> = (0..3).map(|i| log(&w, i, &[(&first, ALL), (&adjacent, ALL), (&later, ALL)])).collect();
     assert_eq!(found(&w, &logs), []);
 }
 
 #[test]
 fn i4_unit_reserved_for_two_requests_is_reported_with_all_double_voters() {
     let w = World::new();
-    let first = Spent { n: 1, pieces: &[(0, 10), (20, 30)], at: ISSUED };
-    let over = Spent { n: 2, pieces: &[(29, 31)], at: ISSUED.plus(horizon_ms(WINDOW) - 1) };
+    let first = Spend { n: 1, ranges: &[(0, 10), (20, 30)], at: ISSUED };
+    let overlapping = Spend { n: 2, ranges: &[(29, 31)], at: ISSUED.plus(horizon_ms(WINDOW) - 1) };
     // Each log holds only one of the two, so only together do they show it.
-    let logs = [log(&w, 0, &[(&first, ALL)]), log(&w, 1, &[(&over, ALL)])];
+    let logs = [log(&w, 0, &[(&first, ALL)]), log(&w, 1, &[(&overlapping, ALL)])];
     for log in &logs {
         verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint).unwrap();
     }
     let found = found(&w, &logs);
-    let overlap = Problem::ClaimsOverlap { line: line().0, request: request(2), other: request(1) };
+    let overlap = Problem::ReservationsOverlap { bucket: bucket().0, request: request(2), other: request(1) };
     assert_eq!(found[0], overlap);
-    let twice = |i| Problem::ClaimedTwice { voter: node_name(i), request: request(2), other: request(1) };
+    let twice = |i| Problem::ReservedTwice { voter: node_name(i), request: request(2), other: request(1) };
     assert_eq!(found[1..4], [twice(0), twice(1), twice(2)]);
 }
 
 #[test]
 fn reservation_split_by_an_overlap_is_still_checked_against_later_ones() {
     let w = World::new();
-    let first = Spent { n: 1, pieces: &[(0, 50)], at: ISSUED };
+    let first = Spend { n: 1, ranges: &[(0, 50)], at: ISSUED };
     // This overlap splits the first reservation in two. Both remainders must still belong to the first request.
-    let middle = Spent { n: 2, pieces: &[(20, 30)], at: ISSUED.plus(1) };
+    let middle = Spend { n: 2, ranges: &[(20, 30)], at: ISSUED.plus(1) };
     let (left, right) = (
-        Spent { n: 3, pieces: &[(19, 20)], at: ISSUED.plus(2) },
-        Spent { n: 4, pieces: &[(30, 31)], at: ISSUED.plus(2) },
+        Spend { n: 3, ranges: &[(19, 20)], at: ISSUED.plus(2) },
+        Spend { n: 4, ranges: &[(30, 31)], at: ISSUED.plus(2) },
     );
     let problems = found(&w, &[log(&w, 0, &[(&first, ALL), (&middle, ALL), (&left, ALL), (&right, ALL)])]);
     let overlaps: Vec<_> = problems
         .iter()
         .filter_map(|p| match p {
-            Problem::ClaimsOverlap { request, other, .. } => Some((*request, *other)),
+            Problem::ReservationsOverlap { request, other, .. } => Some((*request, *other)),
             _ => None,
         })
         .collect();
@@ -104,24 +104,24 @@ fn reservation_split_by_an_overlap_is_still_checked_against_later_ones() {
 #[test]
 fn a_release_with_too_few_votes_for_its_limit_is_found() {
     let w = World::new();
-    let spent = Spent { n: 1, pieces: &[(0, 10)], at: ISSUED };
-    let problems = found(&w, &[log(&w, 0, &[(&spent, &[0, 1])])]);
+    let spend = Spend { n: 1, ranges: &[(0, 10)], at: ISSUED };
+    let problems = found(&w, &[log(&w, 0, &[(&spend, &[0, 1])])]);
     assert_eq!(problems, [Problem::Certificate(BadCertificate::TooFew)]);
 }
 
 #[test]
 fn a_witness_that_voted_for_one_unit_twice_shows_in_its_own_log() {
     let w = World::new();
-    let first = Spent { n: 1, pieces: &[(0, 10)], at: ISSUED };
-    let over = Spent { n: 2, pieces: &[(9, 11)], at: ISSUED };
-    let problems = found(&w, &[log(&w, 2, &[(&first, ALL), (&over, ALL)])]);
-    assert_eq!(problems, [Problem::ClaimedTwice { voter: node_name(2), request: request(2), other: request(1) }]);
+    let first = Spend { n: 1, ranges: &[(0, 10)], at: ISSUED };
+    let overlapping = Spend { n: 2, ranges: &[(9, 11)], at: ISSUED };
+    let problems = found(&w, &[log(&w, 2, &[(&first, ALL), (&overlapping, ALL)])]);
+    assert_eq!(problems, [Problem::ReservedTwice { voter: node_name(2), request: request(2), other: request(1) }]);
 }
 
 /// The log of a node that signs one intent.
 fn log_of(w: &World, i: usize, intent: &Intent, body: &VoteBody) -> ExportedLog {
     let mut log = vec![w.boot(i), w.key_active(HOT), w.received(intent), w.permitted(intent)];
-    log.extend([What::Voted { vote: w.vote(i, body) }, w.released(body, ALL, &[7])]);
+    log.extend([EventBody::Voted { vote: w.vote(i, body) }, w.released(body, ALL, &[7])]);
     w.export(i, log)
 }
 
@@ -129,12 +129,12 @@ fn log_of(w: &World, i: usize, intent: &Intent, body: &VoteBody) -> ExportedLog 
 fn two_intents_with_one_request_id_overdraw_a_limit_bucket_like_two_requests() {
     let w = World::new();
     let intents = [w.intent(1, HOT), Intent { note: "another".into(), ..w.intent(1, HOT) }];
-    let claims = Some(claims(&[(0, 100)], ISSUED));
+    let reservations = Some(reservations(&[(0, 100)], ISSUED));
     let logs = [0, 1].map(|i| {
-        let body = VoteBody { claims: claims.clone(), ..w.vote_body(&intents[i], 1, &[0, 1]) };
+        let body = VoteBody { reservations: reservations.clone(), ..w.vote_body(&intents[i], 1, &[0, 1]) };
         log_of(&w, i, &intents[i], &body)
     });
-    let overlap = Problem::ClaimsOverlap { line: line().0, request: request(1), other: request(1) };
+    let overlap = Problem::ReservationsOverlap { bucket: bucket().0, request: request(1), other: request(1) };
     let found = found(&w, &logs);
     assert!(found.contains(&overlap), "{found:?}");
 }
@@ -144,8 +144,8 @@ fn mutually_exclusive_requests_do_not_overdraw_a_limit() {
     let w = World::new();
     let bodies = |once| {
         [(1, 60), (2, 100)].map(|(n, to)| {
-            let claims = Some(claims(if to == 60 { &[(0, 60)] } else { &[(0, 100)] }, ISSUED));
-            (w.intent(n, HOT), VoteBody { claims, once, ..w.vote_body(&w.intent(n, HOT), 1, &[0, 1]) })
+            let reservations = Some(reservations(if to == 60 { &[(0, 60)] } else { &[(0, 100)] }, ISSUED));
+            (w.intent(n, HOT), VoteBody { reservations, exclusion_key: once, ..w.vote_body(&w.intent(n, HOT), 1, &[0, 1]) })
         })
     };
     let logs = |once| {
@@ -153,6 +153,6 @@ fn mutually_exclusive_requests_do_not_overdraw_a_limit() {
         [log_of(&w, 0, &first.0, &first.1), log_of(&w, 1, &second.0, &second.1)]
     };
     assert_eq!(found(&w, &logs(Some(Digest([5; 32])))), []);
-    let overlap = Problem::ClaimsOverlap { line: line().0, request: request(2), other: request(1) };
+    let overlap = Problem::ReservationsOverlap { bucket: bucket().0, request: request(2), other: request(1) };
     assert!(found(&w, &logs(None)).contains(&overlap));
 }

@@ -177,7 +177,7 @@ fn inclusion_proof_verifies_only_for_its_leaf_and_index() {
                 assert_eq!(verify_inclusion(&leaf, index, size, short, &root), Err(BadProof));
             }
         }
-        assert_eq!(inclusion_proof(&leaves, size), Err(OutOfRange { asked: size, size }));
+        assert_eq!(inclusion_proof(&leaves, size), Err(OutOfRange { requested: size, size }));
     }
     assert!(inclusion_proof(&[], 0).is_err());
 }

@@ -1,20 +1,20 @@
 //! Offline verification of HSM keys, within the home node's log and across logs.
 
 use crate::support::world::*;
-use tally_audit::event::What;
+use tally_audit::event::EventBody;
 use tally_audit::verify::{ExportedLog, Problem, verify_log, verify_together};
-use tally_domain::boot::BadStatement;
+use tally_domain::boot::BadSignedMessage;
 use tally_domain::*;
 
 const JWT: &str = "jwt";
 
-fn problems(w: &World, i: usize, log: Vec<What>) -> Vec<Problem> {
+fn problems(w: &World, i: usize, log: Vec<EventBody>) -> Vec<Problem> {
     let log = w.export(i, log);
     let checked = verify_log(&w.roster, &log.node, &log.entries, &log.checkpoint);
     checked.map(|_| vec![]).unwrap_or_else(|findings| findings.into_iter().map(|f| f.problem).collect())
 }
 
-fn together(w: &World, logs: Vec<(usize, Vec<What>)>) -> Vec<Problem> {
+fn together(w: &World, logs: Vec<(usize, Vec<EventBody>)>) -> Vec<Problem> {
     let logs: Vec<ExportedLog> = logs.into_iter().map(|(i, log)| w.export(i, log)).collect();
     let checked = verify_together(&w.roster, &logs);
     checked.map(|_| vec![]).unwrap_or_else(|findings| findings.into_iter().map(|f| f.problem).collect())
@@ -25,13 +25,13 @@ fn message(w: &World, n: u8) -> Intent {
 }
 
 /// The events that every node logs about node 1's HSM key.
-fn known(w: &World, i: usize) -> Vec<What> {
+fn key_events(w: &World, i: usize) -> Vec<EventBody> {
     let record = w.hsm_record(JWT, 0, 7);
-    vec![w.boot(i), What::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
+    vec![w.boot(i), EventBody::HsmKeyPending { record: record.to_bytes() }, w.hsm_active(&record, &[0, 2])]
 }
 
 /// The events that the home node logs for one signature.
-fn signed(w: &World, n: u8) -> Vec<What> {
+fn signed(w: &World, n: u8) -> Vec<EventBody> {
     let intent = message(w, n);
     vec![w.received(&intent), w.permitted(&intent), w.hsm_completed(&intent, 7)]
 }
@@ -39,9 +39,9 @@ fn signed(w: &World, n: u8) -> Vec<What> {
 #[test]
 fn home_node_signs_permitted_requests_without_a_quorum_certificate() {
     let w = World::new();
-    let home = [known(&w, 0), signed(&w, 1), signed(&w, 2)].concat();
+    let home = [key_events(&w, 0), signed(&w, 1), signed(&w, 2)].concat();
     assert_eq!(problems(&w, 0, home.clone()), []);
-    assert_eq!(together(&w, vec![(0, home.clone()), (1, known(&w, 1)), (2, known(&w, 2))]), []);
+    assert_eq!(together(&w, vec![(0, home.clone()), (1, key_events(&w, 1)), (2, key_events(&w, 2))]), []);
     // An HSM with deterministic nonces returns the same signature for two requests with the same content.
     let (first, mut again) = (message(&w, 1), message(&w, 3));
     again.content = first.content;
@@ -56,7 +56,7 @@ fn home_node_signs_permitted_requests_without_a_quorum_certificate() {
 fn hsm_signature_needs_a_permit_the_right_key_and_its_home_node() {
     let w = World::new();
     let intent = message(&w, 1);
-    let unpermitted = [known(&w, 0), vec![w.received(&intent), w.hsm_completed(&intent, 7)]].concat();
+    let unpermitted = [key_events(&w, 0), vec![w.received(&intent), w.hsm_completed(&intent, 7)]].concat();
     assert_eq!(problems(&w, 0, unpermitted), [Problem::SignatureNotPermitted { request: request(1) }]);
 
     let key = key_name(JWT);
@@ -64,16 +64,16 @@ fn hsm_signature_needs_a_permit_the_right_key_and_its_home_node() {
     assert_eq!(problems(&w, 0, keyless), [Problem::NoKey { request: request(1), key: key.clone() }]);
 
     let of_another = vec![w.received(&intent), w.permitted(&intent), w.hsm_completed(&intent, 9)];
-    let of_another = [known(&w, 0), of_another].concat();
+    let of_another = [key_events(&w, 0), of_another].concat();
     assert_eq!(problems(&w, 0, of_another), [Problem::OtherKey { request: request(1), key: key.clone() }]);
 
-    let elsewhere = [known(&w, 1), signed(&w, 1)].concat();
+    let elsewhere = [key_events(&w, 1), signed(&w, 1)].concat();
     assert_eq!(problems(&w, 1, elsewhere), [Problem::NotHome { request: request(1), key, home: node_name(0) }]);
 
     let mut damaged = w.hsm_completed(&intent, 7);
-    let What::Completed { signatures, .. } = &mut damaged else { panic!("unexpected event") };
+    let EventBody::Completed { signatures, .. } = &mut damaged else { panic!("unexpected event") };
     signatures[0].signature[5] ^= 1;
-    let damaged = [known(&w, 0), vec![w.received(&intent), w.permitted(&intent), damaged]].concat();
+    let damaged = [key_events(&w, 0), vec![w.received(&intent), w.permitted(&intent), damaged]].concat();
     assert_eq!(problems(&w, 0, damaged), [Problem::Signature { request: request(1) }]);
 }
 
@@ -82,7 +82,7 @@ fn a_name_belongs_to_one_key() {
     let w = World::new();
     let (first, second) = (w.hsm_record(JWT, 0, 7), w.hsm_record(JWT, 1, 8));
     let key = key_name(JWT);
-    let pending = |record: &HsmKeyRecord| What::HsmKeyPending { record: record.to_bytes() };
+    let pending = |record: &HsmKeyRecord| EventBody::HsmKeyPending { record: record.to_bytes() };
 
     // Two nodes reserved the name concurrently. One gets no majority, which is not a fault.
     let race = vec![
@@ -98,10 +98,10 @@ fn a_name_belongs_to_one_key() {
         (1, vec![w.boot(1), pending(&second), w.hsm_active(&second, &[1, 2])]),
     ];
     let found = together(&w, twice);
-    assert!(found.contains(&Problem::NameGivenTwice { voter: node_name(2), key: key.clone() }), "{found:?}");
+    assert!(found.contains(&Problem::NameAssignedTwice { voter: node_name(2), key: key.clone() }), "{found:?}");
     assert!(found.contains(&Problem::TwoKeys { key: key.clone(), other: node_name(0) }), "{found:?}");
     let alone = vec![w.boot(2), pending(&first), pending(&second)];
-    assert_eq!(problems(&w, 2, alone), [Problem::NameGivenTwice { voter: node_name(2), key }]);
+    assert_eq!(problems(&w, 2, alone), [Problem::NameAssignedTwice { voter: node_name(2), key }]);
 
     // A name of a threshold key, in either order.
     let hot = w.hsm_record(HOT, 0, 7);
@@ -114,12 +114,12 @@ fn a_name_belongs_to_one_key() {
 fn records_and_certificates_are_checked() {
     let w = World::new();
     let record = w.hsm_record(JWT, 0, 7);
-    let malformed = [Problem::Key(BadStatement::Malformed)];
-    assert_eq!(problems(&w, 0, vec![w.boot(0), What::HsmKeyPending { record: vec![1, 2, 3] }]), malformed);
+    let malformed = [Problem::Key(BadSignedMessage::Malformed)];
+    assert_eq!(problems(&w, 0, vec![w.boot(0), EventBody::HsmKeyPending { record: vec![1, 2, 3] }]), malformed);
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.hsm_active(&record, &[0])]), malformed);
     assert_eq!(problems(&w, 0, vec![w.boot(0), w.hsm_active(&record, &[1, 2])]), malformed);
     let elsewhere = HsmKeyRecord { cluster: ClusterId::parse("prod").unwrap(), ..record };
-    let other = What::HsmKeyPending { record: elsewhere.to_bytes() };
+    let other = EventBody::HsmKeyPending { record: elsewhere.to_bytes() };
     assert_eq!(problems(&w, 0, vec![w.boot(0), other]), [Problem::OtherCluster { key: key_name(JWT) }]);
 }
 
@@ -128,13 +128,13 @@ fn detached_content_is_in_the_log_before_its_intent_is_permitted() {
     let w = World::new();
     let detached = detached::ContentRef::of(b"a payroll");
     let intent = Intent { kind: ContentKind::Iso20022, detached, ..message(&w, 1) };
-    let with = |pieces: &[&str]| {
-        let piece = |piece: &&str| What::Content { id: intent.content_id().unwrap(), piece: piece.as_bytes().into() };
+    let with = |chunks: &[&str]| {
+        let chunk = |chunk: &&str| EventBody::Content { id: intent.content_id().unwrap(), chunk: chunk.as_bytes().into() };
         let decided = vec![w.received(&intent), w.permitted(&intent)];
-        problems(&w, 0, [known(&w, 0), pieces.iter().map(piece).collect(), decided].concat())
+        problems(&w, 0, [key_events(&w, 0), chunks.iter().map(chunk).collect(), decided].concat())
     };
     assert_eq!(with(&["a pay", "roll"]), []);
-    for pieces in [&[][..], &["a pay"], &["a pay", "mole"], &["roll", "a pay"]] {
-        assert_eq!(with(pieces), [Problem::NoContent { request: request(1) }]);
+    for chunks in [&[][..], &["a pay"], &["a pay", "mole"], &["roll", "a pay"]] {
+        assert_eq!(with(chunks), [Problem::NoContent { request: request(1) }]);
     }
 }

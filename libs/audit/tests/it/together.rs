@@ -1,8 +1,8 @@
 //! Faults that appear only when several nodes' logs are checked against each other.
 
 use crate::support::world::*;
-use tally_audit::event::What;
-use tally_audit::verify::{ExportedLog, Oddity, Problem, verify_log, verify_partial, verify_together};
+use tally_audit::event::EventBody;
+use tally_audit::verify::{ExportedLog, WarningKind, Problem, verify_log, verify_partial, verify_together};
 use tally_domain::*;
 
 fn honest(w: &World) -> Vec<ExportedLog> {
@@ -87,15 +87,15 @@ fn missing_certificate_or_key_is_an_error_only_when_all_logs_are_given() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let log = |i: usize| {
-        let vote = What::Voted { vote: w.vote(i, &w.vote_body(&intent, 1, &[0, 1])) };
+        let vote = EventBody::Voted { vote: w.vote(i, &w.vote_body(&intent, 1, &[0, 1])) };
         let begin = if i == 0 { vec![w.received(&intent), w.permitted(&intent), vote] } else { vec![] };
         let log = [vec![w.boot(i)], begin, vec![w.completed(&intent)]].concat();
         w.export(i, log)
     };
     let reports = verify_partial(&w.roster, &[log(0), log(1)]).unwrap();
-    let odd: Vec<_> = reports[0].warnings.iter().map(|o| o.what.clone()).collect();
-    let elsewhere = Oddity::CertificateElsewhere { request: request(1) };
-    assert_eq!(odd, [elsewhere, Oddity::KeyElsewhere { key: key_name(HOT) }]);
+    let warnings: Vec<_> = reports[0].warnings.iter().map(|o| o.kind.clone()).collect();
+    let elsewhere = WarningKind::CertificateElsewhere { request: request(1) };
+    assert_eq!(warnings, [elsewhere, WarningKind::KeyElsewhere { key: key_name(HOT) }]);
     let found = problems(&w, &[log(0), log(1), log(2)]);
     assert_eq!(found[0], Problem::NoCertificate { request: request(1) });
     assert_eq!(found[1], Problem::NoKey { request: request(1), key: key_name(HOT) });

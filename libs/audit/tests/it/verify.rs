@@ -2,10 +2,10 @@
 
 use crate::support::world::*;
 use k256::elliptic_curve::ops::Reduce;
-use tally_audit::event::{Event, LoggedSignature, Verdict, What};
+use tally_audit::event::{Event, LoggedSignature, Verdict, EventBody};
 use tally_audit::export::{encode_entries, parse_entries};
-use tally_audit::verify::{ExportedLog, Finding, Oddity, Problem, verify_log};
-use tally_domain::boot::BadStatement;
+use tally_audit::verify::{ExportedLog, Finding, WarningKind, Problem, verify_log};
+use tally_domain::boot::BadSignedMessage;
 use tally_domain::intent::BadIntent;
 use tally_domain::*;
 
@@ -14,7 +14,7 @@ fn check(w: &World, log: &ExportedLog) -> Result<tally_audit::verify::Report, Ve
 }
 
 /// The problems of a log that node 1 wrote and signed like this.
-fn problems(w: &World, log: Vec<What>) -> Vec<Problem> {
+fn problems(w: &World, log: Vec<EventBody>) -> Vec<Problem> {
     check(w, &w.export(0, log)).unwrap_err().into_iter().map(|f| f.problem).collect()
 }
 
@@ -27,7 +27,7 @@ fn honest_logs_verify_and_the_report_has_correct_counts() {
     assert_eq!(report.permits[0].rule, "payouts-small");
     let [refused] = report.refusals.as_slice() else { panic!("one refusal") };
     assert_eq!((refused.request_id, refused.reason.as_str()), (request(3), "POLICY_DENIED"));
-    assert_eq!((refused.rule.as_str(), refused.leaf), ("payouts-small", 15));
+    assert_eq!((refused.rule.as_str(), refused.entry_index), ("payouts-small", 15));
     assert_eq!(report.warnings, []);
     // The third node, with a P-256 identity, took no part: it holds signatures without certificates.
     let report = check(&w, &w.export(2, w.honest(2))).unwrap();
@@ -71,16 +71,16 @@ fn forged_signature_entry_is_detected_even_in_a_validly_signed_log() {
     let w = World::new();
     let honest = w.export(0, w.honest(0));
     let at = 8;
-    let event = Event::from_leaf(&honest.entries[at]).unwrap();
-    let What::Completed { signatures, intent_digest, .. } = event.what else { panic!("completed") };
+    let event = Event::from_entry(&honest.entries[at]).unwrap();
+    let EventBody::Completed { signatures, intent_digest, .. } = event.body else { panic!("completed") };
     let LoggedSignature { signature, public_key, to_sign, .. } = signatures[0].clone();
     for part in [&signature, &public_key, &to_sign, &intent_digest.0.to_vec()] {
-        let leaf = &honest.entries[at];
-        let from = leaf.windows(part.len()).position(|p| p == part.as_slice()).unwrap();
+        let entry = &honest.entries[at];
+        let from = entry.windows(part.len()).position(|p| p == part.as_slice()).unwrap();
         for i in from..from + part.len() {
             let mut entries = honest.entries.clone();
             entries[at][i] ^= 1 << (i % 8);
-            assert!(check(&w, &w.seal(0, entries)).is_err(), "byte {i}");
+            assert!(check(&w, &w.sign_log(0, entries)).is_err(), "byte {i}");
         }
     }
 }
@@ -101,13 +101,13 @@ fn truncated_reordered_and_foreign_log_entries_are_detected() {
     // Even with a new checkpoint by the node, reordering entries that depend on each other is detected.
     let mut moved = honest.entries.clone();
     moved.swap(6, 7);
-    let signed = w.seal(0, moved);
+    let signed = w.sign_log(0, moved);
     assert!(matches!(find(signed.entries, &signed.checkpoint), Problem::ReleaseWithoutVote { .. }));
     let other = w.export(1, w.honest(1));
     let mut mixed = honest.entries.clone();
     mixed.push(other.entries[17].clone());
-    let mixed = w.seal(0, mixed);
-    assert_eq!(find(mixed.entries, &mixed.checkpoint), Problem::OtherNode { said: node_name(1) });
+    let mixed = w.sign_log(0, mixed);
+    assert_eq!(find(mixed.entries, &mixed.checkpoint), Problem::OtherNode { claimed: node_name(1) });
     assert!(verify_log(&w.roster, &node_name(0), &other.entries, &other.checkpoint).is_err());
     assert!(verify_log(&w.roster, &node_name(7), &honest.entries, &honest.checkpoint).is_err());
 }
@@ -122,11 +122,11 @@ fn permitted_intents_must_be_signed_by_a_known_client() {
     );
 
     let forged = |permit: bool| {
-        let What::IntentReceived { mut envelope, from, digest } = w.received(&intent) else { panic!("intent") };
+        let EventBody::IntentReceived { mut envelope, from, digest } = w.received(&intent) else { panic!("intent") };
         envelope.signatures[0].signature[5] ^= 1;
         let verdict = Verdict::Refused { reason: "INTENT_SIGNATURE".into(), rule: "".into(), condition: "".into() };
         let decision = if permit { w.permitted(&intent) } else { decided(&intent, verdict) };
-        vec![w.boot(0), What::IntentReceived { envelope, from, digest }, decision]
+        vec![w.boot(0), EventBody::IntentReceived { envelope, from, digest }, decision]
     };
     assert_eq!(problems(&w, forged(true)), [Problem::Intent(BadIntent::Signature)]);
     check(&w, &w.export(0, forged(false))).unwrap();
@@ -143,19 +143,19 @@ fn permitted_intents_must_be_signed_by_a_known_client() {
         problems(&w, vec![w.boot(0), w.received(&tenant), w.permitted(&tenant)])[..],
         [Problem::OtherTenant { .. }]
     ));
-    let What::IntentReceived { envelope, from, .. } = w.received(&intent) else { panic!("intent") };
-    let wrong = What::IntentReceived { envelope, from, digest: Digest::of(b"other") };
+    let EventBody::IntentReceived { envelope, from, .. } = w.received(&intent) else { panic!("intent") };
+    let wrong = EventBody::IntentReceived { envelope, from, digest: Digest::of(b"other") };
     assert_eq!(problems(&w, vec![w.boot(0), wrong]), [Problem::IntentDigest]);
 
     // A forged copy that came first does not spoil the good one.
     let mut log = forged(false);
     log.extend([w.received(&intent), w.permitted(&intent)]);
     check(&w, &w.export(0, log)).unwrap();
-    let What::Decided { tenant, intent_digest, verdict, bundle, summary, .. } = w.permitted(&intent) else {
+    let EventBody::Decided { tenant, intent_digest, verdict, bundle, summary, .. } = w.permitted(&intent) else {
         panic!("decided")
     };
     let other =
-        What::Decided { tenant, request_id: request(2), intent_digest, verdict, bundle, summary, limits: Vec::new() };
+        EventBody::Decided { tenant, request_id: request(2), intent_digest, verdict, bundle, summary, limits: Vec::new() };
     assert_eq!(
         problems(&w, vec![w.boot(0), w.received(&intent), other]),
         [Problem::IntentMismatch { request: request(2), field: "request_id" }]
@@ -167,32 +167,32 @@ fn votes_and_releases_follow_permits_and_certificates() {
     let w = World::new();
     let intent = w.intent(1, HOT);
     let body = w.vote_body(&intent, 1, &[0, 1]);
-    let vote = |i| What::Voted { vote: w.vote(i, &body) };
+    let vote = |i| EventBody::Voted { vote: w.vote(i, &body) };
     let not_permitted = vec![w.boot(0), w.received(&intent), vote(0)];
     assert_eq!(problems(&w, not_permitted), [Problem::VoteNotPermitted { request: request(1) }]);
     let begin = || vec![w.boot(0), w.received(&intent), w.permitted(&intent)];
-    let with = |more: Vec<What>| problems(&w, begin().into_iter().chain(more).collect());
+    let with = |more: Vec<EventBody>| problems(&w, begin().into_iter().chain(more).collect());
     assert_eq!(with(vec![vote(1)]), [Problem::OtherVoter { voter: node_name(1) }]);
     assert_eq!(with(vec![w.released(&body, &[0, 1], b"p")]), [Problem::ReleaseWithoutVote { request: request(1) }]);
 
     // Invalid certificates: a missing vote, a vote from outside the signer set, and a corrupted signature.
     assert!(matches!(with(vec![vote(0), w.released(&body, &[0], b"p")])[..], [Problem::Certificate(_)]));
     assert!(matches!(with(vec![vote(0), w.released(&body, &[0, 2], b"p")])[..], [Problem::Certificate(_)]));
-    let What::Released { tenant, request_id, attempt, mut certificate, partial_digest } =
+    let EventBody::Released { tenant, request_id, attempt, mut certificate, partial_digest } =
         w.released(&body, &[0, 1], b"p")
     else {
         panic!("released")
     };
     certificate.votes[1].signed.as_mut().unwrap().signatures[0].signature[9] ^= 1;
-    let forged = What::Released { tenant, request_id, attempt, certificate, partial_digest };
+    let forged = EventBody::Released { tenant, request_id, attempt, certificate, partial_digest };
     assert!(matches!(with(vec![vote(0), forged])[..], [Problem::Certificate(_)]));
 
-    let What::Released { tenant, request_id, certificate, partial_digest, .. } = w.released(&body, &[0, 1], b"p")
+    let EventBody::Released { tenant, request_id, certificate, partial_digest, .. } = w.released(&body, &[0, 1], b"p")
     else {
         panic!("released")
     };
     let attempt = Attempt(2);
-    let moved = What::Released { tenant, request_id, attempt, certificate, partial_digest };
+    let moved = EventBody::Released { tenant, request_id, attempt, certificate, partial_digest };
     assert_eq!(with(vec![vote(0), moved]), [Problem::OtherCertificate { request: request(1), attempt }]);
     let mut differs = body.clone();
     differs.session = Digest::of(b"other");
@@ -219,21 +219,21 @@ fn s_3_4_request_has_one_digest_and_nonce_has_one_certificate() {
     let intent = w.intent(1, HOT);
     let mut second = w.vote_body(&intent, 2, &[0, 1]);
     second.digest = Digest::of(b"other");
-    log.push(What::Voted { vote: w.vote(0, &second) });
+    log.push(EventBody::Voted { vote: w.vote(0, &second) });
     log.push(w.released(&second, &[0, 1], b"p"));
     assert_eq!(problems(&w, log), [Problem::TwoDigests { request: request(1), other: node_name(0) }]);
 
     let mut log = w.honest(0);
     let mut second = w.vote_body(&intent, 2, &[0, 1]);
     second.nonce_binding = w.vote_body(&intent, 1, &[0, 1]).nonce_binding;
-    log.push(What::Voted { vote: w.vote(0, &second) });
+    log.push(EventBody::Voted { vote: w.vote(0, &second) });
     log.push(w.released(&second, &[0, 1], b"partial"));
     assert_eq!(problems(&w, log), [Problem::NonceReused { request: request(1), other: request(1) }]);
 
     let mut log = w.honest(0);
     let mut second = w.vote_body(&intent, 1, &[0, 1]);
     second.session = Digest::of(b"other");
-    log.push(What::Voted { vote: w.vote(0, &second) });
+    log.push(EventBody::Voted { vote: w.vote(0, &second) });
     assert_eq!(
         problems(&w, log),
         [Problem::TwoVotes { voter: node_name(0), request: request(1), attempt: Attempt(1) }]
@@ -244,7 +244,7 @@ fn s_3_4_request_has_one_digest_and_nonce_has_one_certificate() {
 fn signatures_must_be_valid_certified_and_unique_per_request() {
     let w = World::new();
     let intent = w.intent(1, HOT);
-    let with = |more: Vec<What>| problems(&w, w.honest(0).into_iter().chain(more).collect());
+    let with = |more: Vec<EventBody>| problems(&w, w.honest(0).into_iter().chain(more).collect());
     // Really signed, but not what the certificate says.
     let other = w.completed_over(&intent, Digest::of(b"other").0.to_vec());
     assert_eq!(
@@ -255,22 +255,22 @@ fn signatures_must_be_valid_certified_and_unique_per_request() {
         ]
     );
     // The same signature in its high-s form.
-    let What::Completed { tenant, request_id, intent_digest, key, signatures } = w.completed(&intent) else {
+    let EventBody::Completed { tenant, request_id, intent_digest, key, signatures } = w.completed(&intent) else {
         panic!("completed")
     };
     let LoggedSignature { path, signature, public_key, to_sign } = signatures[0].clone();
     let low = k256::ecdsa::Signature::from_slice(&signature).unwrap();
     let high = k256::ecdsa::Signature::from_scalars(low.r(), -low.s()).unwrap().to_vec();
-    let leaf = |signature: Vec<u8>, public_key: Vec<u8>, path| What::Completed {
+    let entry = |signature: Vec<u8>, public_key: Vec<u8>, path| EventBody::Completed {
         tenant: tenant.clone(),
         request_id,
         intent_digest,
         key: key.clone(),
         signatures: vec![LoggedSignature { path, signature, public_key, to_sign: to_sign.clone() }],
     };
-    assert_eq!(with(vec![leaf(high, public_key.clone(), path.clone())]), [Problem::Signature { request: request(1) }]);
+    assert_eq!(with(vec![entry(high, public_key.clone(), path.clone())]), [Problem::Signature { request: request(1) }]);
     // Another path than the intent's, and so not the child that signed.
-    let elsewhere = with(vec![leaf(signature, public_key, DerivationPath::parse("m/0/8").unwrap())]);
+    let elsewhere = with(vec![entry(signature, public_key, DerivationPath::parse("m/0/8").unwrap())]);
     assert_eq!(
         elsewhere,
         [
@@ -301,7 +301,7 @@ fn s_3_13_nonce_reuse_across_requests_of_a_key_is_detected() {
 fn s_3_13_nonce_reuse_within_one_request_is_detected() {
     let w = World::new();
     let intent = w.intent(1, HOT);
-    let What::Completed { signatures, .. } = w.completed(&intent) else { panic!("completed") };
+    let EventBody::Completed { signatures, .. } = w.completed(&intent) else { panic!("completed") };
     let LoggedSignature { signature, to_sign, .. } = signatures[0].clone();
     let other = Digest::of(b"other").0;
     let mut second = w.completed_over(&intent, other.to_vec());
@@ -314,7 +314,7 @@ fn s_3_13_nonce_reuse_within_one_request_is_detected() {
     let k = (scalar(&to_sign) + r * d) * s.invert().unwrap();
     let again = (scalar(&other) + r * d) * k.invert().unwrap();
     let reused = k256::ecdsa::Signature::from_scalars(r, again).unwrap().normalize_s();
-    let What::Completed { signatures, .. } = &mut second else { panic!("completed") };
+    let EventBody::Completed { signatures, .. } = &mut second else { panic!("completed") };
     signatures[0].signature = reused.to_vec();
     let found = problems(&w, w.honest(0).into_iter().chain([second]).collect());
     assert_eq!(found[0], Problem::SameNonce { key: key_name(HOT), request: request(1), other: request(1) });
@@ -325,31 +325,31 @@ fn s_3_13_nonce_reuse_within_one_request_is_detected() {
 fn s_3_24_keys_must_be_certified_by_all_nodes_and_unique_per_name() {
     let w = World::new();
     let mut half = w.key_certificate(&w.record(HOT));
-    half.statements.pop();
-    let log = vec![w.boot(0), What::KeyActive { certificate: half }];
-    assert_eq!(problems(&w, log), [Problem::Key(BadStatement::Malformed)]);
+    half.signed_records.pop();
+    let log = vec![w.boot(0), EventBody::KeyActive { certificate: half }];
+    assert_eq!(problems(&w, log), [Problem::Key(BadSignedMessage::Malformed)]);
     let mut other = w.record(HOT);
     other.public_key = w.record(NOTES).public_key;
-    let log = vec![w.boot(0), w.key_active(HOT), What::KeyActive { certificate: w.key_certificate(&other) }];
+    let log = vec![w.boot(0), w.key_active(HOT), EventBody::KeyActive { certificate: w.key_certificate(&other) }];
     assert_eq!(problems(&w, log), [Problem::TwoKeys { key: key_name(HOT), other: node_name(0) }]);
     let mut shares = w.record(HOT);
     shares.public_shares[0][5] ^= 1;
-    let log = vec![w.boot(0), w.key_active(HOT), What::KeyActive { certificate: w.key_certificate(&shares) }];
+    let log = vec![w.boot(0), w.key_active(HOT), EventBody::KeyActive { certificate: w.key_certificate(&shares) }];
     assert_eq!(problems(&w, log), [Problem::TwoKeys { key: key_name(HOT), other: node_name(0) }]);
     shares.epoch = Epoch(2);
-    let log = vec![w.boot(0), w.key_active(HOT), What::KeyActive { certificate: w.key_certificate(&shares) }];
+    let log = vec![w.boot(0), w.key_active(HOT), EventBody::KeyActive { certificate: w.key_certificate(&shares) }];
     assert_eq!(check(&w, &w.export(0, log)).unwrap().keys, 1);
     let mut without = w.record(HOT);
     without.participants[0] = node_name(8);
-    let log = vec![w.boot(0), What::KeyPending { record: without.to_bytes() }];
+    let log = vec![w.boot(0), EventBody::KeyPending { record: without.to_bytes() }];
     assert_eq!(problems(&w, log), [Problem::NotAParticipant { key: key_name(HOT) }]);
     let mut cluster = w.record(HOT);
     cluster.cluster = ClusterId::parse("other").unwrap();
-    let log = vec![w.boot(0), What::KeyActive { certificate: w.key_certificate(&cluster) }];
+    let log = vec![w.boot(0), EventBody::KeyActive { certificate: w.key_certificate(&cluster) }];
     assert_eq!(problems(&w, log), [Problem::OtherCluster { key: key_name(HOT) }]);
     // Without the key's certificate, the entry's public key cannot be confirmed, which produces a warning.
     let report = check(&w, &w.export(2, vec![w.boot(2), w.completed(&w.intent(1, HOT))])).unwrap();
-    assert_eq!(report.warnings[0].what, Oddity::KeyElsewhere { key: key_name(HOT) });
+    assert_eq!(report.warnings[0].kind, WarningKind::KeyElsewhere { key: key_name(HOT) });
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn s_3_5_incarnations_only_increase_and_entries_belong_to_the_latest() {
     let intent = w.intent(1, HOT);
     let body = w.vote_body(&intent, 1, &[0, 1]);
     let begin = [w.boot(0), second.clone(), w.received(&intent), w.permitted(&intent)];
-    let log = |vote| begin.iter().cloned().chain([What::Voted { vote }]).collect::<Vec<_>>();
+    let log = |vote| begin.iter().cloned().chain([EventBody::Voted { vote }]).collect::<Vec<_>>();
     check(&w, &w.export(0, log(body.sign(&key, &cert)))).unwrap();
     // A vote under the previous start's boot key indicates a clone.
     assert_eq!(problems(&w, log(w.vote(0, &body))), [Problem::OtherVoter { voter: node_name(0) }]);
@@ -367,22 +367,22 @@ fn s_3_5_incarnations_only_increase_and_entries_belong_to_the_latest() {
     assert_eq!(problems(&w, vec![second.clone()]), [Problem::OtherBoot]);
     let mut events = w.events(0, vec![w.boot(0), second, w.received(&intent)]);
     events[2].incarnation = Incarnation(1);
-    let signed = w.seal(0, events.iter().map(Event::to_leaf).collect());
+    let signed = w.sign_log(0, events.iter().map(Event::to_entry).collect());
     let found = check(&w, &signed).unwrap_err();
-    assert_eq!(found[0].problem, Problem::NotBooted { said: Incarnation(1) });
+    assert_eq!(found[0].problem, Problem::NotBooted { claimed: Incarnation(1) });
     events.swap(0, 1);
-    let swapped = w.seal(0, events.iter().take(2).map(Event::to_leaf).collect());
+    let swapped = w.sign_log(0, events.iter().take(2).map(Event::to_entry).collect());
     let found = check(&w, &swapped).unwrap_err();
     assert_eq!(found[0].problem, Problem::BootNotNewer { before: Incarnation(2), now: Incarnation(1) });
 
     let mut events = w.events(0, w.honest(0));
     events[5].time = UnixMillis(1);
-    let report = check(&w, &w.seal(0, events.iter().map(Event::to_leaf).collect())).unwrap();
-    assert_eq!(report.warnings[0].what, Oddity::ClockWentBack { ms: 1_003 });
+    let report = check(&w, &w.sign_log(0, events.iter().map(Event::to_entry).collect())).unwrap();
+    assert_eq!(report.warnings[0].kind, WarningKind::ClockWentBack { ms: 1_003 });
     // Two concurrent write batches may be slightly out of order.
     let mut events = w.events(0, w.honest(0));
     events[5].time = UnixMillis(events[4].time.0 - 900);
-    assert_eq!(check(&w, &w.seal(0, events.iter().map(Event::to_leaf).collect())).unwrap().warnings, []);
+    assert_eq!(check(&w, &w.sign_log(0, events.iter().map(Event::to_entry).collect())).unwrap().warnings, []);
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn machine(seed: u8) -> Machine {
 }
 
 fn manifest() -> Manifest {
-    Manifest { generation: 3, made: UnixMillis(7), keys: [("cards".parse().unwrap(), Digest([1; 32]))].into() }
+    Manifest { generation: 3, created_at: UnixMillis(7), keys: [("cards".parse().unwrap(), Digest([1; 32]))].into() }
 }
 
 fn sealed(draft: Draft) -> Backup {
@@ -32,12 +32,12 @@ fn signed(by: u8) -> Backup {
 #[test]
 fn manifest_verifies_only_as_signed_by_its_machine() {
     let (good, mut rng) = (signed(1), rng(1));
-    assert_eq!(Manifest::open(&good), Ok((machine(1), manifest())));
-    assert!(machine(1).claims(&good.label) && !machine(2).claims(&good.label));
+    assert_eq!(Manifest::verify(&good), Ok((machine(1), manifest())));
+    assert!(machine(1).matches_label(&good.label) && !machine(2).matches_label(&good.label));
     let mut forged = signed(2);
-    assert_eq!(Manifest::open(&forged), Err(ForgedManifest));
+    assert_eq!(Manifest::verify(&forged), Err(ForgedManifest));
     forged.fields.insert("identity".into(), machine(2).identity().to_string());
-    assert_eq!(Manifest::open(&forged), Err(ForgedManifest));
+    assert_eq!(Manifest::verify(&forged), Err(ForgedManifest));
 
     let bytes = good.hex_field("manifest").unwrap();
     for at in 0..bytes.len() {
@@ -45,7 +45,7 @@ fn manifest_verifies_only_as_signed_by_its_machine() {
         bytes[at] ^= rng.random_range(1..=255);
         changed.fields.insert("manifest".into(), hex::encode(bytes));
         // DSSE does not sign the key ID hint, so some changes have no effect.
-        assert!(Manifest::open(&changed).ok().is_none_or(|opened| opened == (machine(1), manifest())), "{at}");
+        assert!(Manifest::verify(&changed).ok().is_none_or(|opened| opened == (machine(1), manifest())), "{at}");
     }
 }
 
@@ -55,7 +55,7 @@ fn invalid_key_bytes_are_reported_as_damaged_and_a_wrong_file_as_missing() {
     for length in 0..100 {
         let secret = SecretBytes::new((0..length).map(|_| rng.random_range(0..64)).collect());
         let file = sealed(Draft { label: machine(1).manifest_label(), fields: [].into(), wrapped: vec![], secret });
-        let reader = Reader { find: &|_| Some(file.clone()), opener: &KEYS[0] };
+        let reader = Reader { find: &|_| Some(file.clone()), decryptor: &KEYS[0] };
         assert!(matches!(reader.key(&name, file.digest()), Err(Damaged { .. })));
         assert!(matches!(reader.key(&name, Digest([1; 32])), Err(FileMissing { page: None, .. })));
     }

@@ -19,14 +19,14 @@ fn rng(seed: u64) -> StdRng {
 
 /// Returns a recovery key split 3-of-5, and its recovery shares as text.
 fn ceremony(key: usize, seed: u64) -> (RecoveryKey, Vec<String>) {
-    let (key, parts) = split(&KEYS[key], 3, 5, &mut rng(seed)).unwrap();
-    let paper = |part: &Part| String::from_utf8(part.to_text().unwrap().expose().to_vec()).unwrap();
-    (RecoveryKey::parse(key.to_pem().as_bytes()).unwrap(), parts.iter().map(paper).collect())
+    let (key, shares) = split(&KEYS[key], 3, 5, &mut rng(seed)).unwrap();
+    let share_text = |share: &RecoveryShare| String::from_utf8(share.to_text().unwrap().expose().to_vec()).unwrap();
+    (RecoveryKey::parse(key.to_pem().as_bytes()).unwrap(), shares.iter().map(share_text).collect())
 }
 
-fn unlocked(key: &RecoveryKey, papers: &[&String]) -> Result<Digest, RecoveryError> {
-    let parts = papers.iter().map(|paper| Part::parse(paper.as_bytes())).collect::<Result<Vec<_>, _>>()?;
-    unlock(key, &parts).map(|private| private.id())
+fn unlocked(key: &RecoveryKey, share_texts: &[&String]) -> Result<Digest, RecoveryError> {
+    let shares = share_texts.iter().map(|share_text| RecoveryShare::parse(share_text.as_bytes())).collect::<Result<Vec<_>, _>>()?;
+    unlock(key, &shares).map(|private| private.id())
 }
 
 fn backup() -> Backup {
@@ -40,20 +40,20 @@ fn backup() -> Backup {
     Backup::seal(draft, key, UnixMillis(7), &mut rand::rng()).unwrap()
 }
 
-fn as_windows_saves(text: &str) -> Vec<u8> {
+fn to_utf16_crlf(text: &str) -> Vec<u8> {
     format!("\u{feff}\n{text}\n").replace('\n', " \r\n").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
 #[test]
 fn any_three_of_five_recovery_shares_unlock_but_two_do_not() {
-    let (key, papers) = ceremony(0, 1);
+    let (key, share_texts) = ceremony(0, 1);
     for set in 0..32 {
-        let some: Vec<_> = (0..5).filter(|i| set >> i & 1 == 1).map(|i| &papers[i]).collect();
-        let wanted = if some.len() < 3 { Err(TooFewParts { given: some.len(), needed: 3 }) } else { Ok(key.id()) };
-        assert_eq!(unlocked(&key, &some), wanted);
+        let subset: Vec<_> = (0..5).filter(|i| set >> i & 1 == 1).map(|i| &share_texts[i]).collect();
+        let expected = if subset.len() < 3 { Err(TooFewRecoveryShares { given: subset.len(), needed: 3 }) } else { Ok(key.id()) };
+        assert_eq!(unlocked(&key, &subset), expected);
     }
-    for (needed, parts) in [(0, 3), (1, 3), (4, 3), (2, PARTS_MAX + 1)] {
-        assert_eq!(split(&KEYS[0], needed, parts, &mut rng(1)).err(), Some(BadSplit { needed, parts }));
+    for (needed, shares) in [(0, 3), (1, 3), (4, 3), (2, RECOVERY_SHARES_MAX + 1)] {
+        assert_eq!(split(&KEYS[0], needed, shares, &mut rng(1)).err(), Some(BadSplit { needed, parts: shares }));
     }
 }
 
@@ -61,29 +61,29 @@ fn any_three_of_five_recovery_shares_unlock_but_two_do_not() {
 fn error_identifies_a_foreign_recovery_share() {
     let ((key, own), (_, others), (_, forged)) = (ceremony(0, 1), ceremony(1, 1), ceremony(0, 2));
     let with = |third| unlocked(&key, &[&own[0], &own[1], third]).unwrap_err();
-    assert!(matches!(with(&others[3]), PartOfOtherKey { number: 4, .. }));
-    assert_eq!((with(&forged[2]), with(&own[1])), (PartForged { number: 3 }, PartTwice { number: 2 }));
+    assert!(matches!(with(&others[3]), RecoveryShareOfOtherKey { number: 4, .. }));
+    assert_eq!((with(&forged[2]), with(&own[1])), (RecoveryShareForged { number: 3 }, DuplicateRecoveryShare { number: 2 }));
 }
 
 #[test]
 fn typo_is_located_by_group_and_handwriting_variants_are_accepted() {
-    let (key, papers) = ceremony(0, 1);
+    let (key, share_texts) = ceremony(0, 1);
     for group in 1..=11 {
-        let (mut typed, at) = (papers[0].clone().into_bytes(), 4 + 7 * group + group % 6);
+        let (mut typed, at) = (share_texts[0].clone().into_bytes(), 4 + 7 * group + group % 6);
         typed[at] = if typed[at] == b'q' { b'p' } else { b'q' };
-        assert_eq!(Part::parse(&typed).err(), Some(PartMistyped { group: Some(group) }));
+        assert_eq!(RecoveryShare::parse(&typed).err(), Some(RecoveryShareMistyped { group: Some(group) }));
         typed.remove(at);
-        assert_eq!(Part::parse(&typed).err(), Some(PartLength { found: 65, expected: 66 }));
+        assert_eq!(RecoveryShare::parse(&typed).err(), Some(RecoveryShareLength { found: 65, expected: 66 }));
     }
     let copied =
-        format!("# mine\n{}", papers[0].replace('0', "o").replace('l', "1").replace(' ', "-\n").to_uppercase());
-    key.check_part(&Part::parse(&as_windows_saves(&copied)).unwrap(), &[]).unwrap();
+        format!("# mine\n{}", share_texts[0].replace('0', "o").replace('l', "1").replace(' ', "-\n").to_uppercase());
+    key.check_recovery_share(&RecoveryShare::parse(&to_utf16_crlf(&copied)).unwrap(), &[]).unwrap();
 }
 
 #[test]
 fn backup_decrypts_only_with_its_key_and_only_if_unmodified() {
     let backup = backup();
-    assert_eq!(Backup::parse(&as_windows_saves(&backup.to_text())).unwrap(), backup);
+    assert_eq!(Backup::parse(&to_utf16_crlf(&backup.to_text())).unwrap(), backup);
     assert_eq!(backup.open(&KEYS[0]).unwrap().expose(), b"secret");
     assert!(matches!(backup.open(&KEYS[1]).err(), Some(OtherKey { .. })) && !backup.file_name().contains('/'));
     let changes: [fn(&mut Backup); 5] = [
@@ -96,7 +96,7 @@ fn backup_decrypts_only_with_its_key_and_only_if_unmodified() {
     for change in changes {
         let mut changed = backup.clone();
         change(&mut changed);
-        assert_eq!(Backup::parse(changed.to_text().as_bytes()).unwrap().open(&KEYS[0]).err(), Some(DoesNotOpen));
+        assert_eq!(Backup::parse(changed.to_text().as_bytes()).unwrap().open(&KEYS[0]).err(), Some(DecryptionFailed));
     }
     assert_eq!(Backup::parse(b"tally-backup: 2\n"), Err(Version { version: 2 }));
 }
@@ -116,7 +116,7 @@ fn grant_decrypts_its_files_for_one_machine_only() {
 
 #[test]
 fn a_damaged_file_is_refused_or_reads_as_before() {
-    let (backup, (key, papers), mut rng) = (backup(), ceremony(0, 1), rng(9));
+    let (backup, (key, share_texts), mut rng) = (backup(), ceremony(0, 1), rng(9));
     let mut damage = |text: &str| {
         let (mut bytes, at) = (text.as_bytes().to_vec(), rng.random_range(0..text.len()));
         match rng.random_range(0..4) {
@@ -135,6 +135,6 @@ fn a_damaged_file_is_refused_or_reads_as_before() {
         );
     }
     for _ in 0..100 {
-        assert!(Part::parse(&damage(&papers[0])).ok().is_none_or(|read| key.check_part(&read, &[]).is_ok()));
+        assert!(RecoveryShare::parse(&damage(&share_texts[0])).ok().is_none_or(|read| key.check_recovery_share(&read, &[]).is_ok()));
     }
 }

@@ -33,7 +33,7 @@ impl AddressType {
     }
 
     /// Returns the default address type of a scheme.
-    pub fn usual(scheme: Scheme) -> Self {
+    pub fn default_for(scheme: Scheme) -> Self {
         if scheme == Scheme::Taproot { Self::P2tr } else { Self::P2wpkh }
     }
 
@@ -138,21 +138,21 @@ impl Account {
 
     /// Returns the extended key prefixed with its origin, as used in single-key and multisig descriptors.
     pub fn with_origin(&self) -> String {
-        self.behind(self.path.to_string().trim_start_matches('m'))
+        self.prefixed_with(self.path.to_string().trim_start_matches('m'))
     }
 
-    fn behind(&self, origin: &str) -> String {
+    fn prefixed_with(&self, origin: &str) -> String {
         format!("[{}{origin}]{}", self.fingerprint(), self.xpub().unwrap_or_else(|| self.key.public_key.to_string()))
     }
 
     /// The descriptor of `branch`, which is `0`, `1` or both as `<0;1>` (BIP-389), with its checksum.
     pub fn descriptor(&self, kind: AddressType, branch: &str) -> String {
-        self.described(kind, &self.with_origin(), branch)
+        self.format_descriptor(kind, &self.with_origin(), branch)
     }
 
     /// The descriptor of both branches with the origin of BIP-44, 49, 84 or 86, for wallets that insist on one. The key
     /// has no such origin; nodes skip hardened steps in a PSBT's key paths.
-    pub fn descriptor_with_usual_origin(&self, kind: AddressType) -> String {
+    pub fn descriptor_with_standard_origin(&self, kind: AddressType) -> String {
         let purpose = match kind {
             AddressType::P2pkh => 44,
             AddressType::P2shP2wpkh => 49,
@@ -160,10 +160,10 @@ impl Account {
             AddressType::P2tr => 86,
         };
         let coin = u8::from(self.network != Network::Bitcoin);
-        self.described(kind, &self.behind(&format!("/{purpose}h/{coin}h/0h")), "<0;1>")
+        self.format_descriptor(kind, &self.prefixed_with(&format!("/{purpose}h/{coin}h/0h")), "<0;1>")
     }
 
-    fn described(&self, kind: AddressType, key: &str, branch: &str) -> String {
+    fn format_descriptor(&self, kind: AddressType, key: &str, branch: &str) -> String {
         let key = if self.has_children { format!("{key}/{branch}/*") } else { key.into() };
         let descriptor = match kind {
             AddressType::P2wpkh => format!("wpkh({key})"),

@@ -2,13 +2,13 @@
 //! fields survive and every node returns the same result.
 
 use super::account::AddressType;
-use super::coin::{self, ALL, Coin};
+use super::coin::{self, SIGHASH_ALL, Coin};
 use super::fault::BadPsbt;
 use super::fields::{global, input};
 use super::lock::Lock;
 use super::maps::Record;
 use super::psbt::Psbt;
-use crate::{Assembled, ChainError, Made};
+use crate::{Assembled, ChainError, ProducedSignature};
 use bitcoin::TxIn;
 use bitcoin::consensus::serialize;
 use bitcoin::secp256k1::{PublicKey, ecdsa};
@@ -17,20 +17,20 @@ use bitcoin::secp256k1::{PublicKey, ecdsa};
 const MODIFIABLE: u8 = 0b11;
 
 /// A key, and its signature as scripts take it.
-type Signed = (Vec<u8>, Vec<u8>);
+type KeySignature = (Vec<u8>, Vec<u8>);
 
-pub(crate) fn assemble(content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
+pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
     let psbt = Psbt::read(content)?;
     let coins = coin::read(&psbt)?;
     let (mut tx, mut records, mut is_final) = (psbt.tx.clone(), Vec::new(), true);
     for (coin, input) in coins.iter().zip(&mut tx.input) {
         let to_sign = coin.to_sign().to_bytes();
-        let ours = made.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encoded(coin, one));
+        let ours = produced.iter().filter(|one| one.signed_bytes == to_sign).map(|one| encode_signature(coin, one));
         let ours: Vec<_> = ours.collect::<Option<_>>().ok_or(ChainError::StraySignature)?;
         is_final &= finalise(coin, input, &ours);
         records.push(ours.into_iter().map(|signed| record(coin, signed)).collect::<Vec<_>>());
     }
-    if records.iter().map(Vec::len).sum::<usize>() != made.len() {
+    if records.iter().map(Vec::len).sum::<usize>() != produced.len() {
         return Err(ChainError::StraySignature);
     }
     let closed =
@@ -44,14 +44,14 @@ pub(crate) fn assemble(content: &[u8], made: &[Made<'_>]) -> Result<Assembled, C
 }
 
 /// A signature as the coin's script takes it; `None` if its key does not spend the coin.
-fn encoded(coin: &Coin<'_>, made: &Made<'_>) -> Option<Signed> {
-    let key = made.bare_key();
+fn encode_signature(coin: &Coin<'_>, produced: &ProducedSignature<'_>) -> Option<KeySignature> {
+    let key = produced.bare_key();
     let mut signature = if coin.lock == Lock::Single(AddressType::P2tr) {
-        (coin.output.script_pubkey.as_bytes().get(2..)? == key).then(|| made.signature.to_vec())?
+        (coin.output.script_pubkey.as_bytes().get(2..)? == key).then(|| produced.signature.to_vec())?
     } else {
-        coin.admits(&PublicKey::from_slice(&key).ok()?).then(|| der(made.signature))??
+        coin.is_spendable_by(&PublicKey::from_slice(&key).ok()?).then(|| der(produced.signature))??
     };
-    signature.extend(coin.names_all.then_some(ALL));
+    signature.extend(coin.has_sighash_byte.then_some(SIGHASH_ALL));
     Some((key, signature))
 }
 
@@ -60,7 +60,7 @@ pub(super) fn der(signature: &[u8]) -> Option<Vec<u8>> {
     Some(ecdsa::Signature::from_compact(signature).ok()?.serialize_der().to_vec())
 }
 
-fn record(coin: &Coin<'_>, (key, signature): Signed) -> Record {
+fn record(coin: &Coin<'_>, (key, signature): KeySignature) -> Record {
     match coin.lock {
         Lock::Single(AddressType::P2tr) => (vec![input::TAP_KEY_SIG], signature),
         _ => ([&[input::PARTIAL_SIG], key.as_slice()].concat(), signature),
@@ -68,9 +68,9 @@ fn record(coin: &Coin<'_>, (key, signature): Signed) -> Record {
 }
 
 /// Makes an input final, if ours and the cosigners' signatures are enough.
-fn finalise(coin: &Coin<'_>, input: &mut TxIn, ours: &[Signed]) -> bool {
+fn finalise(coin: &Coin<'_>, input: &mut TxIn, ours: &[KeySignature]) -> bool {
     let ours = ours.iter().map(|(key, signature)| (key.as_slice(), signature.as_slice()));
-    let all: Vec<_> = ours.chain(coin.cosigned.iter().copied()).collect();
+    let all: Vec<_> = ours.chain(coin.cosignatures.iter().copied()).collect();
     let (needed, signed): (_, Vec<_>) = match &coin.lock {
         Lock::Single(_) => (1, all),
         Lock::Multisig(multisig) => {

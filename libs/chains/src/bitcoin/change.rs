@@ -13,21 +13,21 @@ use bitcoin::bip32::Xpub;
 use tally_domain::DerivationPath;
 
 /// An input, and the child of ours that signs it; the first, if there are several.
-pub(super) struct Owned<'c, 'a> {
+pub(super) struct OwnedInput<'c, 'a> {
     pub(super) coin: &'c Coin<'a>,
     pub(super) path: DerivationPath,
 }
 
 /// Distinguishes change from payments.
-pub(super) struct Change<'c, 'a, 'w> {
+pub(super) struct ChangeDetector<'c, 'a, 'w> {
     keys: Keys<'w>,
-    inputs: &'c [Owned<'c, 'a>],
+    inputs: &'c [OwnedInput<'c, 'a>],
     /// The cosigners' extended keys, as the PSBT states them.
     xpubs: Vec<Xpub>,
 }
 
-impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
-    pub(super) fn new(keys: Keys<'w>, inputs: &'c [Owned<'c, 'a>], global: &Map<'_>) -> Self {
+impl<'c, 'a, 'w> ChangeDetector<'c, 'a, 'w> {
+    pub(super) fn new(keys: Keys<'w>, inputs: &'c [OwnedInput<'c, 'a>], global: &Map<'_>) -> Self {
         // Some wallets write the version bytes of SLIP-132, which say nothing about the keys.
         let read = |(key, _): (&[u8], _)| Xpub::decode(&[&[0x04, 0x88, 0xb2, 0x1e], key.get(4..)?].concat()).ok();
         Self { keys, inputs, xpubs: global.each(global::XPUB).take(COSIGNERS_MAX).filter_map(read).collect() }
@@ -35,12 +35,12 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
 
     /// The path of an output that stays with the key; `None` for a payment.
     pub(super) fn path_of(&mut self, script: &Script, map: &Map<'_>) -> Result<Option<DerivationPath>, PsbtFault> {
-        let is_same = |input: &Owned<'_, '_>| *input.coin.output.script_pubkey == *script;
+        let is_same = |input: &OwnedInput<'_, '_>| *input.coin.output.script_pubkey == *script;
         // All inputs come from this same address, so returning funds to it adds no risk.
         if self.inputs.iter().all(is_same) {
             return Ok(self.inputs.first().map(|input| input.path.clone()));
         }
-        if let Some(Owned { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
+        if let Some(OwnedInput { coin: Coin { lock: Lock::Single(kind), merkle_root: None, .. }, path }) =
             self.inputs.iter().find(|input| is_same(input))
         {
             return self.single(path, *kind, true);
@@ -63,7 +63,7 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
                 let Some((path, _)) = own.filter(|(path, _)| self.keys.wallet.is_watched(path)) else {
                     return Ok(None);
                 };
-                Ok(self.is_of_the_inputs_wallet(&multisig, &path)?.then_some(path))
+                Ok(self.matches_input_wallet(&multisig, &path)?.then_some(path))
             }
             // Scripts that we have a key in, and that may let others spend it.
             Ok(Lock::Single(AddressType::P2tr)) if map.get(output::TAP_TREE).is_some() => Ok(None),
@@ -100,12 +100,12 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
     /// Whether a multisig output belongs to the same wallet as *all* inputs. If one matching input were enough, a
     /// cosigner could add a small coin from a wallet that they constructed. The inputs authenticate the extended keys,
     /// because finding another key with the same grandchild is infeasible.
-    fn is_of_the_inputs_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
+    fn matches_input_wallet(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<bool, PsbtFault> {
         let Some(wallet) = self.wallet_of(multisig, path)? else { return Ok(false) };
         let (mut all_sorted, mut same_order) = (multisig.keys.is_sorted(), true);
-        for Owned { coin, path } in self.inputs {
+        for OwnedInput { coin, path } in self.inputs {
             let Lock::Multisig(spent) = &coin.lock else { return Ok(false) };
-            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is(&wallet)) else { return Ok(false) };
+            let Some(other) = self.wallet_of(spent, path)?.filter(|other| other.is_same_wallet(&wallet)) else { return Ok(false) };
             all_sorted &= spent.keys.is_sorted();
             same_order &= other.cosigners == wallet.cosigners;
         }
@@ -115,7 +115,7 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
 
     /// The wallet of a script in which our key is at `path`, if each of its other keys is at the same branch and index
     /// below an extended key of the PSBT.
-    fn wallet_of(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<Option<Shared>, PsbtFault> {
+    fn wallet_of(&mut self, multisig: &Multisig<'_>, path: &DerivationPath) -> Result<Option<MultisigWallet>, PsbtFault> {
         let (Some(steps @ [_, _]), Some(own)) =
             (path.steps().strip_prefix(self.keys.wallet.account.steps()), self.keys.account_xpub()?)
         else {
@@ -123,25 +123,25 @@ impl<'c, 'a, 'w> Change<'c, 'a, 'w> {
         };
         let mut children = Vec::new();
         for xpub in std::iter::once(&own).chain(&self.xpubs) {
-            children.push(self.keys.below(*xpub, steps)?.map(|child| child.public_key.serialize()));
+            children.push(self.keys.derive_from(*xpub, steps)?.map(|child| child.public_key.serialize()));
         }
         let cosigner = |key: &&[u8]| children.iter().position(|child| child.is_some_and(|child| child == **key));
         let cosigners = multisig.keys.iter().map(cosigner).collect::<Option<_>>();
-        Ok(cosigners.map(|cosigners| Shared { wrap: multisig.wrap, needed: multisig.needed, cosigners }))
+        Ok(cosigners.map(|cosigners| MultisigWallet { wrap: multisig.wrap, needed: multisig.needed, cosigners }))
     }
 }
 
 /// A multisig wallet.
-struct Shared {
+struct MultisigWallet {
     wrap: Wrap,
     needed: usize,
     /// For each key of a script the number of its extended key.
     cosigners: Vec<usize>,
 }
 
-impl Shared {
+impl MultisigWallet {
     /// Whether it has the same cosigners on the same terms, in whichever order.
-    fn is(&self, other: &Self) -> bool {
+    fn is_same_wallet(&self, other: &Self) -> bool {
         let sorted = |wallet: &Self| {
             let mut cosigners = wallet.cosigners.clone();
             cosigners.sort_unstable();

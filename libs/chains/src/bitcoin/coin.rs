@@ -1,7 +1,7 @@
 //! Verifies each input of a PSBT and computes its signature hash. Nothing here depends on who owns the coin.
 
 use super::account::AddressType;
-use super::fault::{BadPsbt, Part, PsbtFault};
+use super::fault::{BadPsbt, PsbtPart, PsbtFault};
 use super::fields::{input, number};
 use super::lock::{Lock, Multisig};
 use super::maps::Map;
@@ -15,10 +15,10 @@ use bitcoin::{Amount, EcdsaSighashType, OutPoint, Script, TapSighashType, Transa
 use tally_domain::Digest;
 
 /// The `SIGHASH_ALL` byte that is appended to a signature.
-pub(super) const ALL: u8 = 1;
+pub(super) const SIGHASH_ALL: u8 = 1;
 
 /// A key, and its signature.
-type Cosigned<'a> = (&'a [u8], &'a [u8]);
+type Cosignature<'a> = (&'a [u8], &'a [u8]);
 
 /// One input.
 pub(super) struct Coin<'a> {
@@ -31,11 +31,11 @@ pub(super) struct Coin<'a> {
     pub(super) redeem: &'a [u8],
     /// The scripts that a Taproot output commits to.
     pub(super) merkle_root: Option<Digest>,
-    /// Whether [`ALL`] is appended to the signature. Only Taproot can omit it, as `SIGHASH_DEFAULT`.
-    pub(super) names_all: bool,
+    /// Whether [`SIGHASH_ALL`] is appended to the signature. Only Taproot can omit it, as `SIGHASH_DEFAULT`.
+    pub(super) has_sighash_byte: bool,
     pub(super) digest: Digest,
     /// The valid signatures of a multisig script's keys that are there already.
-    pub(super) cosigned: Vec<Cosigned<'a>>,
+    pub(super) cosignatures: Vec<Cosignature<'a>>,
 }
 
 impl Coin<'_> {
@@ -45,7 +45,7 @@ impl Coin<'_> {
     }
 
     /// Whether this key spends the coin, alone or with others; for Taproot it is the internal key.
-    pub(super) fn admits(&self, key: &PublicKey) -> bool {
+    pub(super) fn is_spendable_by(&self, key: &PublicKey) -> bool {
         match &self.lock {
             Lock::Single(kind) => kind.script_with(key, self.merkle_root) == self.output.script_pubkey,
             Lock::Multisig(multisig) => multisig.keys.contains(&key.serialize().as_slice()),
@@ -55,33 +55,33 @@ impl Coin<'_> {
 
 /// All inputs, in order.
 pub(super) fn read<'a>(psbt: &Psbt<'a>) -> Result<Vec<Coin<'a>>, BadPsbt> {
-    let at = |index| move |fault: PsbtFault| fault.at(Part::Input(index));
+    let at = |index| move |fault: PsbtFault| fault.at(PsbtPart::Input(index));
     let inputs = || psbt.inputs.iter().zip(&psbt.tx.input).enumerate();
-    let spent = inputs().map(|(index, (map, spends))| previous(map, spends.previous_output).map_err(at(index)));
+    let spent = inputs().map(|(index, (map, spends))| prevout(map, spends.previous_output).map_err(at(index)));
     let spent: Vec<_> = spent.collect::<Result<_, _>>()?;
-    let mut hashes = Hashes { cache: SighashCache::new(&psbt.tx), spent: &spent };
+    let mut hashes = Sighashes { cache: SighashCache::new(&psbt.tx), spent: &spent };
     let coins = inputs().zip(&spent);
     coins.map(|((index, (map, _)), output)| hashes.coin(index, map, output).map_err(at(index))).collect()
 }
 
 /// The output that an input spends (BIP-174, "Data Signers Check For").
-fn previous(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
+fn prevout(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
     if map.get(input::FINAL_SCRIPTSIG).or(map.get(input::FINAL_SCRIPTWITNESS)).is_some() {
         return Err(PsbtFault::Final);
     }
     let stated = map.get(input::WITNESS_UTXO).map(deserialize::<TxOut>).transpose();
     let stated = stated.map_err(|_| PsbtFault::Field { kind: input::WITNESS_UTXO })?;
     let output = match (map.get(input::NON_WITNESS_UTXO), stated) {
-        (None, stated) => stated.ok_or(PsbtFault::NoPrevious)?,
+        (None, stated) => stated.ok_or(PsbtFault::MissingUtxo)?,
         (Some(whole), stated) => {
             let tx: Transaction = deserialize(whole).map_err(|_| PsbtFault::Field { kind: input::NON_WITNESS_UTXO })?;
             if tx.compute_txid() != outpoint.txid {
-                return Err(PsbtFault::UntruePrevious);
+                return Err(PsbtFault::TxidMismatch);
             }
-            let beyond = PsbtFault::NoSuchOutput { index: outpoint.vout, outputs: tx.output.len() };
-            let output = usize::try_from(outpoint.vout).ok().and_then(|index| tx.output.get(index)).ok_or(beyond)?;
+            let out_of_range = PsbtFault::NoSuchOutput { index: outpoint.vout, outputs: tx.output.len() };
+            let output = usize::try_from(outpoint.vout).ok().and_then(|index| tx.output.get(index)).ok_or(out_of_range)?;
             if stated.is_some_and(|stated| stated != *output) {
-                return Err(PsbtFault::TwoPrevious);
+                return Err(PsbtFault::UtxoMismatch);
             }
             output.clone()
         }
@@ -92,31 +92,31 @@ fn previous(map: &Map<'_>, outpoint: OutPoint) -> Result<TxOut, PsbtFault> {
 }
 
 /// State shared by the signature hashes of one transaction.
-struct Hashes<'t> {
+struct Sighashes<'t> {
     cache: SighashCache<&'t Transaction>,
     spent: &'t [TxOut],
 }
 
-impl Hashes<'_> {
+impl Sighashes<'_> {
     fn coin<'a>(&mut self, index: usize, map: &Map<'a>, output: &TxOut) -> Result<Coin<'a>, PsbtFault> {
         let redeem = map.get(input::REDEEM_SCRIPT);
         let lock = Lock::of(&output.script_pubkey, redeem, map.get(input::WITNESS_SCRIPT))?;
         let is_proven = map.get(input::NON_WITNESS_UTXO).is_some();
         let is_taproot = lock == Lock::Single(AddressType::P2tr);
-        let names_all = match map.get(input::SIGHASH_TYPE).and_then(number) {
+        let has_sighash_byte = match map.get(input::SIGHASH_TYPE).and_then(number) {
             // Bitcoin Core writes 0 where nothing was chosen, and takes it for ALL outside of Taproot.
             None | Some(0) => !is_taproot,
             Some(1) => true,
             Some(kind) => return Err(PsbtFault::Sighash { kind }),
         };
         let redeem = redeem.unwrap_or_default();
-        let digest = self.digest(index, &lock, output, redeem, names_all).ok_or(PsbtFault::UnknownScript)?;
-        let cosigned = match &lock {
-            Lock::Multisig(multisig) => cosigned(map, multisig, digest)?,
+        let digest = self.digest(index, &lock, output, redeem, has_sighash_byte).ok_or(PsbtFault::UnknownScript)?;
+        let cosignatures = match &lock {
+            Lock::Multisig(multisig) => cosignatures(map, multisig, digest)?,
             Lock::Single(_) => Vec::new(),
         };
         let merkle_root = map.get(input::TAP_MERKLE_ROOT).filter(|_| is_taproot).and_then(Digest::from_slice);
-        Ok(Coin { output: output.clone(), lock, is_proven, redeem, merkle_root, names_all, digest, cosigned })
+        Ok(Coin { output: output.clone(), lock, is_proven, redeem, merkle_root, has_sighash_byte, digest, cosignatures })
     }
 
     fn digest(&mut self, index: usize, lock: &Lock<'_>, output: &TxOut, redeem: &[u8], all: bool) -> Option<Digest> {
@@ -128,7 +128,7 @@ impl Hashes<'_> {
             Lock::Single(_) => script_pubkey,
         };
         Some(Digest(match lock {
-            _ if !lock.is_segwit() => cache.legacy_signature_hash(index, script, ALL.into()).ok()?.to_byte_array(),
+            _ if !lock.is_segwit() => cache.legacy_signature_hash(index, script, SIGHASH_ALL.into()).ok()?.to_byte_array(),
             Lock::Single(AddressType::P2tr) => {
                 cache.taproot_key_spend_signature_hash(index, &Prevouts::All(self.spent), taproot).ok()?.to_byte_array()
             }
@@ -139,13 +139,13 @@ impl Hashes<'_> {
 }
 
 /// The signatures that the script's keys have made. A wrong one would make the final transaction invalid.
-fn cosigned<'a>(map: &Map<'a>, multisig: &Multisig<'_>, digest: Digest) -> Result<Vec<Cosigned<'a>>, PsbtFault> {
+fn cosignatures<'a>(map: &Map<'a>, multisig: &Multisig<'_>, digest: Digest) -> Result<Vec<Cosignature<'a>>, PsbtFault> {
     let secp = Secp256k1::verification_only();
     let verifies = |key: &[u8], signature: &[u8]| {
-        let signature = ecdsa::Signature::from_der(signature.strip_suffix(&[ALL])?).ok()?;
+        let signature = ecdsa::Signature::from_der(signature.strip_suffix(&[SIGHASH_ALL])?).ok()?;
         secp.verify_ecdsa(&Message::from_digest(digest.0), &signature, &PublicKey::from_slice(key).ok()?).ok()
     };
-    let made = map.each(input::PARTIAL_SIG).filter(|(key, _)| multisig.keys.contains(key));
-    made.map(|(key, signature)| verifies(key, signature).map(|()| (key, signature)).ok_or(PsbtFault::CosignerSignature))
+    let partial_sigs = map.each(input::PARTIAL_SIG).filter(|(key, _)| multisig.keys.contains(key));
+    partial_sigs.map(|(key, signature)| verifies(key, signature).map(|()| (key, signature)).ok_or(PsbtFault::CosignerSignature))
         .collect()
 }

@@ -11,26 +11,26 @@ use tally_domain::{DerivationPath, Reason};
 #[error("{part}{fault}")]
 pub struct BadPsbt {
     /// The location.
-    pub part: Part,
+    pub part: PsbtPart,
     /// The fault.
     pub fault: PsbtFault,
 }
 
 /// A part of a PSBT. Inputs and outputs count from 0, as in wallets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum PsbtPart {
     /// The file, or its global map.
-    Whole,
+    Global,
     /// An input.
     Input(usize),
     /// An output.
     Output(usize),
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for PsbtPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Whole => Ok(()),
+            Self::Global => Ok(()),
             Self::Input(index) => write!(f, "input {index}: "),
             Self::Output(index) => write!(f, "output {index}: "),
         }
@@ -52,7 +52,7 @@ pub enum PsbtFault {
     TooManyRecords,
     /// It ends within a map, or a length is not in its shortest form.
     #[error("it is truncated, or a length field is wrong; export it again")]
-    CutOff,
+    Truncated,
     /// Something follows the last map.
     #[error("it has {count} trailing bytes; export it again, and do not save a binary file with a text editor")]
     TrailingBytes {
@@ -112,7 +112,7 @@ pub enum PsbtFault {
     LockTimes,
     /// Two inputs spend the same coin.
     #[error("it spends a coin that an earlier input spends")]
-    SameCoin,
+    DuplicateInput,
     /// An amount is out of range.
     #[error("an amount is above 21 million bitcoins, or an input has zero value")]
     Amount,
@@ -124,7 +124,7 @@ pub enum PsbtFault {
     Final,
     /// The input has neither the previous transaction nor its output.
     #[error("the amount of the coin is missing; let the wallet add the previous transaction (non_witness_utxo)")]
-    NoPrevious,
+    MissingUtxo,
     /// The input has only the previous output, but the whole transaction is needed to prove the amount.
     #[error(
         "the previous transaction (non_witness_utxo) is missing, without which a false amount could burn the coin as fee; \
@@ -133,7 +133,7 @@ pub enum PsbtFault {
     UnprovenAmount,
     /// The previous transaction has another id.
     #[error("the previous transaction is not the one that the input spends: its id differs")]
-    UntruePrevious,
+    TxidMismatch,
     /// The previous transaction has fewer outputs.
     #[error("it spends output {index} of a previous transaction that has {outputs}")]
     NoSuchOutput {
@@ -144,10 +144,10 @@ pub enum PsbtFault {
     },
     /// `witness_utxo` and `non_witness_utxo` disagree.
     #[error("witness_utxo does not match the amount or script in the previous transaction")]
-    TwoPrevious,
+    UtxoMismatch,
     /// A redeem or witness script is missing or does not match the output.
     #[error("its redeem script or witness script is missing, or is not the one that locks the coin")]
-    OtherScript,
+    ScriptMismatch,
     /// A script that is not understood.
     #[error("its script is not P2WPKH, P2SH-P2WPKH, P2PKH, P2TR or plain multisig")]
     UnknownScript,
@@ -188,12 +188,12 @@ pub enum PsbtFault {
     #[error("the change address type differs from that of the inputs, so their wallet would not find it")]
     ChangeOfOtherType,
     /// An output is below the dust threshold of Bitcoin nodes.
-    #[error("{amount} satoshis are dust, which Bitcoin nodes do not relay; pay at least {least}")]
+    #[error("{amount} satoshis are dust, which Bitcoin nodes do not relay; pay at least {min}")]
     Dust {
         /// The amount, in satoshis.
         amount: u64,
         /// The dust threshold for its script.
-        least: u64,
+        min: u64,
     },
     /// Value in an output that nobody can spend.
     #[error("it burns {amount} satoshis in an OP_RETURN output")]
@@ -212,14 +212,14 @@ pub enum PsbtFault {
 }
 
 impl PsbtFault {
-    pub(super) fn at(self, part: Part) -> BadPsbt {
+    pub(super) fn at(self, part: PsbtPart) -> BadPsbt {
         BadPsbt { part, fault: self }
     }
 }
 
 impl From<PsbtFault> for BadPsbt {
     fn from(fault: PsbtFault) -> Self {
-        fault.at(Part::Whole)
+        fault.at(PsbtPart::Global)
     }
 }
 
@@ -227,18 +227,18 @@ impl BadPsbt {
     pub(crate) fn reason(&self) -> Reason {
         use PsbtFault as F;
         match self.fault {
-            F::Magic | F::CutOff | F::TrailingBytes { .. } | F::Duplicate { .. } | F::Field { .. } => {
+            F::Magic | F::Truncated | F::TrailingBytes { .. } | F::Duplicate { .. } | F::Field { .. } => {
                 Reason::TxUnparseable
             }
-            F::Missing { .. } | F::Empty | F::LockTimes | F::SameCoin | F::Amount | F::Overspent => {
+            F::Missing { .. } | F::Empty | F::LockTimes | F::DuplicateInput | F::Amount | F::Overspent => {
                 Reason::TxUnparseable
             }
             F::CosignerSignature => Reason::TxUnparseable,
             F::TooLarge | F::TooManyRecords | F::TooManyInputs { .. } | F::TooHeavy => Reason::Oversized,
             F::Version { .. } | F::Unsupported { .. } | F::TransactionVersion { .. } => Reason::TxType,
             F::Final | F::UnknownScript => Reason::TxType,
-            F::NoPrevious | F::UnprovenAmount | F::UntruePrevious | F::NoSuchOutput { .. } => Reason::TxUnproven,
-            F::TwoPrevious | F::OtherScript => Reason::TxUnproven,
+            F::MissingUtxo | F::UnprovenAmount | F::TxidMismatch | F::NoSuchOutput { .. } => Reason::TxUnproven,
+            F::UtxoMismatch | F::ScriptMismatch => Reason::TxUnproven,
             F::Foreign => Reason::TxNotOurs,
             F::Sighash { .. } | F::FalseChange | F::LostChange { .. } | F::ChangeOfOtherType => Reason::TxUnsafe,
             F::Dust { .. } | F::Burn { .. } | F::NoReplacement { .. } => Reason::TxUnsafe,

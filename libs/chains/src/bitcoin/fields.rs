@@ -1,8 +1,8 @@
 //! The types of a PSBT's fields, and the form that each must have (BIP-174, BIP-370, BIP-371). Unknown fields are kept,
 //! and not looked at.
 
-use super::fault::{Part, PsbtFault};
-use super::maps::{Map, counted};
+use super::fault::{PsbtPart, PsbtFault};
+use super::maps::{Map, compact_size};
 
 pub(super) mod global {
     pub const UNSIGNED_TX: u8 = 0x00;
@@ -55,20 +55,20 @@ pub(super) mod output {
 /// Lock times below this are heights, and the others times.
 const LOCKTIME_THRESHOLD: u32 = 500_000_000;
 
-const SILENT: &str = "silent payments (BIP-375)";
+const SILENT_PAYMENTS: &str = "silent payments (BIP-375)";
 const MUSIG: &str = "MuSig2 (BIP-373)";
 
 /// Checks the form of each known field of a map.
-pub(super) fn check(part: Part, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFault> {
+pub(super) fn check(part: PsbtPart, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFault> {
     for (kind, key, value) in map.records() {
-        let (fits, of_v2) = match part {
-            Part::Whole => of_global(kind, key, value, is_v2)?,
-            Part::Input(_) => of_input(kind, key, value)?,
-            Part::Output(_) => of_output(kind, key, value)?,
+        let (is_well_formed, is_v2_only) = match part {
+            PsbtPart::Global => check_global(kind, key, value, is_v2)?,
+            PsbtPart::Input(_) => check_input(kind, key, value)?,
+            PsbtPart::Output(_) => check_output(kind, key, value)?,
         };
         // In version 0, the field types of version 2 count as unknown. The BIP-174 test vectors use one of them, with
         // key data, as an unknown field.
-        let is_valid = if of_v2 && !is_v2 { !key.is_empty() } else { fits };
+        let is_valid = if is_v2_only && !is_v2 { !key.is_empty() } else { is_well_formed };
         if !is_valid {
             return Err(PsbtFault::Field { kind });
         }
@@ -77,25 +77,25 @@ pub(super) fn check(part: Part, map: &Map<'_>, is_v2: bool) -> Result<(), PsbtFa
 }
 
 /// Whether a field is well-formed, and whether it exists only in version 2.
-type Form = Result<(bool, bool), PsbtFault>;
+type FieldCheck = Result<(bool, bool), PsbtFault>;
 
-fn of_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> Form {
+fn check_global(kind: u8, key: &[u8], value: &[u8], is_v2: bool) -> FieldCheck {
     use global::*;
     let sized = |bytes| key.is_empty() && value.len() == bytes;
     Ok(match kind {
         UNSIGNED_TX => (key.is_empty() && !is_v2, false),
         XPUB => (key.len() == 78 && is_origin(value), false),
         TX_VERSION | FALLBACK_LOCKTIME => (sized(4), true),
-        INPUT_COUNT | OUTPUT_COUNT => (key.is_empty() && matches!(counted(value), Some((_, []))), true),
+        INPUT_COUNT | OUTPUT_COUNT => (key.is_empty() && matches!(compact_size(value), Some((_, []))), true),
         TX_MODIFIABLE => (sized(1), true),
         VERSION => (sized(4), false),
-        0x07 | 0x08 => return Err(PsbtFault::Unsupported { what: SILENT }),
+        0x07 | 0x08 => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
         0x09 => return Err(PsbtFault::Unsupported { what: "a message (BIP-322) in the form of a transaction" }),
         _ => (true, false),
     })
 }
 
-fn of_input(kind: u8, key: &[u8], value: &[u8]) -> Form {
+fn check_input(kind: u8, key: &[u8], value: &[u8]) -> FieldCheck {
     use input::*;
     let sized = |bytes| key.is_empty() && value.len() == bytes;
     let is_schnorr = matches!(value.len(), 64 | 65);
@@ -116,12 +116,12 @@ fn of_input(kind: u8, key: &[u8], value: &[u8]) -> Form {
         TAP_BIP32_DERIVATION => (key.len() == 32 && taproot_origin(value).is_some(), false),
         TAP_INTERNAL_KEY | TAP_MERKLE_ROOT => (sized(32), false),
         0x1a..=0x1c => return Err(PsbtFault::Unsupported { what: MUSIG }),
-        0x1d | 0x1e => return Err(PsbtFault::Unsupported { what: SILENT }),
+        0x1d | 0x1e => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
         _ => (true, false),
     })
 }
 
-fn of_output(kind: u8, key: &[u8], value: &[u8]) -> Form {
+fn check_output(kind: u8, key: &[u8], value: &[u8]) -> FieldCheck {
     use output::*;
     Ok(match kind {
         REDEEM_SCRIPT | WITNESS_SCRIPT | TAP_TREE => (key.is_empty(), false),
@@ -131,7 +131,7 @@ fn of_output(kind: u8, key: &[u8], value: &[u8]) -> Form {
         TAP_INTERNAL_KEY => (key.is_empty() && value.len() == 32, false),
         TAP_BIP32_DERIVATION => (key.len() == 32 && taproot_origin(value).is_some(), false),
         0x08 => return Err(PsbtFault::Unsupported { what: MUSIG }),
-        0x09 | 0x0a => return Err(PsbtFault::Unsupported { what: SILENT }),
+        0x09 | 0x0a => return Err(PsbtFault::Unsupported { what: SILENT_PAYMENTS }),
         _ => (true, false),
     })
 }
@@ -152,6 +152,6 @@ fn is_origin(value: &[u8]) -> bool {
 
 /// Returns the fingerprint and path of a Taproot key, which follow the hashes of the script leaves that contain it.
 pub(super) fn taproot_origin(value: &[u8]) -> Option<&[u8]> {
-    let (leaves, rest) = counted(value)?;
+    let (leaves, rest) = compact_size(value)?;
     rest.get(leaves.checked_mul(32)?..).filter(|origin| is_origin(origin))
 }

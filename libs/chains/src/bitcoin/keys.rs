@@ -33,7 +33,7 @@ pub(super) fn root(wallet: &Wallet) -> Option<Xpub> {
 
 /// The extended key at a path.
 pub(super) fn extended(wallet: &Wallet, path: &DerivationPath) -> Option<Xpub> {
-    Keys::new(wallet)?.own(path.steps()).ok()?
+    Keys::new(wallet)?.derive_own(path.steps()).ok()?
 }
 
 /// The key at a path.
@@ -76,7 +76,7 @@ impl<'w> Keys<'w> {
     }
 
     /// The child of any extended key; `None` where BIP-32 has none.
-    pub(super) fn below(&mut self, mut key: Xpub, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
+    pub(super) fn derive_from(&mut self, mut key: Xpub, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
         for step in steps {
             if self.children.len() >= STEPS_MAX {
                 return Err(PsbtFault::TooManyRecords);
@@ -89,12 +89,12 @@ impl<'w> Keys<'w> {
         Ok(Some(key))
     }
 
-    fn own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
-        if self.wallet.chain_code.is_none() && !steps.is_empty() { Ok(None) } else { self.below(self.root, steps) }
+    fn derive_own(&mut self, steps: &[u32]) -> Result<Option<Xpub>, PsbtFault> {
+        if self.wallet.chain_code.is_none() && !steps.is_empty() { Ok(None) } else { self.derive_from(self.root, steps) }
     }
 
     pub(super) fn account_xpub(&mut self) -> Result<Option<Xpub>, PsbtFault> {
-        self.own(self.wallet.account.steps())
+        self.derive_own(self.wallet.account.steps())
     }
 
     /// The account's own key, which needs no hint. A key in an HSM has no other.
@@ -109,7 +109,7 @@ impl<'w> Keys<'w> {
         let last_two = steps.last_chunk::<2>().map_or(steps, |two| two);
         for steps in [steps.to_vec(), [account, steps].concat(), [account, last_two].concat()] {
             let Ok(path) = DerivationPath::new(steps) else { continue };
-            let Some(Xpub { public_key, .. }) = self.own(path.steps())? else { continue };
+            let Some(Xpub { public_key, .. }) = self.derive_own(path.steps())? else { continue };
             if public_key.serialize().ends_with(hint.key) {
                 return Ok(Some((path, public_key)));
             }

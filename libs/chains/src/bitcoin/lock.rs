@@ -41,14 +41,14 @@ impl<'a> Lock<'a> {
     pub(super) fn of(output: &Script, redeem: Option<&'a [u8]>, witness: Option<&'a [u8]>) -> Result<Self, PsbtFault> {
         let (redeem, witness) = (redeem.map(Script::from_bytes), witness.map(Script::from_bytes));
         let hashes_to = |script: Option<&'a Script>, hash: fn(&Script) -> ScriptBuf, outer: &Script| {
-            script.filter(|script| *hash(script) == *outer).ok_or(PsbtFault::OtherScript)
+            script.filter(|script| *hash(script) == *outer).ok_or(PsbtFault::ScriptMismatch)
         };
         let of_witness = |program: &Script, wrap| Self::multisig(hashes_to(witness, Script::to_p2wsh, program)?, wrap);
         if output.is_p2sh() {
             let redeem = hashes_to(redeem, Script::to_p2sh, output)?;
             return match witness {
                 _ if redeem.is_p2wsh() => of_witness(redeem, Wrap::P2shP2wsh),
-                Some(_) => Err(PsbtFault::OtherScript),
+                Some(_) => Err(PsbtFault::ScriptMismatch),
                 None if redeem.is_p2wpkh() => Ok(Self::Single(AddressType::P2shP2wpkh)),
                 None => Self::multisig(redeem, Wrap::P2sh),
             };
@@ -59,7 +59,7 @@ impl<'a> Lock<'a> {
             (None, None) if output.is_p2pkh() => Ok(Self::Single(AddressType::P2pkh)),
             (None, None) if output.is_p2tr() => Ok(Self::Single(AddressType::P2tr)),
             (None, None) => Err(PsbtFault::UnknownScript),
-            _ => Err(PsbtFault::OtherScript),
+            _ => Err(PsbtFault::ScriptMismatch),
         }
     }
 

@@ -42,9 +42,9 @@ impl<'a> Map<'a> {
     /// appended.
     pub(super) fn write(&self, set: &[Record], out: &mut Vec<u8>) {
         let newer = |key: &[u8]| set.iter().find(|(other, _)| other == key).map(|(_, value)| value.as_slice());
-        let kept = self.0.iter().map(|(key, value)| (*key, newer(key).unwrap_or(value)));
+        let existing = self.0.iter().map(|(key, value)| (*key, newer(key).unwrap_or(value)));
         let added = set.iter().filter(|(key, _)| self.find(key).is_none());
-        for (key, value) in kept.chain(added.map(|(key, value)| (key.as_slice(), value.as_slice()))) {
+        for (key, value) in existing.chain(added.map(|(key, value)| (key.as_slice(), value.as_slice()))) {
             for part in [key, value] {
                 out.extend(serialize(&VarInt::from(part.len())));
                 out.extend(part);
@@ -87,15 +87,15 @@ impl<'a> Reader<'a> {
     }
 
     fn part(&mut self) -> Result<&'a [u8], PsbtFault> {
-        let (length, rest) = counted(self.rest).ok_or(PsbtFault::CutOff)?;
-        let (part, rest) = rest.split_at_checked(length).ok_or(PsbtFault::CutOff)?;
+        let (length, rest) = compact_size(self.rest).ok_or(PsbtFault::Truncated)?;
+        let (part, rest) = rest.split_at_checked(length).ok_or(PsbtFault::Truncated)?;
         self.rest = rest;
         Ok(part)
     }
 }
 
 /// A compact size in its shortest form, and what follows it.
-pub(super) fn counted(bytes: &[u8]) -> Option<(usize, &[u8])> {
+pub(super) fn compact_size(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let (VarInt(count), read) = deserialize_partial(bytes).ok()?;
     Some((usize::try_from(count).ok()?, bytes.get(read..)?))
 }

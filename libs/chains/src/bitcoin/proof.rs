@@ -3,9 +3,9 @@
 
 use super::account::{AddressType, address};
 use super::answer::der;
-use super::coin::ALL;
+use super::coin::SIGHASH_ALL;
 use super::keys::child;
-use crate::{Assembled, ChainError, Decoded, Made, ToSign, Wallet, message};
+use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, message};
 use bitcoin::absolute::LockTime;
 use bitcoin::consensus::serialize;
 use bitcoin::hashes::Hash as _;
@@ -23,7 +23,7 @@ use tally_domain::{Digest, Edition, Network};
 const TAG: &str = "BIP0322-signed-message";
 
 pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Result<Decoded, ChainError> {
-    let kind = AddressType::usual(wallet.scheme);
+    let kind = AddressType::default_for(wallet.scheme);
     let key = child(wallet, &wallet.account).ok_or(ChainError::PublicKey)?;
     let digest = digest(kind.script(&key), content).ok_or(ChainError::PublicKey)?;
     let (address, message) = (address(&key.serialize(), kind, network)?, message::facts(Edition::Two, content));
@@ -32,18 +32,18 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
 }
 
 /// Builds the witness in its transaction encoding.
-pub(crate) fn assemble(content: &[u8], made: &Made<'_>) -> Result<Assembled, ChainError> {
-    let key = made.bare_key();
+pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
+    let key = produced.bare_key();
     let (script, witness) = match PublicKey::from_slice(&key) {
         Ok(ecdsa) => {
-            let signature = [der(made.signature).ok_or(ChainError::Signature)?, vec![ALL]].concat();
+            let signature = [der(produced.signature).ok_or(ChainError::Signature)?, vec![SIGHASH_ALL]].concat();
             (AddressType::P2wpkh.script(&ecdsa), Witness::from_slice(&[signature, key]))
         }
         // OP_1, and a push of the output's key.
-        Err(_) => ([&[0x51, 32], key.as_slice()].concat().into(), Witness::from_slice(&[made.signature])),
+        Err(_) => ([&[0x51, 32], key.as_slice()].concat().into(), Witness::from_slice(&[produced.signature])),
     };
     match digest(script, content) {
-        Some(digest) if digest.0 == made.signed_bytes => {
+        Some(digest) if digest.0 == produced.signed_bytes => {
             Ok(Assembled { payload: serialize(&witness), ..Assembled::default() })
         }
         _ => Err(ChainError::StraySignature),
@@ -60,9 +60,9 @@ fn digest(script: ScriptBuf, message: &[u8]) -> Option<Digest> {
     };
     let commitment = Builder::new().push_int(0).push_slice(super::tagged(TAG, message).0).into_script();
     let to_spend = transaction(OutPoint::null(), commitment, script.clone());
-    let nowhere = Builder::new().push_opcode(OP_RETURN).into_script();
+    let op_return = Builder::new().push_opcode(OP_RETURN).into_script();
     let mut to_sign =
-        SighashCache::new(transaction(OutPoint::new(to_spend.compute_txid(), 0), ScriptBuf::new(), nowhere));
+        SighashCache::new(transaction(OutPoint::new(to_spend.compute_txid(), 0), ScriptBuf::new(), op_return));
     Some(Digest(if script.is_p2tr() {
         let spent = Prevouts::All(&to_spend.output);
         to_sign.taproot_key_spend_signature_hash(0, &spent, TapSighashType::Default).ok()?.to_byte_array()

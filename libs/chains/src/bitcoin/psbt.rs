@@ -1,9 +1,9 @@
 //! A whole PSBT of version 0 (BIP-174) or 2 (BIP-370): its maps, and the one transaction that they describe. The checks
 //! of the transaction come after both readers, so that neither version gets around one.
 
-use super::fault::{BadPsbt, Part, PsbtFault};
+use super::fault::{BadPsbt, PsbtPart, PsbtFault};
 use super::fields::{self, global, input, number, output};
-use super::maps::{MAGIC, Map, Reader, Record, counted};
+use super::maps::{MAGIC, Map, Reader, Record, compact_size};
 use bitcoin::absolute::LockTime;
 use bitcoin::consensus::deserialize;
 use bitcoin::transaction::Version;
@@ -41,7 +41,7 @@ impl<'a> Psbt<'a> {
             Some(2) => true,
             Some(version) => return Err(PsbtFault::Version { version }.into()),
         };
-        fields::check(Part::Whole, &global, is_v2)?;
+        fields::check(PsbtPart::Global, &global, is_v2)?;
         let unsigned = if is_v2 { None } else { Some(unsigned(&global)?) };
         let (inputs, outputs) = match &unsigned {
             Some(tx) => (tx.input.len(), tx.output.len()),
@@ -53,14 +53,14 @@ impl<'a> Psbt<'a> {
         if outputs > OUTPUTS_MAX {
             return Err(PsbtFault::TooHeavy.into());
         }
-        let mut map = |part: Part| {
+        let mut map = |part: PsbtPart| {
             let checked = reader.map().and_then(|map| fields::check(part, &map, is_v2).map(|()| map));
             checked.map_err(|fault| fault.at(part))
         };
-        let inputs: Vec<_> = (0..inputs).map(Part::Input).map(&mut map).collect::<Result<_, _>>()?;
-        let outputs: Vec<_> = (0..outputs).map(Part::Output).map(&mut map).collect::<Result<_, _>>()?;
+        let inputs: Vec<_> = (0..inputs).map(PsbtPart::Input).map(&mut map).collect::<Result<_, _>>()?;
+        let outputs: Vec<_> = (0..outputs).map(PsbtPart::Output).map(&mut map).collect::<Result<_, _>>()?;
         reader.end()?;
-        let tx = unsigned.map_or_else(|| from_pieces(&global, &inputs, &outputs), Ok)?;
+        let tx = unsigned.map_or_else(|| from_v2_fields(&global, &inputs, &outputs), Ok)?;
         check(&tx)?;
         Ok(Self { global, inputs, outputs, tx })
     }
@@ -86,21 +86,21 @@ impl<'a> Psbt<'a> {
     }
 }
 
-fn needed<'a>(map: &Map<'a>, kind: u8) -> Result<&'a [u8], PsbtFault> {
+fn required<'a>(map: &Map<'a>, kind: u8) -> Result<&'a [u8], PsbtFault> {
     map.get(kind).ok_or(PsbtFault::Missing { kind })
 }
 
 fn parsed<T: bitcoin::consensus::Decodable>(map: &Map<'_>, kind: u8) -> Result<T, PsbtFault> {
-    deserialize(needed(map, kind)?).map_err(|_| PsbtFault::Field { kind })
+    deserialize(required(map, kind)?).map_err(|_| PsbtFault::Field { kind })
 }
 
 fn count(map: &Map<'_>, kind: u8) -> Result<usize, PsbtFault> {
-    counted(needed(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
+    compact_size(required(map, kind)?).map(|(count, _)| count).ok_or(PsbtFault::Field { kind })
 }
 
 /// The transaction of version 0, which has neither scripts nor witnesses in its inputs.
 fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
-    if needed(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
+    if required(global, global::UNSIGNED_TX)?.len() as u64 * 4 > WEIGHT_MAX {
         return Err(PsbtFault::TooHeavy);
     }
     let tx: Transaction = parsed(global, global::UNSIGNED_TX)?;
@@ -109,18 +109,18 @@ fn unsigned(global: &Map<'_>) -> Result<Transaction, PsbtFault> {
 }
 
 /// The transaction of version 2.
-fn from_pieces(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Result<Transaction, BadPsbt> {
+fn from_v2_fields(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Result<Transaction, BadPsbt> {
     let spend = |map: &Map<'_>| {
         let previous_output = OutPoint::new(parsed(map, input::PREVIOUS_TXID)?, parsed(map, input::OUTPUT_INDEX)?);
         let sequence = map.get(input::SEQUENCE).and_then(number).map_or(Sequence::MAX, Sequence);
         Ok::<_, PsbtFault>(TxIn { previous_output, sequence, ..TxIn::default() })
     };
     let pay = |map: &Map<'_>| {
-        let script_pubkey = ScriptBuf::from_bytes(needed(map, output::SCRIPT)?.to_vec());
+        let script_pubkey = ScriptBuf::from_bytes(required(map, output::SCRIPT)?.to_vec());
         Ok::<_, PsbtFault>(TxOut { value: Amount::from_sat(parsed(map, output::AMOUNT)?), script_pubkey })
     };
-    let input = inputs.iter().enumerate().map(|(at, map)| spend(map).map_err(|fault| fault.at(Part::Input(at))));
-    let output = outputs.iter().enumerate().map(|(at, map)| pay(map).map_err(|fault| fault.at(Part::Output(at))));
+    let input = inputs.iter().enumerate().map(|(at, map)| spend(map).map_err(|fault| fault.at(PsbtPart::Input(at))));
+    let output = outputs.iter().enumerate().map(|(at, map)| pay(map).map_err(|fault| fault.at(PsbtPart::Output(at))));
     Ok(Transaction {
         version: Version(parsed(global, global::TX_VERSION)?),
         lock_time: LockTime::from_consensus(lock_time(global, inputs)?),
@@ -132,15 +132,15 @@ fn from_pieces(global: &Map<'_>, inputs: &[Map<'_>], outputs: &[Map<'_>]) -> Res
 /// BIP-370, "Determining Lock Time". Returns the latest lock time of the kind that every input with a requirement
 /// accepts. Height is preferred if both kinds are possible.
 fn lock_time(global: &Map<'_>, inputs: &[Map<'_>]) -> Result<u32, PsbtFault> {
-    let wishes = |map: &Map<'_>| {
+    let requirements = |map: &Map<'_>| {
         [input::REQUIRED_HEIGHT_LOCKTIME, input::REQUIRED_TIME_LOCKTIME].map(|kind| map.get(kind).and_then(number))
     };
     let (heights, times): (Vec<_>, Vec<_>) =
-        inputs.iter().map(wishes).filter(|wishes| *wishes != [None, None]).map(|[height, time]| (height, time)).unzip();
+        inputs.iter().map(requirements).filter(|requirements| *requirements != [None, None]).map(|[height, time]| (height, time)).unzip();
     if heights.is_empty() {
         return Ok(global.get(global::FALLBACK_LOCKTIME).and_then(number).unwrap_or(0));
     }
-    let latest = |all: Vec<Option<u32>>| all.into_iter().try_fold(0, |latest: u32, wish| Some(latest.max(wish?)));
+    let latest = |all: Vec<Option<u32>>| all.into_iter().try_fold(0, |latest: u32, requirement| Some(latest.max(requirement?)));
     latest(heights).or(latest(times)).ok_or(PsbtFault::LockTimes)
 }
 
@@ -153,11 +153,11 @@ fn check(tx: &Transaction) -> Result<(), BadPsbt> {
     }
     let mut coins = BTreeSet::new();
     if let Some(index) = tx.input.iter().position(|input| !coins.insert(input.previous_output)) {
-        return Err(PsbtFault::SameCoin.at(Part::Input(index)));
+        return Err(PsbtFault::DuplicateInput.at(PsbtPart::Input(index)));
     }
     // This bound keeps sums of outputs from overflowing.
     match tx.output.iter().position(|output| output.value > Amount::MAX_MONEY) {
-        Some(index) => Err(PsbtFault::Amount.at(Part::Output(index))),
+        Some(index) => Err(PsbtFault::Amount.at(PsbtPart::Output(index))),
         None => Ok(()),
     }
 }

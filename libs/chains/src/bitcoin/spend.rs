@@ -2,9 +2,9 @@
 //! spent is the fee plus all outputs that are not change.
 
 use super::account::AddressType;
-use super::change::{Change, Owned};
+use super::change::{ChangeDetector, OwnedInput};
 use super::coin::{self, Coin};
-use super::fault::{BadPsbt, Part, PsbtFault};
+use super::fault::{BadPsbt, PsbtPart, PsbtFault};
 use super::fields::input;
 use super::keys::{Keys, hints};
 use super::lock::Lock;
@@ -15,7 +15,7 @@ use crate::{ChainError, Decoded, Job, Jobs, Wallet};
 use bitcoin::consensus::serialize;
 use bitcoin::script::Instruction;
 use bitcoin::{Address, Script, TxOut};
-use tally_domain::facts::{AssetRef, Facts, Kept, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, Facts, SelfPayment, OpaqueFacts, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 use tally_domain::{DerivationPath, Network, Scheme};
 
 /// An ECDSA signature with a low s in DER, at its longest, and the byte of its hash type.
@@ -27,9 +27,9 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
     let mut keys = Keys::new(wallet).ok_or(ChainError::PublicKey)?;
     let (mut jobs, mut inputs) = (Vec::new(), Vec::new());
     for (index, (coin, map)) in coins.iter().zip(&psbt.inputs).enumerate() {
-        let at = |fault: PsbtFault| fault.at(Part::Input(index));
+        let at = |fault: PsbtFault| fault.at(PsbtPart::Input(index));
         let paths = signers(&mut keys, coin, map).map_err(at)?;
-        inputs.push(Owned { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at)?.clone() });
+        inputs.push(OwnedInput { coin, path: paths.first().ok_or(PsbtFault::Foreign).map_err(at)?.clone() });
         // A SegWit version 0 signature commits only to the amount of its own input. With two requests that each
         // misstate the other input, a client gets two valid signatures and the difference goes to fees
         // (CVE-2020-14199). A Taproot signature commits to all amounts, and a legacy signature to none.
@@ -39,7 +39,7 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
         }
         jobs.extend(paths.into_iter().map(|path| Job { path, to_sign: coin.to_sign() }));
     }
-    let facts = facts(&psbt, &coins, Change::new(keys, &inputs, &psbt.global), network)?;
+    let facts = facts(&psbt, &coins, ChangeDetector::new(keys, &inputs, &psbt.global), network)?;
     Ok(Decoded { facts, jobs: Jobs::new(jobs)?, account_nonce: None })
 }
 
@@ -56,7 +56,7 @@ fn signers(keys: &mut Keys<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<De
     ours.extend(keys.account()?);
     let mut paths = Vec::new();
     for (path, key) in ours {
-        if path.steps().starts_with(wallet.account.steps()) && !paths.contains(&path) && coin.admits(&key) {
+        if path.steps().starts_with(wallet.account.steps()) && !paths.contains(&path) && coin.is_spendable_by(&key) {
             paths.push(path);
         }
     }
@@ -66,7 +66,7 @@ fn signers(keys: &mut Keys<'_>, coin: &Coin<'_>, map: &Map<'_>) -> Result<Vec<De
 fn facts(
     psbt: &Psbt<'_>,
     coins: &[Coin<'_>],
-    mut change: Change<'_, '_, '_>,
+    mut change: ChangeDetector<'_, '_, '_>,
     network: Network,
 ) -> Result<Facts, BadPsbt> {
     let tx = &psbt.tx;
@@ -78,41 +78,41 @@ fn facts(
     let mut facts = SpendFacts {
         network,
         payouts: Vec::new(),
-        kept: Vec::new(),
+        retained: Vec::new(),
         fee,
         fee_rate: fee.div_ceil(virtual_bytes(psbt, coins)?),
         memos: Vec::new(),
         terms: SpendTerms::Bitcoin { inputs: coins.len(), lock_time, anchor },
     };
-    let mut unread = None;
+    let mut opaque_output = None;
     for (index, (output, map)) in tx.output.iter().zip(&psbt.outputs).enumerate() {
-        let is_read = add(&mut facts, &mut change, output, map).map_err(|fault| fault.at(Part::Output(index)))?;
-        unread = unread.or((!is_read).then_some(index));
+        let is_decoded = add_output(&mut facts, &mut change, output, map).map_err(|fault| fault.at(PsbtPart::Output(index)))?;
+        opaque_output = opaque_output.or((!is_decoded).then_some(index));
     }
-    Ok(unread.map_or(Facts::Spend(facts), |index| {
+    Ok(opaque_output.map_or(Facts::Spend(facts), |index| {
         let why = format!("output {index} pays a script that has no address");
-        Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to: String::new(), why, call: None })
+        Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to: String::new(), description: why, call: None })
     }))
 }
 
 /// Adds an output to the facts; false if it is not understood.
-fn add(
+fn add_output(
     facts: &mut SpendFacts,
-    change: &mut Change<'_, '_, '_>,
+    change: &mut ChangeDetector<'_, '_, '_>,
     output: &TxOut,
     map: &Map<'_>,
 ) -> Result<bool, PsbtFault> {
     let (script, amount, asset) = (&output.script_pubkey, output.value.to_sat(), AssetRef::Native);
     if script.is_op_return() {
-        facts.memos.push(data(script));
+        facts.memos.push(op_return_data(script));
         return if amount == 0 { Ok(true) } else { Err(PsbtFault::Burn { amount }) };
     }
-    let least = script.minimal_non_dust().to_sat();
-    if amount < least {
-        return Err(PsbtFault::Dust { amount, least });
+    let min = script.minimal_non_dust().to_sat();
+    if amount < min {
+        return Err(PsbtFault::Dust { amount, min });
     }
     if let Some(path) = change.path_of(script, map)? {
-        facts.kept.push(Kept { asset, amount, path });
+        facts.retained.push(SelfPayment { asset, amount, path });
         return Ok(true);
     }
     let Ok(address) = Address::from_script(script, super::params(facts.network)) else { return Ok(false) };
@@ -122,7 +122,7 @@ fn add(
 }
 
 /// Returns the data after `OP_RETURN`: the bytes of a single push, or else the rest of the script.
-fn data(script: &Script) -> String {
+fn op_return_data(script: &Script) -> String {
     let rest = script.as_bytes().get(1..).unwrap_or_default();
     match Script::from_bytes(rest).instructions().take(2).collect::<Vec<_>>().as_slice() {
         [Ok(Instruction::PushBytes(bytes))] => memo(bytes.as_bytes()),
@@ -135,7 +135,7 @@ fn virtual_bytes(psbt: &Psbt<'_>, coins: &[Coin<'_>]) -> Result<u64, PsbtFault> 
     let mut tx = psbt.tx.clone();
     for (input, coin) in tx.input.iter_mut().zip(coins) {
         let (count, bytes) = match &coin.lock {
-            Lock::Single(AddressType::P2tr) => (1, 64 + usize::from(coin.names_all)),
+            Lock::Single(AddressType::P2tr) => (1, 64 + usize::from(coin.has_sighash_byte)),
             Lock::Single(_) => (1, ECDSA_BYTES),
             Lock::Multisig(multisig) => (multisig.needed, ECDSA_BYTES),
         };

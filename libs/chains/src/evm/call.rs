@@ -1,11 +1,11 @@
 //! Decodes the effects of a transaction: the value sent and known token contract calls. A call is recognised only in
 //! its canonical encoding, because a contract may interpret any other encoding differently.
 
-use super::unsigned::Parts;
-use super::{PERMIT2, amount, lower, most};
+use super::unsigned::CommonFields;
+use super::{PERMIT2, amount, lower_hex, allowance_cap};
 use alloy_primitives::{Address, U256, hex};
 use alloy_sol_types::SolCall;
-use tally_domain::facts::{Allowance, Amount, AssetRef, Most, Movement, STANDARD_SELECTORS};
+use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap, Movement, STANDARD_SELECTORS};
 
 /// Maximum number of calls in one `multicall`. Each is displayed and evaluated separately.
 const INNER_CALLS_MAX: usize = 32;
@@ -55,9 +55,9 @@ pub(super) struct Effects {
 }
 
 /// Every movement of value and every allowance, or why they are not known.
-pub(super) fn effects(tx: &Parts<'_>) -> Result<Effects, String> {
+pub(super) fn effects(tx: &CommonFields<'_>) -> Result<Effects, String> {
     let Some(contract) = tx.to else { return Err("contract creation".into()) };
-    let native = moved(AssetRef::Native, amount(tx.value), None, contract);
+    let native = new_movement(AssetRef::Native, amount(tx.value), None, contract);
     if tx.input.is_empty() {
         return Ok(Effects { method: "transfer", movements: vec![native], allowances: Vec::new() });
     }
@@ -75,10 +75,10 @@ pub(super) fn effects(tx: &Parts<'_>) -> Result<Effects, String> {
 
 /// Whether the selector belongs to no known standard. A non-canonical call with a standard selector stays opaque
 /// regardless of the contract's ABI, because it may be a token contract.
-pub(super) fn of_no_standard(tx: &Parts<'_>) -> bool {
+pub(super) fn is_nonstandard(tx: &CommonFields<'_>) -> bool {
     let selector = tx.input.first_chunk::<4>();
-    let free = selector.is_some_and(|selector| !STANDARD_SELECTORS.contains(selector));
-    free && tx.to.is_some_and(|contract| contract != PERMIT2)
+    let is_unknown = selector.is_some_and(|selector| !STANDARD_SELECTORS.contains(selector));
+    is_unknown && tx.to.is_some_and(|contract| contract != PERMIT2)
 }
 
 /// Reads the calls of a `multicall`, each as if it were made by itself: the contract makes them to itself, for the same
@@ -91,7 +91,7 @@ fn inner_calls(contract: Address, input: &[u8]) -> Result<Effects, String> {
         return Err(format!("multicall of {count} calls; 1 to {INNER_CALLS_MAX} are looked into"));
     }
     let listed = word(OFFSET_AT) == U256::from(32);
-    let outer = listed.then(|| exact::<multicallCall>(input)).flatten().ok_or_else(unlike::<multicallCall>)?;
+    let outer = listed.then(|| decode_canonical::<multicallCall>(input)).flatten().ok_or_else(not_canonical::<multicallCall>)?;
     let mut all = Effects { method: "multicall", movements: Vec::new(), allowances: Vec::new() };
     for (at, input) in outer.calls.iter().enumerate() {
         let one = call(contract, input).map_err(|why| format!("call {} of a multicall: {why}", at + 1))?;
@@ -114,79 +114,79 @@ fn call(contract: Address, input: &[u8]) -> Result<Effects, String> {
         return Err(format!("call of Permit2 with selector {}", hex::encode_prefixed(selector)));
     }
     match selector {
-        transferCall::SELECTOR => read(input, |c: transferCall| moved(token(contract), amount(c.amount), None, c.to)),
+        transferCall::SELECTOR => decode_transfer(input, |c: transferCall| new_movement(token(contract), amount(c.amount), None, c.to)),
         transferFromCall::SELECTOR => {
-            read(input, |c: transferFromCall| moved(token(contract), amount(c.amount), Some(c.from), c.to))
+            decode_transfer(input, |c: transferFromCall| new_movement(token(contract), amount(c.amount), Some(c.from), c.to))
         }
-        Erc721::safeTransferFromCall::SELECTOR => read(input, |c: Erc721::safeTransferFromCall| {
-            moved(item(contract, c.id), Amount::from(1), Some(c.from), c.to)
+        Erc721::safeTransferFromCall::SELECTOR => decode_transfer(input, |c: Erc721::safeTransferFromCall| {
+            new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to)
         }),
-        Erc721Data::safeTransferFromCall::SELECTOR => silent(input, |c: Erc721Data::safeTransferFromCall| {
-            (c.data.is_empty(), moved(item(contract, c.id), Amount::from(1), Some(c.from), c.to))
+        Erc721Data::safeTransferFromCall::SELECTOR => decode_safe_transfer(input, |c: Erc721Data::safeTransferFromCall| {
+            (c.data.is_empty(), new_movement(item(contract, c.id), Amount::from(1), Some(c.from), c.to))
         }),
-        Erc1155::safeTransferFromCall::SELECTOR => silent(input, |c: Erc1155::safeTransferFromCall| {
-            (c.data.is_empty(), moved(item(contract, c.id), amount(c.amount), Some(c.from), c.to))
+        Erc1155::safeTransferFromCall::SELECTOR => decode_safe_transfer(input, |c: Erc1155::safeTransferFromCall| {
+            (c.data.is_empty(), new_movement(item(contract, c.id), amount(c.amount), Some(c.from), c.to))
         }),
         Erc1155::safeBatchTransferFromCall::SELECTOR => batch(contract, input),
-        approveCall::SELECTOR => lets(input, |c: approveCall| Allowance {
-            most: most(c.amount),
-            ..leave(contract, token(contract), c.spender)
+        approveCall::SELECTOR => decode_allowance(input, |c: approveCall| Allowance {
+            cap: allowance_cap(c.amount),
+            ..default_allowance(contract, token(contract), c.spender)
         }),
-        setApprovalForAllCall::SELECTOR => lets(input, |c: setApprovalForAllCall| Allowance {
-            most: all_or_nothing(c.approved),
-            ..leave(contract, AssetRef::Collection(lower(contract)), c.operator)
+        setApprovalForAllCall::SELECTOR => decode_allowance(input, |c: setApprovalForAllCall| Allowance {
+            cap: all_or_nothing(c.approved),
+            ..default_allowance(contract, AssetRef::Collection(lower_hex(contract)), c.operator)
         }),
-        permitCall::SELECTOR => lets(input, |c: permitCall| Allowance {
-            most: most(c.value),
-            owner: lower(c.owner),
-            use_by: u64::try_from(c.deadline).ok(),
-            ..leave(contract, token(contract), c.spender)
+        permitCall::SELECTOR => decode_allowance(input, |c: permitCall| Allowance {
+            cap: allowance_cap(c.value),
+            owner: lower_hex(c.owner),
+            submit_by: u64::try_from(c.deadline).ok(),
+            ..default_allowance(contract, token(contract), c.spender)
         }),
-        Dai::permitCall::SELECTOR => lets(input, |c: Dai::permitCall| Allowance {
-            most: all_or_nothing(c.allowed),
-            owner: lower(c.holder),
-            use_by: u64::try_from(c.expiry).ok().filter(|expiry| *expiry != 0),
-            ..leave(contract, token(contract), c.spender)
+        Dai::permitCall::SELECTOR => decode_allowance(input, |c: Dai::permitCall| Allowance {
+            cap: all_or_nothing(c.allowed),
+            owner: lower_hex(c.holder),
+            submit_by: u64::try_from(c.expiry).ok().filter(|expiry| *expiry != 0),
+            ..default_allowance(contract, token(contract), c.spender)
         }),
-        Permit2::approveCall::SELECTOR if contract == PERMIT2 => lets(input, |c: Permit2::approveCall| Allowance {
-            most: most(U256::from(c.amount)),
-            ends: u64::try_from(c.expiration).ok(),
-            ..leave(contract, token(c.token), c.spender)
+        Permit2::approveCall::SELECTOR if contract == PERMIT2 => decode_allowance(input, |c: Permit2::approveCall| Allowance {
+            cap: allowance_cap(U256::from(c.amount)),
+            expires_at: u64::try_from(c.expiration).ok(),
+            ..default_allowance(contract, token(c.token), c.spender)
         }),
         _ => Err(format!("contract call with selector {}", hex::encode_prefixed(selector))),
     }
 }
 
 /// Decodes the call, if re-encoding it reproduces the input exactly.
-fn exact<C: SolCall>(input: &[u8]) -> Option<C> {
+fn decode_canonical<C: SolCall>(input: &[u8]) -> Option<C> {
     C::abi_decode(input).ok().filter(|call| call.abi_encode() == input)
 }
 
-fn unlike<C: SolCall>() -> String {
+fn not_canonical<C: SolCall>() -> String {
     format!("call whose data is not the one encoding of {}", C::SIGNATURE)
 }
 
-fn read<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movement) -> Result<Effects, String> {
-    let movements = vec![movement(exact(input).ok_or_else(unlike::<C>)?)];
+fn decode_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> Movement) -> Result<Effects, String> {
+    let movements = vec![movement(decode_canonical(input).ok_or_else(not_canonical::<C>)?)];
     Ok(Effects { method: name::<C>(), movements, allowances: Vec::new() })
 }
 
 /// Reads a call that can have data for the recipient.
-fn silent<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> (bool, Movement)) -> Result<Effects, String> {
-    match movement(exact(input).ok_or_else(unlike::<C>)?) {
+fn decode_safe_transfer<C: SolCall>(input: &[u8], movement: impl FnOnce(C) -> (bool, Movement)) -> Result<Effects, String> {
+    match movement(decode_canonical(input).ok_or_else(not_canonical::<C>)?) {
         (true, movement) => Ok(Effects { method: name::<C>(), movements: vec![movement], allowances: Vec::new() }),
         (false, _) => Err(with_data::<C>()),
     }
 }
 
-fn lets<C: SolCall>(input: &[u8], allowance: impl FnOnce(C) -> Allowance) -> Result<Effects, String> {
-    let allowances = vec![allowance(exact(input).ok_or_else(unlike::<C>)?)];
+fn decode_allowance<C: SolCall>(input: &[u8], allowance: impl FnOnce(C) -> Allowance) -> Result<Effects, String> {
+    let allowances = vec![allowance(decode_canonical(input).ok_or_else(not_canonical::<C>)?)];
     Ok(Effects { method: name::<C>(), movements: Vec::new(), allowances })
 }
 
 fn batch(contract: Address, input: &[u8]) -> Result<Effects, String> {
     type Batch = Erc1155::safeBatchTransferFromCall;
-    let c: Batch = exact(input).ok_or_else(unlike::<Batch>)?;
+    let c: Batch = decode_canonical(input).ok_or_else(not_canonical::<Batch>)?;
     if c.ids.len() != c.amounts.len() || c.ids.is_empty() || c.ids.len() > MOVEMENTS_MAX {
         return Err(format!("batch of {} kinds and {} amounts", c.ids.len(), c.amounts.len()));
     }
@@ -194,7 +194,7 @@ fn batch(contract: Address, input: &[u8]) -> Result<Effects, String> {
         return Err(with_data::<Batch>());
     }
     let kinds = c.ids.iter().zip(&c.amounts);
-    let movements = kinds.map(|(id, n)| moved(item(contract, *id), amount(*n), Some(c.from), c.to)).collect();
+    let movements = kinds.map(|(id, n)| new_movement(item(contract, *id), amount(*n), Some(c.from), c.to)).collect();
     Ok(Effects { method: name::<Batch>(), movements, allowances: Vec::new() })
 }
 
@@ -209,23 +209,23 @@ fn name<C: SolCall>() -> &'static str {
 }
 
 fn token(contract: Address) -> AssetRef {
-    AssetRef::Contract(lower(contract))
+    AssetRef::Contract(lower_hex(contract))
 }
 
 fn item(contract: Address, id: U256) -> AssetRef {
-    AssetRef::Item { contract: lower(contract), id: amount(id) }
+    AssetRef::Item { contract: lower_hex(contract), id: amount(id) }
 }
 
-fn moved(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) -> Movement {
-    Movement { asset, amount, from: from.map(lower).unwrap_or_default(), to: lower(to) }
+fn new_movement(asset: AssetRef, amount: Amount, from: Option<Address>, to: Address) -> Movement {
+    Movement { asset, amount, from: from.map(lower_hex).unwrap_or_default(), to: lower_hex(to) }
 }
 
 /// A default allowance: zero, granted by the key itself, with no expiry. Callers override the fields that differ.
-fn leave(keeper: Address, asset: AssetRef, spender: Address) -> Allowance {
-    let (most, keeper, spender) = (Most::UpTo(Amount::from(0)), lower(keeper), lower(spender));
-    Allowance { asset, most, owner: String::new(), keeper, spender, use_by: None, ends: None }
+fn default_allowance(keeper: Address, asset: AssetRef, spender: Address) -> Allowance {
+    let (most, keeper, spender) = (AllowanceCap::UpTo(Amount::from(0)), lower_hex(keeper), lower_hex(spender));
+    Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender, submit_by: None, expires_at: None }
 }
 
-fn all_or_nothing(all: bool) -> Most {
-    if all { Most::Unlimited } else { Most::UpTo(Amount::from(0)) }
+fn all_or_nothing(all: bool) -> AllowanceCap {
+    if all { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) }
 }

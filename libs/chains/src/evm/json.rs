@@ -16,7 +16,7 @@ use tally_domain::facts::Amount;
 
 /// Fields of transaction types that are never signed (EIP-4844, EIP-7702). They are known so that the error can say
 /// this.
-const UNSIGNED_TYPES: [&str; 8] = [
+const UNSUPPORTED_FIELDS: [&str; 8] = [
     "blobVersionedHashes",
     "maxFeePerBlobGas",
     "blobs",
@@ -29,7 +29,7 @@ const UNSIGNED_TYPES: [&str; 8] = [
 
 /// Internal fields that viem, ethers and web3.js (`defaultTransactionBuilder`) add to the object. They are not part of
 /// the transaction.
-const OF_LIBRARIES: [&str; 5] = ["nonceManager", "ccipReadEnabled", "enableCcipRead", "networkId", "hardfork"];
+const LIBRARY_FIELDS: [&str; 5] = ["nonceManager", "ccipReadEnabled", "enableCcipRead", "networkId", "hardfork"];
 
 /// A transaction that a client wants signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,42 +63,42 @@ impl TransactionRequest {
         Self::read(Object(members.into_iter().collect()), chain_id)
     }
 
-    fn read(members: Object, meant: Option<u64>) -> Result<Self, Bad> {
+    fn read(members: Object, default_chain: Option<u64>) -> Result<Self, Bad> {
         let mut tx = Members::new(members);
-        if let Some(other) = tx.other() {
+        if let Some(other) = tx.other_document() {
             return Err(Bad::Other(other));
         }
-        for name in UNSIGNED_TYPES {
+        for name in UNSUPPORTED_FIELDS {
             if let Some(field) = tx.take(&[name], |_, _| Ok(())).name() {
-                return Err(Bad::OfType { field: field.into() });
+                return Err(Bad::UnsupportedField { field: field.into() });
             }
         }
         // By default web3.js writes `mainnet` for any chain id, because it uses that chain's hard forks.
-        let is_of_web3 = tx.has("hardfork");
-        let says_nothing = |name: &str, given: &Value| is_of_web3 && name == "chain" && given == "mainnet";
-        tx.leave_out(|name, given| OF_LIBRARIES.contains(&name) || says_nothing(name, given));
-        let chain_id = match (tx.take(&["chainId", "chain"], value::chain_id), meant) {
-            (Field::Absent, Some(meant)) => Some(meant),
+        let is_web3 = tx.has("hardfork");
+        let is_placeholder = |name: &str, given: &Value| is_web3 && name == "chain" && given == "mainnet";
+        tx.discard(|name, given| LIBRARY_FIELDS.contains(&name) || is_placeholder(name, given));
+        let chain_id = match (tx.take(&["chainId", "chain"], value::chain_id), default_chain) {
+            (Field::Absent, Some(default_chain)) => Some(default_chain),
             (given, _) => tx.require(given, "chainId"),
         };
-        let nonce = tx.take(&["nonce"], value::small);
+        let nonce = tx.take(&["nonce"], value::uint);
         let nonce = tx.require(nonce, "nonce");
         let gas_limit = gas_limit(&mut tx);
         let fees = fees(&mut tx, chain_id);
         let input = tx.take(&["input", "data"], value::bytes).value().unwrap_or_default();
         let to = destination(&mut tx, chain_id, !input.is_empty());
-        let value = tx.take(&["value"], value::coins).value().unwrap_or_default();
+        let value = tx.take(&["value"], value::wei).value().unwrap_or_default();
         let from = tx.take(&["from", "account"], |field, given| value::address(field, given, chain_id)).value();
-        let hash = unsigned(&mut tx);
+        let hash = check_unsigned(&mut tx);
         let (Some(chain_id), Some(nonce), Some(gas_limit), Some(fees)) = (chain_id, nonce, gas_limit, fees) else {
             // At least one of these is missing or invalid, and the error is already recorded.
             return Err(tx.finish().err().unwrap_or(Bad::Object));
         };
         let fields = EvmFields { chain_id, nonce, fees, gas_limit, to, value: Amount(value.to_be_bytes()), input };
-        if let Field::Is(field, hash) = hash
+        if let Field::Present(field, hash) = hash
             && hash != keccak256(evm_unsigned(&fields)).as_slice()
         {
-            tx.refuse(Bad::Hash { field });
+            tx.record_error(Bad::Hash { field });
         }
         tx.finish()?;
         Ok(Self { from, fields })
@@ -108,9 +108,9 @@ impl TransactionRequest {
 /// Reads the gas limit, and refuses only 0. How much a transaction needs at least depends on the chain, and changes
 /// (EIP-2780).
 fn gas_limit(tx: &mut Members) -> Option<u64> {
-    let gas = tx.take(&["gasLimit", "gas"], value::small);
-    if let Field::Is(field, 0) = &gas {
-        tx.refuse(Bad::Gas { field: field.clone() });
+    let gas = tx.take(&["gasLimit", "gas"], value::uint);
+    if let Field::Present(field, 0) = &gas {
+        tx.record_error(Bad::Gas { field: field.clone() });
     }
     tx.require(gas, "gasLimit")
 }
@@ -118,23 +118,23 @@ fn gas_limit(tx: &mut Members) -> Option<u64> {
 /// Reads the destination. Without one, the transaction creates a contract and must have code. Otherwise the coins would
 /// be lost, and Ethereum clients reject such a transaction too.
 fn destination(tx: &mut Members, chain_id: Option<u64>, has_code: bool) -> Option<[u8; 20]> {
-    let none = |given: &Value| given.as_str().is_some_and(|text| text.is_empty() || text == "0x");
+    let is_empty = |given: &Value| given.as_str().is_some_and(|text| text.is_empty() || text == "0x");
     let read = |field: &str, given: &Value| {
-        if none(given) { Ok(None) } else { value::address(field, given, chain_id).map(Some) }
+        if is_empty(given) { Ok(None) } else { value::address(field, given, chain_id).map(Some) }
     };
     let to = tx.take(&["to"], read);
-    if !has_code && matches!(to, Field::Absent | Field::Is(_, None)) {
-        tx.miss("`to`".into());
+    if !has_code && matches!(to, Field::Absent | Field::Present(_, None)) {
+        tx.record_missing("`to`".into());
     }
     to.value().flatten()
 }
 
 /// Refuses a transaction that is signed already. Returns its hash if it has one.
-fn unsigned(tx: &mut Members) -> Field<Vec<u8>> {
+fn check_unsigned(tx: &mut Members) -> Field<Vec<u8>> {
     // `v` and `yParity` say nothing by themselves: in an unsigned transaction `v` is the chain's id (EIP-155).
     for name in ["sig", "signature", "r", "s"] {
-        if let Field::Is(field, false) = tx.take(&[name], |_, given| Ok(value::is_nothing(given))) {
-            tx.refuse(Bad::Signed { field });
+        if let Field::Present(field, false) = tx.take(&[name], |_, given| Ok(value::is_placeholder(given))) {
+            tx.record_error(Bad::Signed { field });
         }
     }
     ["v", "yParity"].iter().for_each(|name| drop(tx.take(&[name], |_, _| Ok(()))));
@@ -145,27 +145,27 @@ fn unsigned(tx: &mut Members) -> Field<Vec<u8>> {
 fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
     let kind = tx.take(&["type"], value::kind);
     let list = tx.take(&["accessList"], |field, given| value::access_list(field, given, chain_id));
-    let price = tx.take(&["gasPrice"], value::small::<u128>);
-    let tip = tx.take(&["maxPriorityFeePerGas"], value::small::<u128>);
-    let fee = tx.take(&["maxFeePerGas"], value::small::<u128>);
+    let price = tx.take(&["gasPrice"], value::uint::<u128>);
+    let tip = tx.take(&["maxPriorityFeePerGas"], value::uint::<u128>);
+    let fee = tx.take(&["maxFeePerGas"], value::uint::<u128>);
     let kind = match (kind, price.is_absent(), tip.is_absent() && fee.is_absent()) {
-        (Field::Wrong, ..) => return None,
-        (Field::Is(_, kind), ..) => kind,
+        (Field::Invalid, ..) => return None,
+        (Field::Present(_, kind), ..) => kind,
         (Field::Absent, true, true) => {
-            tx.miss("the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)".into());
+            tx.record_missing("the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)".into());
             return None;
         }
         (Field::Absent, _, false) => 2,
         (Field::Absent, false, true) => u64::from(!list.is_absent()),
     };
     let listed = |list: &Vec<AccessListItem>| !list.is_empty();
-    let others = match kind {
+    let conflicting = match kind {
         2 => [price.name(), None, None],
         1 => [tip.name(), fee.name(), None],
-        _ => [tip.name(), fee.name(), list.name().filter(|_| matches!(&list, Field::Is(_, list) if listed(list)))],
+        _ => [tip.name(), fee.name(), list.name().filter(|_| matches!(&list, Field::Present(_, list) if listed(list)))],
     };
-    if let Some(field) = others.into_iter().flatten().next() {
-        tx.refuse(Bad::Fees { field: field.into() });
+    if let Some(field) = conflicting.into_iter().flatten().next() {
+        tx.record_error(Bad::Fees { field: field.into() });
         return None;
     }
     let access_list = list.value().unwrap_or_default();
@@ -180,7 +180,7 @@ fn fees(tx: &mut Members, chain_id: Option<u64>) -> Option<EvmFees> {
     let (fee, tip) = (tx.require(fee, "maxFeePerGas"), tx.require(tip, "maxPriorityFeePerGas"));
     let (max_fee_per_gas, max_priority_fee_per_gas) = (fee?, tip?);
     if max_priority_fee_per_gas > max_fee_per_gas {
-        tx.refuse(Bad::Tip);
+        tx.record_error(Bad::Tip);
     }
     Some(EvmFees::FeeMarket { max_priority_fee_per_gas, max_fee_per_gas, access_list })
 }

@@ -9,7 +9,7 @@ const EIP155_V: u128 = 35;
 
 /// A signed transaction and its parts.
 #[derive(Debug, Clone, Copy)]
-pub struct SentTransaction<'a> {
+pub struct SignedEvmTransaction<'a> {
     /// The address of its key.
     pub from: &'a str,
     /// The signed fields.
@@ -22,7 +22,7 @@ pub struct SentTransaction<'a> {
     pub recovery_id: u32,
 }
 
-impl SentTransaction<'_> {
+impl SignedEvmTransaction<'_> {
     /// As JSON.
     pub fn to_json(&self) -> Value {
         let fields = self.fields;
@@ -127,7 +127,7 @@ mod tests {
         )
         .unwrap();
         let from = "0x9d8A62f656a8d1615C1294fd71e9CFb3E4855A4F";
-        let tx = SentTransaction { from, fields: &fields, raw: &raw, signature: &signature, recovery_id: 0 }.to_json();
+        let tx = SignedEvmTransaction { from, fields: &fields, raw: &raw, signature: &signature, recovery_id: 0 }.to_json();
         assert_eq!((&tx["v"], &tx["type"], tx.get("yParity")), (&json!("0x25"), &json!("0x0"), None));
         assert_eq!(
             (&tx["value"], &tx["gas"], &tx["nonce"]),

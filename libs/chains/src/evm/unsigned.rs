@@ -29,7 +29,7 @@ pub(super) enum Unsigned {
 
 /// The fields that every type of transaction has.
 #[derive(Clone, Copy)]
-pub(super) struct Parts<'a> {
+pub(super) struct CommonFields<'a> {
     pub(super) nonce: u64,
     pub(super) gas_limit: u64,
     /// The most that is paid for a unit of gas, in wei.
@@ -86,9 +86,9 @@ impl Unsigned {
         out
     }
 
-    pub(super) fn parts(&self) -> Parts<'_> {
+    pub(super) fn parts(&self) -> CommonFields<'_> {
         let tx = self.signable();
-        Parts {
+        CommonFields {
             nonce: tx.nonce(),
             gas_limit: tx.gas_limit(),
             fee_per_gas: tx.max_fee_per_gas(),

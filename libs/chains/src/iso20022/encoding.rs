@@ -1,7 +1,7 @@
 //! The text of a file, in the encoding that the file itself marks: by a byte-order mark, by its XML declaration, or UTF-8
 //! (XML 1.0, 4.3.3 and appendix F). Nothing is guessed: a bank's reader goes by the same marks.
 
-use super::fault::{BadPayment, Fault, shown};
+use super::fault::{BadPayment, Fault, excerpt};
 use std::borrow::Cow;
 use tally_domain::text::{self, NotText};
 
@@ -20,14 +20,14 @@ const LATIN_9: [(u8, char); 8] =
 
 /// Encodings with one byte for each character.
 #[derive(Clone, Copy)]
-enum Bytewise {
+enum SingleByte {
     Ascii,
     Latin1,
     Latin9,
     Windows1252,
 }
 
-impl Bytewise {
+impl SingleByte {
     fn named(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "us-ascii" | "ascii" => Some(Self::Ascii),
@@ -60,32 +60,32 @@ impl Bytewise {
 
 /// Reads the text of a file.
 pub(super) fn read(content: &[u8]) -> Result<Cow<'_, str>, BadPayment> {
-    let is_marked =
+    let has_bom =
         content.starts_with(&[0xff, 0xfe]) || content.starts_with(&[0xfe, 0xff]) || content.starts_with(&[0, 0]);
-    let declared = declared(text::without_mark(content)).filter(|_| !is_marked);
+    let declared = declared(text::strip_bom(content)).filter(|_| !has_bom);
     let Some(name) = declared.filter(|name| !name.eq_ignore_ascii_case("utf-8")) else {
         return text::read(content).map_err(not_text);
     };
-    let Some(encoding) = Bytewise::named(name) else {
+    let Some(encoding) = SingleByte::named(name) else {
         // .NET does this: it declares the encoding of its own strings, and saves the file in another.
-        let declared = shown(name);
+        let declared = excerpt(name);
         let is_utf8 = name.to_ascii_lowercase().starts_with("utf-") && std::str::from_utf8(content).is_ok();
         return Err(if is_utf8 { Fault::Misdeclared { declared } } else { Fault::Encoding { declared } }.at(1));
     };
     // Text in ASCII is the same in all of these encodings.
-    if let Some(ascii) = std::str::from_utf8(text::without_mark(content)).ok().filter(|text| text.is_ascii()) {
+    if let Some(ascii) = std::str::from_utf8(text::strip_bom(content)).ok().filter(|text| text.is_ascii()) {
         return Ok(Cow::Borrowed(ascii));
     }
     // The file is UTF-8, but declares another encoding. Some readers would go by the declaration, and some by the
     // bytes.
     if std::str::from_utf8(content).is_ok() {
-        return Err(Fault::Misdeclared { declared: shown(name) }.at(1));
+        return Err(Fault::Misdeclared { declared: excerpt(name) }.at(1));
     }
     let mut text = String::with_capacity(content.len() + content.len() / 8);
     for byte in content {
         let Some(character) = encoding.character(*byte) else {
             let line = 1 + text.matches('\n').count();
-            return Err(Fault::NotOfEncoding { declared: shown(name), byte: *byte }.at(line));
+            return Err(Fault::InvalidByte { declared: excerpt(name), byte: *byte }.at(line));
         };
         text.push(character);
     }
@@ -105,7 +105,7 @@ fn declared(content: &[u8]) -> Option<&str> {
 fn not_text(e: NotText) -> BadPayment {
     match e {
         NotText::NotUtf8 { line, byte } => Fault::NotUtf8 { byte }.at(line),
-        NotText::Unmarked => Fault::Unmarked.at(1),
-        NotText::Broken { line, encoding } => Fault::Broken { encoding }.at(line),
+        NotText::MissingBom => Fault::MissingBom.at(1),
+        NotText::Broken { line, encoding } => Fault::InvalidCharacter { encoding }.at(line),
     }
 }

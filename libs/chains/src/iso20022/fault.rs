@@ -3,10 +3,10 @@
 use super::pain001::FIRST_EDITION_TRANSFERS_MAX;
 use super::terms::SERVICES_MAX;
 use super::{DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, TRANSFERS_MAX};
-use tally_domain::account::{BadIban, Hidden};
+use tally_domain::account::{BadIban, HiddenChar};
 
 /// Longest part of a wrong value that an error repeats.
-pub(super) const SHOWN_MAX_CHARS: usize = 64;
+pub(super) const EXCERPT_MAX_CHARS: usize = 64;
 
 /// A payment file is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,10 +33,10 @@ pub enum Fault {
     },
     /// UTF-16 without a byte-order mark.
     #[error("the file is UTF-16 without a byte-order mark; save it as UTF-8")]
-    Unmarked,
+    MissingBom,
     /// A character is truncated or invalid.
     #[error("a character is not valid {encoding}; save the file as UTF-8")]
-    Broken {
+    InvalidCharacter {
         /// The encoding that the byte-order mark indicates.
         encoding: &'static str,
     },
@@ -54,7 +54,7 @@ pub enum Fault {
     },
     /// A byte is invalid or unsupported in the declared encoding.
     #[error("the byte 0x{byte:02X} is invalid or unsupported in the declared encoding `{declared}`; save it as UTF-8")]
-    NotOfEncoding {
+    InvalidByte {
         /// Its name.
         declared: String,
         /// The first byte that does not fit.
@@ -64,7 +64,7 @@ pub enum Fault {
     #[error("there is {character}, which XML does not allow; remove it")]
     Control {
         /// The character.
-        character: Hidden,
+        character: HiddenChar,
     },
     /// An XML declaration of another version.
     #[error("the XML declaration must say version 1.0")]
@@ -92,7 +92,7 @@ pub enum Fault {
     Instruction,
     /// A value is split, and some parsers would see only its first part.
     #[error("a {what} splits the text of `{within}`, which XML parsers handle inconsistently; remove it")]
-    Parted {
+    SplitText {
         /// The construct that splits it.
         what: &'static str,
         /// The element.
@@ -193,7 +193,7 @@ pub enum Fault {
     },
     /// An element appears on both a block and one of its transfers, which is ambiguous.
     #[error("`{element}` is already set for the whole block; set it either for the block or for each transfer")]
-    Twice {
+    SetAtBothLevels {
         /// The element.
         element: &'static str,
     },
@@ -221,7 +221,7 @@ pub enum Fault {
         /// The element.
         element: String,
         /// The character.
-        character: Hidden,
+        character: HiddenChar,
     },
     /// A non-IBAN account number lacks the bank that is needed to interpret it.
     #[error("the account is not an IBAN, so its bank must be given by BIC or by clearing system and member number")]
@@ -286,7 +286,7 @@ impl Fault {
 }
 
 /// Truncates a value for an error message, and removes control and invisible characters.
-pub(super) fn shown(given: &str) -> String {
-    let seen = |c: &char| !c.is_control() && !Hidden(*c).is_invisible();
-    given.chars().filter(seen).take(SHOWN_MAX_CHARS).collect()
+pub(super) fn excerpt(given: &str) -> String {
+    let is_visible = |c: &char| !c.is_control() && !HiddenChar(*c).is_invisible();
+    given.chars().filter(is_visible).take(EXCERPT_MAX_CHARS).collect()
 }

@@ -23,8 +23,8 @@ impl Fields {
         let mut fields = Self { name: element.name, line: element.line, rest: element.children };
         let value = read(&mut fields)?;
         match fields.rest.first() {
-            Some(unread) => {
-                Err(unread.fault(Fault::Unknown { element: unread.name.clone(), within: fields.name.clone() }))
+            Some(unknown) => {
+                Err(unknown.fault(Fault::Unknown { element: unknown.name.clone(), within: fields.name.clone() }))
             }
             None => Ok(value),
         }
@@ -46,7 +46,7 @@ impl Fields {
     }
 
     /// The child that must be there, once.
-    pub(super) fn one(&mut self, name: &'static str) -> Result<Element, BadPayment> {
+    pub(super) fn required(&mut self, name: &'static str) -> Result<Element, BadPayment> {
         self.optional(name)?.ok_or_else(|| self.missing(name))
     }
 
@@ -74,8 +74,8 @@ impl Fields {
     }
 
     /// Accepts informational children, whose content does not affect the facts.
-    pub(super) fn inert(&mut self, names: &[&str]) -> Result<(), BadPayment> {
-        names.iter().flat_map(|name| self.take(name)).try_for_each(|element| check_inert(&element))
+    pub(super) fn skip_informational(&mut self, names: &[&str]) -> Result<(), BadPayment> {
+        names.iter().flat_map(|name| self.take(name)).try_for_each(|element| check_informational(&element))
     }
 
     fn take(&mut self, name: &str) -> Vec<Element> {
@@ -91,22 +91,22 @@ impl Fields {
 /// Refuses any attribute.
 pub(super) fn no_attributes(element: &Element) -> Result<(), BadPayment> {
     match element.attributes.first() {
-        Some((attribute, _)) => Err(unread(element, attribute)),
+        Some((attribute, _)) => Err(unsupported_attribute(element, attribute)),
         None => Ok(()),
     }
 }
 
 /// The fault of an attribute that is not read.
-pub(super) fn unread(element: &Element, attribute: &str) -> BadPayment {
-    let attribute = super::fault::shown(attribute);
+pub(super) fn unsupported_attribute(element: &Element, attribute: &str) -> BadPayment {
+    let attribute = super::fault::excerpt(attribute);
     element.fault(Fault::Attribute { attribute, element: element.name.clone() })
 }
 
 /// Checks an informational element. It may contain text, elements of the standard's namespace, and amounts with their
 /// currency. Recursion is bounded by [`super::DEPTH_MAX`].
-fn check_inert(element: &Element) -> Result<(), BadPayment> {
+fn check_informational(element: &Element) -> Result<(), BadPayment> {
     match element.attributes.iter().find(|(name, _)| name != "Ccy") {
-        Some((attribute, _)) => Err(unread(element, attribute)),
-        None => element.children.iter().try_for_each(check_inert),
+        Some((attribute, _)) => Err(unsupported_attribute(element, attribute)),
+        None => element.children.iter().try_for_each(check_informational),
     }
 }

@@ -1,8 +1,8 @@
 //! Turns the tree of elements into the facts of a payment file. The names are those of the standard.
 
-use super::fault::{BadPayment, Fault, shown};
-use super::fields::{Fields, unread};
-use super::parties::{PARTY_INERT, account, agent, party};
+use super::fault::{BadPayment, Fault, excerpt};
+use super::fields::{Fields, unsupported_attribute};
+use super::parties::{PARTY_INFORMATIONAL, account, agent, party};
 use super::terms::Terms;
 use super::value::{self, Decimal};
 use super::xml::Element;
@@ -55,13 +55,13 @@ impl Version {
 pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFacts, BadPayment> {
     let version = version(&document)?;
     document.attributes.clear();
-    let initiation = Fields::read(document, |document| document.one("CstmrCdtTrfInitn"))?;
+    let initiation = Fields::read(document, |document| document.required("CstmrCdtTrfInitn"))?;
     Fields::read(initiation, |initiation| {
-        let header = header(initiation.one("GrpHdr")?)?;
-        let mut reader = Reader { edition, version, money: Money::default() };
+        let header = header(initiation.required("GrpHdr")?)?;
+        let mut reader = Reader { edition, version, running: RunningTotals::default() };
         let blocks = initiation.many("PmtInf")?.into_iter().map(|block| reader.block(block));
         let blocks = blocks.collect::<Result<Vec<_>, _>>()?;
-        let Money { currency: Some(currency), count, sum } = reader.money else {
+        let RunningTotals { currency: Some(currency), count, sum } = reader.running else {
             return Err(initiation.missing("CdtTrfTxInf"));
         };
         header.totals.check(currency, count, sum)?;
@@ -71,7 +71,7 @@ pub(super) fn facts(edition: Edition, mut document: Element) -> Result<PaymentFa
 }
 
 fn version(document: &Element) -> Result<Version, BadPayment> {
-    let other = |found: &str| document.fault(Fault::Namespace { found: shown(found) });
+    let other = |found: &str| document.fault(Fault::Namespace { found: excerpt(found) });
     if document.name != "Document" {
         return Err(other(&document.name));
     }
@@ -86,7 +86,7 @@ fn version(document: &Element) -> Result<Version, BadPayment> {
                 _ => return Err(other(value)),
             };
         } else if !SCHEMA_HINTS.contains(&name.as_str()) {
-            return Err(unread(document, name));
+            return Err(unsupported_attribute(document, name));
         }
     }
     version.ok_or_else(|| other("no namespace"))
@@ -101,13 +101,13 @@ struct Header {
 
 fn header(element: Element) -> Result<Header, BadPayment> {
     Fields::read(element, |header| {
-        let message_id = value::id(&header.one("MsgId")?)?;
-        let created = value::date_time(&header.one("CreDtTm")?)?;
-        let count = value::count(&header.one("NbOfTxs")?)?;
+        let message_id = value::id(&header.required("MsgId")?)?;
+        let created = value::date_time(&header.required("CreDtTm")?)?;
+        let count = value::count(&header.required("NbOfTxs")?)?;
         let totals = Totals::read(header, Some(count))?;
-        let initiator = party(header.one("InitgPty")?)?.unwrap_or_default();
+        let initiator = party(header.required("InitgPty")?)?.unwrap_or_default();
         // InitnSrc is which program made the file, Authstn how its sender's own people have approved it.
-        header.inert(&["InitnSrc", "Authstn"])?;
+        header.skip_informational(&["InitnSrc", "Authstn"])?;
         Ok(Header { message_id, created, initiator, totals })
     })
 }
@@ -133,7 +133,7 @@ impl Totals {
         }
         match &self.sum {
             Some(sum) if sum.minor_units(currency.decimals()) != Some(added) => {
-                let (stated, added) = (sum.written.clone(), currency.units(&Amount::from(added)));
+                let (stated, added) = (sum.written.clone(), currency.format_amount(&Amount::from(added)));
                 Err(Fault::Sum { within: within(), stated, added }.at(self.line))
             }
             _ => Ok(()),
@@ -143,15 +143,15 @@ impl Totals {
 
 /// Running totals of the transfers read so far.
 #[derive(Default)]
-struct Money {
+struct RunningTotals {
     currency: Option<Currency>,
     count: u64,
     sum: u128,
 }
 
-impl Money {
+impl RunningTotals {
     /// The file's one currency is the first that it names.
-    fn agree(&mut self, currency: Currency, element: &Element) -> Result<(), BadPayment> {
+    fn check_currency(&mut self, currency: Currency, element: &Element) -> Result<(), BadPayment> {
         let first = *self.currency.get_or_insert(currency);
         if first == currency {
             return Ok(());
@@ -163,30 +163,30 @@ impl Money {
 struct Reader {
     edition: Edition,
     version: Version,
-    money: Money,
+    running: RunningTotals,
 }
 
 impl Reader {
     fn block(&mut self, element: Element) -> Result<PaymentBlock, BadPayment> {
         Fields::read(element, |block| {
-            let id = value::id(&block.one("PmtInfId")?)?;
+            let id = value::id(&block.required("PmtInfId")?)?;
             let transfer = "only transfers (`TRF` and `TRA`) are supported; cheques are not";
-            value::one_of(&block.one("PmtMtd")?, &["TRF", "TRA"], transfer)?;
+            value::one_of(&block.required("PmtMtd")?, &["TRF", "TRA"], transfer)?;
             let count = block.optional("NbOfTxs")?.as_ref().map(value::count).transpose()?;
             let totals = Totals::read(block, count)?;
             let terms = Terms::read(block, self.version)?;
-            let execution = self.execution(block.one("ReqdExctnDt")?)?;
-            let debtor_name = party(block.one("Dbtr")?)?.unwrap_or_default();
-            let debtor_account = block.one("DbtrAcct")?;
+            let execution = self.execution(block.required("ReqdExctnDt")?)?;
+            let debtor_name = party(block.required("Dbtr")?)?.unwrap_or_default();
+            let debtor_account = block.required("DbtrAcct")?;
             let bank = agent(self.edition, self.version, block.optional("DbtrAgt")?)?;
             let (debtor, debtor_currency) = account(self.edition, debtor_account, bank.as_ref())?;
             // Whether the debits are booked as one, and for whom the debtor pays.
-            block.inert(&["BtchBookg", "UltmtDbtr"])?;
-            let Money { count, sum, .. } = self.money;
+            block.skip_informational(&["BtchBookg", "UltmtDbtr"])?;
+            let RunningTotals { count, sum, .. } = self.running;
             let transfers = block.many("CdtTrfTxInf")?.into_iter().map(|element| self.transfer(element, &terms));
             let transfers = transfers.collect::<Result<Vec<_>, _>>()?;
-            if let Some(currency) = self.money.currency {
-                totals.check(currency, self.money.count - count, self.money.sum - sum)?;
+            if let Some(currency) = self.running.currency {
+                totals.check(currency, self.running.count - count, self.running.sum - sum)?;
             }
             Ok(PaymentBlock { id, debtor_name, debtor, debtor_currency, execution, transfers })
         })
@@ -199,49 +199,49 @@ impl Reader {
             }
             Version::Old => value::date(&element),
             Version::New if element.has_text() && element.children.is_empty() => {
-                Err(element.fault(Fault::BareDate { given: shown(element.text.trim()) }))
+                Err(element.fault(Fault::BareDate { given: excerpt(element.text.trim()) }))
             }
             Version::New => Fields::read(element, |choice| match choice.optional("DtTm")? {
                 Some(time) => value::date_time(&time),
-                None => value::date(&choice.one("Dt")?),
+                None => value::date(&choice.required("Dt")?),
             }),
         }
     }
 
     fn transfer(&mut self, element: Element, block: &Terms) -> Result<CreditTransfer, BadPayment> {
         Fields::read(element, |transfer| {
-            let end_to_end_id = Fields::read(transfer.one("PmtId")?, |ids| {
-                ids.inert(&["InstrId", "UETR"])?;
-                value::id(&ids.one("EndToEndId")?)
+            let end_to_end_id = Fields::read(transfer.required("PmtId")?, |ids| {
+                ids.skip_informational(&["InstrId", "UETR"])?;
+                value::id(&ids.required("EndToEndId")?)
             })?;
             let terms = Terms::read(transfer, self.version)?.within(block)?;
             // EqvtAmt, an amount in another currency than that of the transfer, is not read.
-            let amount = Fields::read(transfer.one("Amt")?, |amount| amount.one("InstdAmt"))?;
+            let amount = Fields::read(transfer.required("Amt")?, |amount| amount.required("InstdAmt"))?;
             let amount = self.add(&amount)?;
             let bank = agent(self.edition, self.version, transfer.optional("CdtrAgt")?)?;
-            let creditor_name = Fields::read(transfer.one("Cdtr")?, |creditor| {
-                let name = value::name(&creditor.one("Nm")?)?;
-                creditor.inert(&PARTY_INERT)?;
+            let creditor_name = Fields::read(transfer.required("Cdtr")?, |creditor| {
+                let name = value::name(&creditor.required("Nm")?)?;
+                creditor.skip_informational(&PARTY_INFORMATIONAL)?;
                 Ok(name)
             })?;
-            let (creditor, _) = account(self.edition, transfer.one("CdtrAcct")?, bank.as_ref())?;
-            transfer.inert(&["UltmtDbtr", "UltmtCdtr", "Purp", "RgltryRptg", "RltdRmtInf", "RmtInf"])?;
+            let (creditor, _) = account(self.edition, transfer.required("CdtrAcct")?, bank.as_ref())?;
+            transfer.skip_informational(&["UltmtDbtr", "UltmtCdtr", "Purp", "RgltryRptg", "RltdRmtInf", "RmtInf"])?;
             Ok(CreditTransfer { end_to_end_id, amount, creditor_name, creditor, bank, terms })
         })
     }
 
     fn add(&mut self, element: &Element) -> Result<Amount, BadPayment> {
         let (currency, amount) = value::amount(element)?;
-        self.money.agree(currency, element)?;
-        self.money.count += 1;
-        if self.edition < Edition::Two && self.money.count > FIRST_EDITION_TRANSFERS_MAX {
+        self.running.check_currency(currency, element)?;
+        self.running.count += 1;
+        if self.edition < Edition::Two && self.running.count > FIRST_EDITION_TRANSFERS_MAX {
             return Err(element.fault(Fault::TransfersNeedEdition));
         }
-        if self.money.count > TRANSFERS_MAX as u64 {
+        if self.running.count > TRANSFERS_MAX as u64 {
             return Err(element.fault(Fault::TooManyTransfers));
         }
         // At most 25,000 amounts of 18 digits and 3 decimals more: 26 digits of the 38 that fit.
-        self.money.sum = self.money.sum.saturating_add(amount);
+        self.running.sum = self.running.sum.saturating_add(amount);
         Ok(Amount::from(amount))
     }
 }

@@ -14,12 +14,12 @@ const SYSTEM_MAX_CHARS: usize = 5;
 const BANKGIRO: &str = "BGNR";
 
 /// The informational elements of a party: address, ids, residence and contacts.
-pub(super) const PARTY_INERT: [&str; 4] = ["PstlAdr", "Id", "CtryOfRes", "CtctDtls"];
+pub(super) const PARTY_INFORMATIONAL: [&str; 4] = ["PstlAdr", "Id", "CtryOfRes", "CtctDtls"];
 
 /// `Nm` of a party, if it has one.
 pub(super) fn party(element: Element) -> Result<Option<String>, BadPayment> {
     Fields::read(element, |party| {
-        party.inert(&PARTY_INERT)?;
+        party.skip_informational(&PARTY_INFORMATIONAL)?;
         party.optional("Nm")?.as_ref().map(value::name).transpose()
     })
 }
@@ -32,20 +32,20 @@ pub(super) fn account(
 ) -> Result<(Account, Option<Currency>), BadPayment> {
     Fields::read(element, |account| {
         let currency = account.optional("Ccy")?.as_ref().map(value::currency_of).transpose()?;
-        account.inert(&["Tp", "Nm"])?;
-        let named = Fields::read(account.one("Id")?, |id| match id.optional("IBAN")? {
+        account.skip_informational(&["Tp", "Nm"])?;
+        let named = Fields::read(account.required("Id")?, |id| match id.optional("IBAN")? {
             Some(iban) => value::iban(&iban, edition),
-            None => other_account(edition, id.one("Othr")?, bank),
+            None => other_account(edition, id.required("Othr")?, bank),
         })?;
-        let one_name = edition >= Edition::Two;
-        Ok((if one_name { named.by_one_name() } else { named }, currency))
+        let normalise = edition >= Edition::Two;
+        Ok((if normalise { named.canonical() } else { named }, currency))
     })
 }
 
 /// A bank. `None` if the file names none, or states that it names none.
 pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>) -> Result<Option<Agent>, BadPayment> {
     let Some(element) = element else { return Ok(None) };
-    let institution = Fields::read(element, |agent| agent.one("FinInstnId"))?;
+    let institution = Fields::read(element, |agent| agent.required("FinInstnId"))?;
     Fields::read(institution, |institution| {
         if let Some(other) = institution.optional(version.other_bic())? {
             return Err(other.fault(Fault::OtherVersion { element: version.other_bic(), write: version.bic() }));
@@ -55,9 +55,9 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
         let clearing = institution.optional("ClrSysMmbId")?.map(|e| clearing(edition, e, bic.as_ref())).transpose()?;
         if let Some(other) = institution.optional("Othr")? {
             let none = "only `NOTPROVIDED` is supported";
-            Fields::read(other, |other| value::one_of(&other.one("Id")?, &["NOTPROVIDED"], none))?;
+            Fields::read(other, |other| value::one_of(&other.required("Id")?, &["NOTPROVIDED"], none))?;
         }
-        institution.inert(&["Nm", "PstlAdr", "LEI"])?;
+        institution.skip_informational(&["Nm", "PstlAdr", "LEI"])?;
         Ok(match (bic, clearing) {
             (Some(bic), Some(clearing)) => Some(Agent::both(&bic, &clearing)),
             (bic, clearing) => bic.or(clearing),
@@ -69,14 +69,14 @@ pub(super) fn agent(edition: Edition, version: Version, element: Option<Element>
 fn clearing(edition: Edition, element: Element, bic: Option<&Agent>) -> Result<Agent, BadPayment> {
     Fields::read(element, |clearing| {
         let code = |system: &mut Fields| match system.optional("Prtry")? {
-            Some(own) => value::code(&own, SYSTEM_MAX_CHARS),
-            None => value::code(&system.one("Cd")?, SYSTEM_MAX_CHARS),
+            Some(proprietary) => value::code(&proprietary, SYSTEM_MAX_CHARS),
+            None => value::code(&system.required("Cd")?, SYSTEM_MAX_CHARS),
         };
         let system = clearing.optional("ClrSysId")?.map(|e| Fields::read(e, code)).transpose()?;
-        let member = clearing.one("MmbId")?;
+        let member = clearing.required("MmbId")?;
         if edition >= Edition::Two {
-            let read = |given: &str| Agent::numbered(system.as_deref(), bic, &without_spaces(given));
-            return read(value::leaf(&member)?).map_err(|form| value::wrong(&member, form));
+            let read = |given: &str| Agent::normalized_clearing(system.as_deref(), bic, &without_spaces(given));
+            return read(value::text_only(&member)?).map_err(|form| value::invalid(&member, form));
         }
         let want = "1 to 35 letters, digits and `-`";
         value::value(&member, want, |member| match &system {
@@ -97,11 +97,11 @@ fn other_account(edition: Edition, element: Element, bank: Option<&Agent>) -> Re
     Fields::read(element, |other| {
         let scheme = other.optional("SchmeNm")?.map(|scheme| {
             Fields::read(scheme, |scheme| match scheme.optional("Prtry")? {
-                Some(own) => value::one_of(&own, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported"),
-                None => value::one_of(&scheme.one("Cd")?, &["BBAN"], "only `BBAN` is supported"),
+                Some(proprietary) => value::one_of(&proprietary, &[BANKGIRO], "only `BGNR`, a bankgiro number, is supported"),
+                None => value::one_of(&scheme.required("Cd")?, &["BBAN"], "only `BBAN` is supported"),
             })
         });
-        let id = other.one("Id")?;
+        let id = other.required("Id")?;
         if edition >= Edition::Two
             && let Some(iban) = value::iban_as_number(&id)?
         {

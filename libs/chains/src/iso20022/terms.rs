@@ -23,12 +23,12 @@ const INSTRUMENT_MAX_CHARS: usize = 35;
 /// The payment terms of a block or a transfer. Each part may be set on only one of the two (ISO 20022 message rules
 /// `PaymentTypeInformation` and `ChargeBearer`).
 pub(super) struct Terms {
-    kind: Option<(Kind, usize)>,
+    kind: Option<(PaymentType, usize)>,
     charges: Option<(String, usize)>,
 }
 
 #[derive(Clone, Default)]
-struct Kind {
+struct PaymentType {
     service: String,
     other_services: Vec<String>,
     instrument: String,
@@ -38,7 +38,7 @@ struct Kind {
 impl Terms {
     pub(super) fn read(fields: &mut Fields, version: Version) -> Result<Self, BadPayment> {
         let kind = fields.optional("PmtTpInf")?.map(|e| (e.line, e));
-        let kind = kind.map(|(line, element)| Ok((Kind::read(element, version)?, line))).transpose()?;
+        let kind = kind.map(|(line, element)| Ok((PaymentType::read(element, version)?, line))).transpose()?;
         let bearer = |e: &Element| value::one_of(e, &CHARGES, "`DEBT`, `CRED`, `SHAR` or `SLEV`");
         let charges = fields.optional("ChrgBr")?.map(|e| Ok((bearer(&e)?, e.line))).transpose()?;
         Ok(Self { kind, charges })
@@ -46,25 +46,25 @@ impl Terms {
 
     /// A transfer's terms in its block.
     pub(super) fn within(self, block: &Self) -> Result<PaymentTerms, BadPayment> {
-        let Kind { service, other_services, instrument, urgent } = one_of_two("PmtTpInf", self.kind, &block.kind)?;
-        let charges = one_of_two("ChrgBr", self.charges, &block.charges)?;
+        let PaymentType { service, other_services, instrument, urgent } = own_or_inherited("PmtTpInf", self.kind, &block.kind)?;
+        let charges = own_or_inherited("ChrgBr", self.charges, &block.charges)?;
         Ok(PaymentTerms { service, other_services, instrument, charges, urgent })
     }
 }
 
-fn one_of_two<T: Clone + Default>(
+fn own_or_inherited<T: Clone + Default>(
     element: &'static str,
     own: Option<(T, usize)>,
     block: &Option<(T, usize)>,
 ) -> Result<T, BadPayment> {
     match (own, block) {
-        (Some((_, line)), Some(_)) => Err(Fault::Twice { element }.at(line)),
+        (Some((_, line)), Some(_)) => Err(Fault::SetAtBothLevels { element }.at(line)),
         (Some((own, _)), None) => Ok(own),
-        (None, block) => Ok(block.clone().map(|(of_block, _)| of_block).unwrap_or_default()),
+        (None, block) => Ok(block.clone().map(|(inherited, _)| inherited).unwrap_or_default()),
     }
 }
 
-impl Kind {
+impl PaymentType {
     fn read(element: Element, version: Version) -> Result<Self, BadPayment> {
         Fields::read(element, |kind| {
             let priority = kind.optional("InstrPrty")?;
@@ -86,7 +86,7 @@ impl Kind {
             let mut services = services.into_iter();
             let service = services.next().unwrap_or_default();
             let instrument = kind.optional("LclInstrm")?.map(|e| code_of(e, INSTRUMENT_MAX_CHARS)).transpose()?;
-            kind.inert(&["CtgyPurp"])?;
+            kind.skip_informational(&["CtgyPurp"])?;
             Ok(Self {
                 service,
                 other_services: services.collect(),
@@ -106,6 +106,6 @@ fn is_tracking(service: &str) -> bool {
 fn code_of(element: Element, max: usize) -> Result<String, BadPayment> {
     Fields::read(element, |choice| match choice.optional("Prtry")? {
         Some(own) => Ok(format!("Prtry:{}", value::id(&own)?)),
-        None => value::code(&choice.one("Cd")?, max),
+        None => value::code(&choice.required("Cd")?, max),
     })
 }

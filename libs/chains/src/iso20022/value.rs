@@ -1,9 +1,9 @@
 //! Strict parsers for element text: names, codes, dates, numbers and amounts.
 
-use super::fault::{BadPayment, Fault, shown};
-use super::fields::{no_attributes, unread};
+use super::fault::{BadPayment, Fault, excerpt};
+use super::fields::{no_attributes, unsupported_attribute};
 use super::xml::{Element, SPACE};
-use tally_domain::account::{BadIban, Hidden};
+use tally_domain::account::{BadIban, HiddenChar};
 use tally_domain::{Account, Currency, Edition};
 
 /// Maximum digits in an amount or control sum (ISO 20022 `DecimalNumber` and amounts).
@@ -30,10 +30,10 @@ impl Decimal {
         let unsigned = text.strip_prefix('+').unwrap_or(text);
         let (whole, part) = unsigned.split_once('.').map_or((unsigned, None), |(whole, part)| (whole, Some(part)));
         let digits = || whole.bytes().chain(part.unwrap_or_default().bytes());
-        let shaped = digits().all(|b| b.is_ascii_digit()) && (1..=DIGITS_MAX).contains(&digits().count());
+        let is_well_formed = digits().all(|b| b.is_ascii_digit()) && (1..=DIGITS_MAX).contains(&digits().count());
         // This runs only on at most 18 ASCII digits, so it cannot overflow.
         let value = || digits().fold(0u128, |n, b| n * 10 + u128::from(b - b'0'));
-        shaped.then(|| Self { digits: value(), places: part.map_or(0, str::len), written: text.to_owned() })
+        is_well_formed.then(|| Self { digits: value(), places: part.map_or(0, str::len), written: text.to_owned() })
     }
 
     /// The number in units of that many decimals; none when it is not a whole number of them.
@@ -48,7 +48,7 @@ impl Decimal {
 }
 
 /// The text of an element that has nothing but text.
-pub(super) fn leaf(element: &Element) -> Result<&str, BadPayment> {
+pub(super) fn text_only(element: &Element) -> Result<&str, BadPayment> {
     no_attributes(element)?;
     childless(element)
 }
@@ -61,11 +61,11 @@ fn childless(element: &Element) -> Result<&str, BadPayment> {
 }
 
 /// Returns the fault for a malformed value.
-pub(super) fn wrong(element: &Element, want: &'static str) -> BadPayment {
+pub(super) fn invalid(element: &Element, want: &'static str) -> BadPayment {
     let name = element.name.clone();
-    element.fault(match Hidden::first(&element.text) {
+    element.fault(match HiddenChar::first(&element.text) {
         Some(character) => Fault::Hidden { element: name, character },
-        None => Fault::Value { element: name, given: shown(&element.text), want },
+        None => Fault::Value { element: name, given: excerpt(&element.text), want },
     })
 }
 
@@ -75,17 +75,17 @@ pub(super) fn value<T>(
     want: &'static str,
     read: impl FnOnce(&str) -> Option<T>,
 ) -> Result<T, BadPayment> {
-    read(leaf(element)?).ok_or_else(|| wrong(element, want))
+    read(text_only(element)?).ok_or_else(|| invalid(element, want))
 }
 
 /// Text for people, of at most 35 characters.
 pub(super) fn id(element: &Element) -> Result<String, BadPayment> {
-    for_people(element, 35, "1 to 35 characters in one line")
+    display_text(element, 35, "1 to 35 characters in one line")
 }
 
 /// Text for people, of at most 140 characters.
 pub(super) fn name(element: &Element) -> Result<String, BadPayment> {
-    for_people(element, 140, "1 to 140 characters in one line")
+    display_text(element, 140, "1 to 140 characters in one line")
 }
 
 /// A code of at most that many upper-case letters and digits.
@@ -103,48 +103,48 @@ pub(super) fn one_of(element: &Element, codes: &[&str], want: &'static str) -> R
 
 /// An account by its IBAN. Edition 1 knows neither countries nor their lengths.
 pub(super) fn iban(element: &Element, edition: Edition) -> Result<Account, BadPayment> {
-    let given = leaf(element)?;
-    let released = Account::iban(given).filter(|_| edition == Edition::One);
-    let wrong = |why| element.fault(Fault::Iban { given: shown(given), why });
-    released.map_or_else(|| Account::registered_iban(given).map_err(wrong), Ok)
+    let given = text_only(element)?;
+    let edition_one = Account::iban(given).filter(|_| edition == Edition::One);
+    let invalid = |why| element.fault(Fault::Iban { given: excerpt(given), why });
+    edition_one.map_or_else(|| Account::registered_iban(given).map_err(invalid), Ok)
 }
 
 /// Recognises an IBAN in a field for other account numbers. A value with its country's length and structure but wrong
 /// check digits is rejected as a typo.
 pub(super) fn iban_as_number(element: &Element) -> Result<Option<Account>, BadPayment> {
-    let given = leaf(element)?;
+    let given = text_only(element)?;
     let plain: String = given.chars().filter(|c| !matches!(c, ' ' | '-' | '.' | '/')).collect();
     match Account::registered_iban(&plain.to_ascii_uppercase()) {
         Ok(account) => Ok(Some(account)),
-        Err(why @ BadIban::Check) => Err(element.fault(Fault::Iban { given: shown(given), why })),
+        Err(why @ BadIban::Check) => Err(element.fault(Fault::Iban { given: excerpt(given), why })),
         Err(_) => Ok(None),
     }
 }
 
 /// The currency of this code.
 pub(super) fn currency(element: &Element, code: &str) -> Result<Currency, BadPayment> {
-    Currency::parse(code).ok_or_else(|| element.fault(Fault::UnknownCurrency { code: shown(code) }))
+    Currency::parse(code).ok_or_else(|| element.fault(Fault::UnknownCurrency { code: excerpt(code) }))
 }
 
 /// The currency that an element names.
 pub(super) fn currency_of(element: &Element) -> Result<Currency, BadPayment> {
-    currency(element, leaf(element)?)
+    currency(element, text_only(element)?)
 }
 
 /// Reads a positive amount in minor units, with its currency.
 pub(super) fn amount(element: &Element) -> Result<(Currency, u128), BadPayment> {
     if let Some((other, _)) = element.attributes.iter().find(|(name, _)| name != "Ccy") {
-        return Err(unread(element, other));
+        return Err(unsupported_attribute(element, other));
     }
     let missing = || element.fault(Fault::Missing { element: "Ccy", within: element.name.clone() });
     let (_, code) = element.attributes.first().ok_or_else(missing)?;
     let currency = currency(element, code)?;
     let text = childless(element)?;
-    let not_positive = || element.fault(Fault::NotPositive { given: shown(text) });
+    let not_positive = || element.fault(Fault::NotPositive { given: excerpt(text) });
     if text.trim_start_matches(SPACE).starts_with('-') {
         return Err(not_positive());
     }
-    let decimal = Decimal::parse(text).ok_or_else(|| wrong(element, DECIMAL_FORM))?;
+    let decimal = Decimal::parse(text).ok_or_else(|| invalid(element, DECIMAL_FORM))?;
     match decimal.minor_units(currency.decimals()) {
         Some(0) => Err(not_positive()),
         Some(minor) => Ok((currency, minor)),
@@ -191,16 +191,16 @@ pub(super) fn date_time(element: &Element) -> Result<String, BadPayment> {
 
 /// Reads text that is displayed verbatim. Rejects control characters, which could forge a log line, and bidirectional
 /// controls, which could make one name look like another.
-fn for_people(element: &Element, max_chars: usize, want: &'static str) -> Result<String, BadPayment> {
-    let text = leaf(element)?;
+fn display_text(element: &Element, max_chars: usize, want: &'static str) -> Result<String, BadPayment> {
+    let text = text_only(element)?;
     let name = || element.name.clone();
-    let turns = |c: &char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    if let Some(turning) = text.chars().find(turns) {
-        return Err(element.fault(Fault::Hidden { element: name(), character: Hidden(turning) }));
+    let is_bidi = |c: &char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if let Some(bidi) = text.chars().find(is_bidi) {
+        return Err(element.fault(Fault::Hidden { element: name(), character: HiddenChar(bidi) }));
     }
     let fits = text.chars().count() <= max_chars && !text.trim().is_empty() && !text.chars().any(char::is_control);
-    let wrong = || element.fault(Fault::Value { element: name(), given: shown(text), want });
-    fits.then(|| text.to_owned()).ok_or_else(wrong)
+    let invalid = || element.fault(Fault::Value { element: name(), given: excerpt(text), want });
+    fits.then(|| text.to_owned()).ok_or_else(invalid)
 }
 
 /// `YYYY-MM-DD`, of the Gregorian calendar.
@@ -224,8 +224,8 @@ fn is_date_time(text: &str) -> bool {
     let Some((date, time)) = text.split_once('T') else { return false };
     let (clock, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
     let (clock, fraction) = clock.split_once('.').map_or((clock, None), |(c, f)| (c, Some(f)));
-    let split = fraction.is_none_or(|f| (1..=9).contains(&f.len()) && f.bytes().all(|b| b.is_ascii_digit()));
-    is_date(date) && is_clock(clock, 3) && is_zone(zone) && split
+    let is_valid_fraction = fraction.is_none_or(|f| (1..=9).contains(&f.len()) && f.bytes().all(|b| b.is_ascii_digit()));
+    is_date(date) && is_clock(clock, 3) && is_zone(zone) && is_valid_fraction
 }
 
 /// Nothing, `Z` or `+hh:mm`.

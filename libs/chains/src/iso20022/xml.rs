@@ -1,11 +1,11 @@
 //! Reads bytes into a tree of elements. Takes the part of XML on which all readers agree, within limits.
 
 use super::encoding;
-use super::fault::{BadPayment, Fault, SHOWN_MAX_CHARS, shown};
+use super::fault::{BadPayment, Fault, EXCERPT_MAX_CHARS, excerpt};
 use quick_xml::Reader;
 use quick_xml::errors::SyntaxError;
 use quick_xml::events::{BytesDecl, BytesRef, BytesStart, Event};
-use tally_domain::account::Hidden;
+use tally_domain::account::HiddenChar;
 
 /// Maximum file size, which is the limit for detached content.
 pub const FILE_MAX_BYTES: usize = tally_domain::detached::CONTENT_MAX_BYTES;
@@ -40,7 +40,7 @@ pub(super) struct Element {
     pub(super) text: String,
     pub(super) children: Vec<Element>,
     /// A construct that makes some parsers split the text.
-    parted_by: Option<&'static str>,
+    split_by: Option<&'static str>,
     /// The start and end offsets of its CDATA section within the text.
     cdata: Option<(usize, usize)>,
 }
@@ -59,13 +59,13 @@ impl Element {
     /// Refuses text in pieces: some readers take an element's first piece for all of it, and others join the pieces.
     fn check_text(&self) -> Result<(), Fault> {
         let within = || self.name.clone();
-        if let Some(what) = self.parted_by.filter(|_| self.has_text()) {
-            return Err(Fault::Parted { what, within: within() });
+        if let Some(what) = self.split_by.filter(|_| self.has_text()) {
+            return Err(Fault::SplitText { what, within: within() });
         }
         let outside = |(start, end): (usize, usize)| [self.text.get(..start), self.text.get(end..)];
-        let beside =
+        let has_outer_text =
             self.cdata.is_some_and(|span| outside(span).iter().flatten().any(|t| !t.trim_matches(SPACE).is_empty()));
-        if beside { Err(Fault::Parted { what: "CDATA section", within: within() }) } else { Ok(()) }
+        if has_outer_text { Err(Fault::SplitText { what: "CDATA section", within: within() }) } else { Ok(()) }
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
     }
     let text = encoding::read(content)?;
     if let Some((at, character)) = text.char_indices().find(|(_, c)| !is_xml_char(*c)) {
-        return Err(Fault::Control { character: Hidden(character) }.at(1 + newlines(text.as_bytes().get(..at))));
+        return Err(Fault::Control { character: HiddenChar(character) }.at(1 + newlines(text.as_bytes().get(..at))));
     }
     let mut reader = Reader::from_str(&text);
     let mut tree = Tree::default();
@@ -85,7 +85,7 @@ pub(super) fn read(content: &[u8]) -> Result<Element, BadPayment> {
         let at = usize::try_from(reader.buffer_position()).unwrap_or(text.len());
         line += newlines(text.as_bytes().get(seen..at));
         seen = at;
-        let done = reader.read_event().map_err(|e| syntax(&e)).and_then(|event| tree.take(event, line));
+        let done = reader.read_event().map_err(|e| syntax(&e)).and_then(|event| tree.handle_event(event, line));
         match done.map_err(|fault| fault.at(line))? {
             Step::More => {}
             Step::End(root) => return Ok(root),
@@ -115,7 +115,7 @@ enum Step {
 }
 
 impl Tree {
-    fn take(&mut self, event: Event<'_>, line: usize) -> Result<Step, Fault> {
+    fn handle_event(&mut self, event: Event<'_>, line: usize) -> Result<Step, Fault> {
         let first = !std::mem::replace(&mut self.begun, true);
         match event {
             Event::Start(tag) => self.open(&tag, line)?,
@@ -130,7 +130,7 @@ impl Tree {
             Event::Decl(_) => return Err(malformed("the XML declaration is not at the start")),
             Event::DocType(_) => return Err(Fault::Doctype),
             Event::PI(_) => return Err(Fault::Instruction),
-            Event::Comment(_) => self.open.last_mut().into_iter().for_each(|e| e.parted_by = Some("comment")),
+            Event::Comment(_) => self.open.last_mut().into_iter().for_each(|e| e.split_by = Some("comment")),
             Event::CData(data) => self.cdata(&data.xml10_content())?,
             Event::Eof if !self.open.is_empty() => return Err(Fault::Truncated),
             Event::Eof => return self.root.take().map(Step::End).ok_or_else(|| malformed("there is no element")),
@@ -156,17 +156,17 @@ impl Tree {
         let namespace = self.namespace(prefix)?;
         let mut element = Element {
             // Errors repeat the name, and none of the standard is long enough to be cut.
-            name: name.get(..SHOWN_MAX_CHARS).unwrap_or(name).to_owned(),
+            name: name.get(..EXCERPT_MAX_CHARS).unwrap_or(name).to_owned(),
             line,
             attributes,
             text: String::new(),
             children: vec![],
-            parted_by: None,
+            split_by: None,
             cdata: None,
         };
         if self.open.is_empty() {
             if let Some(long) = namespace.filter(|namespace| namespace.len() > NAMESPACE_MAX_BYTES) {
-                return Err(Fault::Namespace { found: shown(long) });
+                return Err(Fault::Namespace { found: excerpt(long) });
             }
             let namespace = namespace.map(str::to_owned);
             element.attributes.extend(namespace.clone().map(|namespace| ("xmlns".into(), namespace)));
@@ -194,7 +194,7 @@ impl Tree {
                 return Err(malformed("there is a `<` in an attribute"));
             }
             let value = quick_xml::escape::unescape(&attribute.value);
-            let value = value.map_err(|_| Fault::Entity { name: shown(attribute.value.trim_matches(['&', ';'])) })?;
+            let value = value.map_err(|_| Fault::Entity { name: excerpt(attribute.value.trim_matches(['&', ';'])) })?;
             let name = attribute.key.into_inner();
             match name.split_once(':') {
                 None if name == "xmlns" => self.bound.push((String::new(), value.into_owned())),
@@ -220,7 +220,7 @@ impl Tree {
         match self.bound.iter().rev().find(|(bound, _)| bound == prefix) {
             Some((_, namespace)) => Ok(Some(namespace)),
             None if prefix.is_empty() => Ok(None),
-            None => Err(Fault::Unbound { prefix: shown(prefix) }),
+            None => Err(Fault::Unbound { prefix: excerpt(prefix) }),
         }
     }
 
@@ -257,7 +257,7 @@ impl Tree {
         let start = element.text.len();
         element.text.push_str(text);
         if element.cdata.replace((start, element.text.len())).is_some() {
-            element.parted_by = Some("second CDATA section");
+            element.split_by = Some("second CDATA section");
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl Tree {
 /// with or without a DTD.
 fn character(reference: &BytesRef<'_>) -> Result<String, Fault> {
     let name = reference.borrow().into_inner();
-    let entity = || Fault::Entity { name: shown(&name) };
+    let entity = || Fault::Entity { name: excerpt(&name) };
     if let Some(text) = quick_xml::escape::resolve_xml_entity(&name) {
         return Ok(text.to_owned());
     }
@@ -288,7 +288,7 @@ fn check(declaration: &BytesDecl<'_>) -> Result<(), Fault> {
 fn syntax(e: &quick_xml::Error) -> Fault {
     match e {
         quick_xml::Error::Syntax(s) if *s != SyntaxError::InvalidBangMarkup => Fault::Truncated,
-        other => Fault::NotXml { message: shown(&other.to_string()) },
+        other => Fault::NotXml { message: excerpt(&other.to_string()) },
     }
 }
 

@@ -28,17 +28,17 @@ pub enum OtherDocument {
 }
 
 /// Members unique to a Safe transaction (`SafeTx` in `Safe.sol`).
-const OF_SAFES: [&str; 4] = ["safeTxGas", "baseGas", "gasToken", "refundReceiver"];
+const SAFE_MEMBERS: [&str; 4] = ["safeTxGas", "baseGas", "gasToken", "refundReceiver"];
 
 /// Messages of x402, and the requirements within them (its specification, versions 1 and 2).
-const OF_X402: [&str; 3] = ["x402Version", "accepts", "payTo"];
+const X402_MEMBERS: [&str; 3] = ["x402Version", "accepts", "payTo"];
 
 /// Members that identify a transaction. `to`, `value`, `data` and `nonce` are left out because a message may have them
 /// too.
-const OF_TRANSACTIONS: [&str; 6] = ["chainId", "gas", "gasLimit", "gasPrice", "maxFeePerGas", "maxPriorityFeePerGas"];
+const TRANSACTION_MEMBERS: [&str; 6] = ["chainId", "gas", "gasLimit", "gasPrice", "maxFeePerGas", "maxPriorityFeePerGas"];
 
 /// Any two of these members identify typed data.
-const OF_TYPED_DATA: [&str; 4] = ["types", "primaryType", "domain", "message"];
+const TYPED_DATA_MEMBERS: [&str; 4] = ["types", "primaryType", "domain", "message"];
 
 impl OtherDocument {
     /// The kind of document that has members of these names; `None` if they do not tell.
@@ -46,14 +46,14 @@ impl OtherDocument {
         let count = |known: &[&str]| known.iter().filter(|k| names.iter().any(|name| same_name(k, name))).count();
         if count(&["method", "params"]) == 2 {
             Some(Self::Call)
-        } else if count(&OF_TYPED_DATA) >= 2 {
+        } else if count(&TYPED_DATA_MEMBERS) >= 2 {
             Some(Self::TypedData)
-        } else if count(&OF_SAFES) > 0 {
+        } else if count(&SAFE_MEMBERS) > 0 {
             Some(Self::SafeTransaction)
-        } else if count(&OF_X402) > 0 {
+        } else if count(&X402_MEMBERS) > 0 {
             Some(Self::X402)
         } else {
-            (count(&OF_TRANSACTIONS) > 0).then_some(Self::Transaction)
+            (count(&TRANSACTION_MEMBERS) > 0).then_some(Self::Transaction)
         }
     }
 }

@@ -46,7 +46,7 @@ pub enum NotReadable {
 
 impl NotReadable {
     /// Returns advice on how to fix the message.
-    pub fn way_out(self) -> &'static str {
+    pub fn advice(self) -> &'static str {
         match self {
             Self::Digest => "add a word or take one out",
             Self::NotUtf8 { .. } | Self::Wide => "save it as UTF-8",

@@ -3,7 +3,7 @@
 use super::fault::BadSolana;
 use super::message::Key;
 use crate::Wallet;
-use crate::shown::shown;
+use crate::shown::excerpt;
 use curve25519_dalek::edwards::CompressedEdwardsY;
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -36,7 +36,7 @@ pub fn parse_address(text: &str) -> Result<[u8; 32], BadSolana> {
     let mut key = [0; 32];
     match bs58::decode(text).onto(&mut key) {
         Ok(32) => Ok(key),
-        _ => Err(BadSolana::Address { given: shown(text) }),
+        _ => Err(BadSolana::Address { given: excerpt(text) }),
     }
 }
 

@@ -22,13 +22,13 @@ pub enum BadSolana {
     VersionOne,
     /// One account twice, which validators refuse.
     #[error("the message lists the account {account} twice")]
-    SameAccount {
+    DuplicateAccount {
         /// The duplicated account.
         account: String,
     },
     /// A signature that is there does not verify.
     #[error("the signature of {signer} does not verify; it may be for an earlier form of the transaction")]
-    OtherSignature {
+    InvalidSignature {
         /// The signer's address.
         signer: String,
     },
@@ -48,23 +48,23 @@ pub enum BadSolana {
     },
     /// A token account that belongs to another wallet than the transaction or the request says.
     #[error("the transaction does not pay or create the associated token account of the payee {payee}")]
-    NotThePayees {
+    PayeeMismatch {
         /// The wallet that was named.
         payee: String,
     },
     /// An off-chain message must be text.
     #[error("an off-chain message must be UTF-8 text of less than 64 KiB")]
-    NoText,
+    NotText,
 }
 
 impl BadSolana {
     pub(crate) fn reason(&self) -> Reason {
         match self {
-            Self::Content(_) | Self::Address { .. } | Self::NoText => Reason::Malformed,
-            Self::Unreadable | Self::SameAccount { .. } | Self::OtherSignature { .. } => Reason::TxUnparseable,
+            Self::Content(_) | Self::Address { .. } | Self::NotText => Reason::Malformed,
+            Self::Unreadable | Self::DuplicateAccount { .. } | Self::InvalidSignature { .. } => Reason::TxUnparseable,
             Self::VersionOne => Reason::TxType,
             Self::NotASigner { .. } => Reason::TxNotOurs,
-            Self::NotThePayees { .. } => Reason::TxUnsafe,
+            Self::PayeeMismatch { .. } => Reason::TxUnsafe,
         }
     }
 }

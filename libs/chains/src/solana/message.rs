@@ -42,33 +42,33 @@ pub(super) fn is_transaction(content: &[u8]) -> bool {
 
 /// Whether validators would accept these bytes as a version 1 message.
 pub(super) fn is_v1(content: &[u8]) -> bool {
-    content.strip_prefix(&[VERSIONED + 1]).and_then(|rest| v1(Rest(rest))).is_some()
+    content.strip_prefix(&[VERSIONED + 1]).and_then(|rest| v1(Cursor(rest))).is_some()
 }
 
 impl<'a> Message<'a> {
     /// Reads all of the bytes: signers, accounts, blockhash and instructions; with a version also the tables.
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let (mut rest, is_versioned) = match bytes.split_first()? {
-            (&VERSIONED, rest) => (Rest(rest), true),
-            (first, _) => (first & VERSIONED == 0).then_some((Rest(bytes), false))?,
+            (&VERSIONED, rest) => (Cursor(rest), true),
+            (first, _) => (first & VERSIONED == 0).then_some((Cursor(bytes), false))?,
         };
         let header = rest.header()?;
         // One byte says how many signatures come before the message.
         (1 + usize::from(header.signers) * SIGNATURE_BYTES + bytes.len() <= TRANSACTION_MAX_BYTES).then_some(())?;
         let count = rest.compact()?;
-        header.fits(count)?;
+        header.validate(count)?;
         let (accounts, _) = rest.take(count * KEY_BYTES)?.as_chunks();
         let _blockhash = rest.take(KEY_BYTES)?;
         let mut instructions = Vec::new();
         for _ in 0..rest.compact()? {
             // The first account pays the fee and cannot be a program.
             let program = rest.byte().filter(|index| *index != 0).and_then(|index| accounts.get(usize::from(index)))?;
-            instructions.push(Instruction { program, accounts: rest.counted()?, data: rest.counted()? });
+            instructions.push(Instruction { program, accounts: rest.length_prefixed()?, data: rest.length_prefixed()? });
         }
         let (tables, mut looked_up) = (if is_versioned { rest.compact()? } else { 0 }, 0);
         for _ in 0..tables {
             rest.take(KEY_BYTES)?;
-            looked_up += rest.counted()?.len() + rest.counted()?.len();
+            looked_up += rest.length_prefixed()?.len() + rest.length_prefixed()?.len();
         }
         let mut named = instructions.iter().flat_map(|instruction| instruction.accounts);
         (named.all(|index| usize::from(*index) < count + looked_up) && rest.0.is_empty()).then_some(())?;
@@ -79,13 +79,13 @@ impl<'a> Message<'a> {
 
 /// Recognises a version 1 message (SIMD-0385). Account indices are not checked, because bytes of this shape have no
 /// other use, valid or not.
-fn v1(mut rest: Rest<'_>) -> Option<()> {
+fn v1(mut rest: Cursor<'_>) -> Option<()> {
     let message_bytes = 1 + rest.0.len();
     let header = rest.header()?;
     let settings = u32::from_le_bytes(*rest.take(4)?.first_chunk()?);
     rest.take(KEY_BYTES)?;
     let (instructions, accounts) = (rest.byte()?, usize::from(rest.byte()?));
-    header.fits(accounts)?;
+    header.validate(accounts)?;
     rest.take(accounts * KEY_BYTES + usize::try_from(settings.count_ones()).ok()? * 4)?;
     let mut payloads = 0;
     for _ in 0..instructions {
@@ -99,22 +99,22 @@ fn v1(mut rest: Rest<'_>) -> Option<()> {
 /// How many accounts sign, and how many are only read.
 struct Header {
     signers: u8,
-    read_signers: u8,
-    read_others: u8,
+    readonly_signed: u8,
+    readonly_unsigned: u8,
 }
 
 impl Header {
     /// Whether the numbers fit together. The account that pays the fee signs and is written to.
-    fn fits(&self, accounts: usize) -> Option<()> {
-        let named = usize::from(self.signers) + usize::from(self.read_others);
-        (self.read_signers < self.signers && named <= accounts).then_some(())
+    fn validate(&self, accounts: usize) -> Option<()> {
+        let named = usize::from(self.signers) + usize::from(self.readonly_unsigned);
+        (self.readonly_signed < self.signers && named <= accounts).then_some(())
     }
 }
 
 /// The unread bytes.
-struct Rest<'a>(&'a [u8]);
+struct Cursor<'a>(&'a [u8]);
 
-impl<'a> Rest<'a> {
+impl<'a> Cursor<'a> {
     fn take(&mut self, count: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(count)?;
         self.0 = rest;
@@ -126,8 +126,8 @@ impl<'a> Rest<'a> {
     }
 
     fn header(&mut self) -> Option<Header> {
-        let [signers, read_signers, read_others] = *self.take(3)?.first_chunk()?;
-        Some(Header { signers, read_signers, read_others })
+        let [signers, readonly_signed, readonly_unsigned] = *self.take(3)?.first_chunk()?;
+        Some(Header { signers, readonly_signed, readonly_unsigned })
     }
 
     /// A number up to 65,535 in one to three bytes, seven bits each, the lowest first, in its shortest form.
@@ -145,7 +145,7 @@ impl<'a> Rest<'a> {
     }
 
     /// Reads length-prefixed bytes.
-    fn counted(&mut self) -> Option<&'a [u8]> {
+    fn length_prefixed(&mut self) -> Option<&'a [u8]> {
         let count = self.compact()?;
         self.take(count)
     }

@@ -3,7 +3,7 @@
 use super::address::{address, child};
 use super::fault::BadSolana;
 use super::message::TRANSACTION_MAX_BYTES;
-use crate::{Assembled, ChainError, Decoded, Made, ToSign, Wallet, message};
+use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, message};
 use tally_domain::facts::{AddressProof, Facts};
 use tally_domain::{Edition, Network};
 
@@ -23,20 +23,20 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
 }
 
 /// The envelope: the number of signatures, the one signature, and the message.
-pub(crate) fn assemble(content: &[u8], made: &Made<'_>) -> Result<Assembled, ChainError> {
-    if framed(&made.bare_key(), content)? != made.signed_bytes {
+pub(crate) fn assemble(content: &[u8], produced: &ProducedSignature<'_>) -> Result<Assembled, ChainError> {
+    if framed(&produced.bare_key(), content)? != produced.signed_bytes {
         return Err(ChainError::StraySignature);
     }
-    Ok(Assembled { payload: [&[1], made.signature, made.signed_bytes].concat(), ..Assembled::default() })
+    Ok(Assembled { payload: [&[1], produced.signature, produced.signed_bytes].concat(), ..Assembled::default() })
 }
 
 fn framed(signer: &[u8], text: &[u8]) -> Result<Vec<u8>, BadSolana> {
     let whole = u16::try_from(PREAMBLE_BYTES + text.len()).ok().filter(|_| std::str::from_utf8(text).is_ok());
     // The narrowest format that holds the text: printable ASCII or UTF-8 within a packet, or UTF-8 beyond one.
-    let format = match usize::from(whole.ok_or(BadSolana::NoText)?) {
+    let format = match usize::from(whole.ok_or(BadSolana::NotText)?) {
         ..=TRANSACTION_MAX_BYTES => u8::from(!text.iter().all(|byte| matches!(byte, b' '..=b'~'))),
         _ => 2,
     };
-    let length = u16::try_from(text.len()).map_err(|_| BadSolana::NoText)?.to_le_bytes();
+    let length = u16::try_from(text.len()).map_err(|_| BadSolana::NotText)?.to_le_bytes();
     Ok([SIGNING_DOMAIN, &[0], &NO_APPLICATION, &[format, 1], signer, &length, text].concat())
 }

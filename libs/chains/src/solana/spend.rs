@@ -10,7 +10,7 @@ use crate::wallet::memo;
 use crate::{ChainError, Decoded, Job, Jobs, ToSign, Wallet};
 use std::collections::BTreeMap;
 use tally_domain::facts::{
-    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, Kept, OpaqueFacts, Payee, Payout, SpendFacts,
+    AssetRef, CREATE_ACCOUNT, CREATE_NONCE_ACCOUNT, DurableNonce, Facts, SelfPayment, OpaqueFacts, Payee, Payout, SpendFacts,
     SpendTerms, TRANSFER,
 };
 use tally_domain::solana::SolanaTransaction;
@@ -38,10 +38,10 @@ pub(crate) fn decode(wallet: &Wallet, network: Network, content: &[u8]) -> Resul
         Reader { wallet, message: &message, ours: &ours, calls: &calls, payees: &payees, mints: &mints }.facts(network)
     }) {
         Ok(facts) => Facts::Spend(facts),
-        Err(Stop::Refused(bad)) => return Err(bad.into()),
-        Err(Stop::Opaque { program, why }) => {
+        Err(Undecoded::Refused(bad)) => return Err(bad.into()),
+        Err(Undecoded::Opaque { program, why }) => {
             let to = program.map(|program| address(&program)).unwrap_or_default();
-            Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to, why, call: None })
+            Facts::Opaque(OpaqueFacts { chain: network.chain().into(), to, description: why, call: None })
         }
     };
     let paths = message.signers.iter().filter_map(|signer| ours.get(signer).cloned());
@@ -70,7 +70,7 @@ fn signers(
 }
 
 /// Why a transaction has no facts.
-enum Stop {
+enum Undecoded {
     /// `program` is set only if the transaction calls just one program, apart from Compute Budget. A rule that names it
     /// thus permits no other.
     Opaque {
@@ -80,11 +80,11 @@ enum Stop {
     Refused(BadSolana),
 }
 
-fn opaque(why: impl Into<String>) -> Stop {
-    Stop::Opaque { program: None, why: why.into() }
+fn opaque(why: impl Into<String>) -> Undecoded {
+    Undecoded::Opaque { program: None, why: why.into() }
 }
 
-fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Stop> {
+fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Undecoded> {
     if message.has_tables {
         return Err(opaque(
             "it takes accounts from an address look-up table, which only the chain knows: build it without one",
@@ -96,7 +96,7 @@ fn calls<'a>(message: &Message<'a>) -> Result<Vec<Call<'a>>, Stop> {
         let mut programs =
             message.instructions.iter().map(|one| *one.program).filter(|program| *program != COMPUTE_BUDGET);
         let program = programs.next().filter(|first| programs.all(|program| program == *first));
-        Stop::Opaque { program, why }
+        Undecoded::Opaque { program, why }
     })
 }
 
@@ -110,7 +110,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn facts(&self, network: Network) -> Result<SpendFacts, Stop> {
+    fn facts(&self, network: Network) -> Result<SpendFacts, Undecoded> {
         let (fee, fee_rate) = self.fee()?;
         let fee_payer = self.message.signers.first().and_then(|payer| self.foreign(payer));
         let nonce = match self.calls.first() {
@@ -122,7 +122,7 @@ impl Reader<'_> {
         let fee = if fee_payer.is_some() { 0 } else { fee };
         let (payouts, kept, memos) = Default::default();
         let terms = SpendTerms::Solana { fee_payer, rent: 0, nonce };
-        let mut facts = SpendFacts { network, payouts, kept, fee, fee_rate, memos, terms };
+        let mut facts = SpendFacts { network, payouts, retained: kept, fee, fee_rate, memos, terms };
         let owners = self.owners()?;
         for (index, call) in self.calls.iter().enumerate() {
             self.add(&mut facts, &owners, index, call)?;
@@ -133,7 +133,7 @@ impl Reader<'_> {
             owners.values().any(|(owner, _)| owner == *payee) || self.calls.iter().any(sol)
         };
         match self.payees.iter().find(|payee| !is_paid(payee)) {
-            Some(payee) => Err(Stop::Refused(BadSolana::NotThePayees { payee: address(payee) })),
+            Some(payee) => Err(Undecoded::Refused(BadSolana::PayeeMismatch { payee: address(payee) })),
             None => Ok(facts),
         }
     }
@@ -144,7 +144,7 @@ impl Reader<'_> {
     }
 
     /// The most that the fee can be, and the price of a compute unit.
-    fn fee(&self) -> Result<(u64, u64), Stop> {
+    fn fee(&self) -> Result<(u64, u64), Undecoded> {
         let limits =
             self.calls.iter().filter_map(|call| if let Call::ComputeUnitLimit(n) = call { Some(*n) } else { None });
         let prices =
@@ -153,24 +153,24 @@ impl Reader<'_> {
         if limits.len() > 1 || prices.len() > 1 {
             return Err(opaque("it sets its compute unit limit or price twice"));
         }
-        let usual =
+        let default_units =
             |program: &Key| if [SYSTEM, COMPUTE_BUDGET].contains(program) { BUILT_IN_UNITS } else { INSTRUCTION_UNITS };
-        let usual = || self.message.instructions.iter().map(|instruction| usual(instruction.program)).sum();
+        let default_units = || self.message.instructions.iter().map(|instruction| default_units(instruction.program)).sum();
         let (units, price) =
-            (limits.first().copied().unwrap_or_else(usual).min(UNITS_MAX), prices.first().map_or(0, |n| *n));
+            (limits.first().copied().unwrap_or_else(default_units).min(UNITS_MAX), prices.first().map_or(0, |n| *n));
         let priority = (u128::from(price) * u128::from(units)).div_ceil(1_000_000);
         let fee = priority + SIGNATURE_LAMPORTS * self.message.signers.len() as u128;
         Ok((u64::try_from(fee).unwrap_or(u64::MAX), price))
     }
 
     /// Owner and mint of each token account that the transaction names and of which both are proven, by derivation.
-    fn owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Stop> {
+    fn owners(&self) -> Result<BTreeMap<Key, (Key, Key)>, Undecoded> {
         let (mut proven, mut mints) = (BTreeMap::new(), self.mints.to_vec());
         for call in self.calls {
             match *call {
                 Call::CreateTokenAccount { account, owner, mint, .. } => {
                     if token_account(&owner, &mint) != Some(account) {
-                        return Err(Stop::Refused(BadSolana::NotThePayees { payee: address(&owner) }));
+                        return Err(Undecoded::Refused(BadSolana::PayeeMismatch { payee: address(&owner) }));
                     }
                     proven.insert(account, (owner, mint));
                     mints.push(mint);
@@ -196,7 +196,7 @@ impl Reader<'_> {
         owners: &BTreeMap<Key, (Key, Key)>,
         index: usize,
         call: &Call<'_>,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Undecoded> {
         let sol = |method, amount, to: &Key| Payout {
             method,
             asset: AssetRef::Native,
@@ -275,7 +275,7 @@ impl Reader<'_> {
     /// fee payer.
     fn pay(&self, facts: &mut SpendFacts, to: &Key, payout: Payout) {
         match self.own_path(to) {
-            Some(path) => facts.kept.push(Kept { asset: payout.asset, amount: payout.amount, path: path.clone() }),
+            Some(path) => facts.retained.push(SelfPayment { asset: payout.asset, amount: payout.amount, path: path.clone() }),
             None => facts.payouts.push(payout),
         }
     }

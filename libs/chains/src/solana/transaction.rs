@@ -4,7 +4,7 @@ use super::address::address;
 use super::call::{self, Call};
 use super::fault::BadSolana;
 use super::message::{Key, Message, SIGNATURE_BYTES, is_v1};
-use crate::{Assembled, ChainError, Made};
+use crate::{Assembled, ChainError, ProducedSignature};
 use std::collections::BTreeSet;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::solana::SolanaTransaction;
@@ -32,8 +32,8 @@ impl<'a> Transaction<'a> {
             || Message::read(bytes).map(|message| Self { signatures: vec![UNSIGNED; message.signers.len()], message });
         // In version 1 the signatures follow the message, and its second byte counts them.
         let v1_signatures = bytes.get(1).map_or(0, |count| usize::from(*count) * SIGNATURE_BYTES);
-        let of_v1 = || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
-        let unreadable = || if of_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
+        let looks_like_v1 = || is_v1(bytes) || bytes.get(..bytes.len().saturating_sub(v1_signatures)).is_some_and(is_v1);
+        let unreadable = || if looks_like_v1() { BadSolana::VersionOne } else { BadSolana::Unreadable };
         let transaction = whole().or_else(bare).ok_or_else(unreadable)?;
         transaction.check()?;
         Ok(transaction)
@@ -41,14 +41,14 @@ impl<'a> Transaction<'a> {
 
     fn check(&self) -> Result<(), BadSolana> {
         let (Message { bytes, signers, accounts, .. }, mut seen) = (&self.message, BTreeSet::new());
-        if let Some(twice) = accounts.iter().find(|account| !seen.insert(*account)) {
-            return Err(BadSolana::SameAccount { account: address(twice) });
+        if let Some(duplicate) = accounts.iter().find(|account| !seen.insert(*account)) {
+            return Err(BadSolana::DuplicateAccount { account: address(duplicate) });
         }
         let verifies =
             |key: &Key, signature| VerifyingKey::ed25519(key).is_ok_and(|key| key.verify(bytes, signature).is_ok());
-        let mut made = signers.iter().zip(&self.signatures).filter(|(_, signature)| **signature != UNSIGNED);
-        match made.find(|(key, signature)| !verifies(key, signature.as_slice())) {
-            Some((signer, _)) => Err(BadSolana::OtherSignature { signer: address(signer) }),
+        let mut present = signers.iter().zip(&self.signatures).filter(|(_, signature)| **signature != UNSIGNED);
+        match present.find(|(key, signature)| !verifies(key, signature.as_slice())) {
+            Some((signer, _)) => Err(BadSolana::InvalidSignature { signer: address(signer) }),
             None => Ok(()),
         }
     }
@@ -69,14 +69,14 @@ pub fn expires(content: &[u8]) -> bool {
     })
 }
 
-pub(crate) fn assemble(content: &[u8], made: &[Made<'_>]) -> Result<Assembled, ChainError> {
+pub(crate) fn assemble(content: &[u8], produced: &[ProducedSignature<'_>]) -> Result<Assembled, ChainError> {
     let content = SolanaTransaction::from_bytes(content).map_err(BadSolana::Content)?;
     let Transaction { message, mut signatures } = Transaction::read(&content.transaction)?;
-    for one in made {
+    for one in produced {
         let key = one.bare_key();
-        let place = message.signers.iter().zip(&mut signatures).find(|(signer, _)| **signer == *key);
-        let (_, place) = place.filter(|_| one.signed_bytes == message.bytes).ok_or(ChainError::StraySignature)?;
-        *place = one.signature.try_into().map_err(|_| ChainError::Signature)?;
+        let slot = message.signers.iter().zip(&mut signatures).find(|(signer, _)| **signer == *key);
+        let (_, slot) = slot.filter(|_| one.signed_bytes == message.bytes).ok_or(ChainError::StraySignature)?;
+        *slot = one.signature.try_into().map_err(|_| ChainError::Signature)?;
     }
     let count = u8::try_from(signatures.len()).map_err(|_| BadSolana::Unreadable)?;
     let payload = [&[count], signatures.as_flattened(), message.bytes].concat();

@@ -2,7 +2,7 @@
 
 use super::domain::Domain;
 use super::values::Values;
-use crate::evm::{amount, lower};
+use crate::evm::{amount, lower_hex};
 use tally_domain::facts::{AssetRef, Authorization, Movement};
 
 const TRANSFER: &str = "TransferWithAuthorization(address from,address to,uint256 value,uint256 validAfter,uint256 validBefore,bytes32 nonce)";
@@ -15,16 +15,16 @@ pub(super) fn authorization(domain: &Domain, encode_type: &str, values: Values<'
     match encode_type {
         TRANSFER | RECEIVE => {
             let movement = Movement {
-                asset: AssetRef::Contract(domain.contract.map(lower).unwrap_or_default()),
+                asset: AssetRef::Contract(domain.contract.map(lower_hex).unwrap_or_default()),
                 amount: amount(values.uint("value")?),
-                from: lower(values.address("from")?),
-                to: lower(values.address("to")?),
+                from: lower_hex(values.address("from")?),
+                to: lower_hex(values.address("to")?),
             };
-            let after = values.moment("validAfter").filter(|at| *at != 0);
+            let after = values.timestamp("validAfter").filter(|at| *at != 0);
             Some(Authorization::Transfer {
                 movement,
                 after,
-                before: values.moment("validBefore"),
+                before: values.timestamp("validBefore"),
                 nonce: values.word("nonce")?,
             })
         }

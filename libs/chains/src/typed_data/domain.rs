@@ -1,7 +1,7 @@
 //! The EIP-712 domain, which binds a message to an application, chain and contract. An omitted member is unrestricted.
 
 use super::fault::BadTypedData;
-use super::hash::{Leaf, leaf};
+use super::hash::{Scalar, scalar};
 use super::json::Json;
 use super::types::{Atom, Kind, Types};
 use alloy_primitives::{Address, B256, U256, keccak256};
@@ -27,7 +27,7 @@ pub(super) struct Domain {
     pub(super) version: Option<String>,
     pub(super) chain_id: Option<U256>,
     pub(super) contract: Option<Address>,
-    pub(super) salt: Option<Leaf>,
+    pub(super) salt: Option<Scalar>,
     separator: B256,
 }
 
@@ -39,14 +39,14 @@ impl Domain {
         if let Some((unknown, _)) = given.iter().find(|(key, _)| MEMBERS.iter().all(|(_, _, member)| member != key)) {
             return Err(BadTypedData::Unsigned { path: format!("domain.{unknown}") });
         }
-        let members = match types.of_domain() {
+        let members = match types.domain_members() {
             Some(declared) => {
                 declared.iter().map(|m| declared_as(&m.name, &m.type_name, &m.kind)).collect::<Result<_, _>>()?
             }
             None => {
                 // For ethers and viem, a member that is null is not there.
-                let there = |member| given.iter().any(|(key, value)| key == member && *value != Json::Null);
-                MEMBERS.into_iter().filter(|(_, _, member)| there(*member)).collect::<Vec<_>>()
+                let is_present = |member| given.iter().any(|(key, value)| key == member && *value != Json::Null);
+                MEMBERS.into_iter().filter(|(_, _, member)| is_present(*member)).collect::<Vec<_>>()
             }
         };
         let (mut name, mut version, mut chain_id, mut contract, mut salt) = (None, None, None, None, None);
@@ -56,13 +56,13 @@ impl Domain {
             let Some(at) = given.iter().position(|(key, _)| key == member) else {
                 return Err(BadTypedData::Missing { path });
             };
-            let value = leaf(*atom, &given.swap_remove(at).1, &path)?;
+            let value = scalar(*atom, &given.swap_remove(at).1, &path)?;
             words.extend(value.word());
             match (*member, value) {
-                ("name", Leaf::Text(text)) => name = Some(text),
-                ("version", Leaf::Text(text)) => version = Some(text),
-                ("chainId", Leaf::Uint(id)) => chain_id = Some(id),
-                ("verifyingContract", Leaf::Address(address)) => contract = Some(address),
+                ("name", Scalar::Text(text)) => name = Some(text),
+                ("version", Scalar::Text(text)) => version = Some(text),
+                ("chainId", Scalar::Uint(id)) => chain_id = Some(id),
+                ("verifyingContract", Scalar::Address(address)) => contract = Some(address),
                 ("salt", bytes) => salt = Some(bytes),
                 _ => {}
             }
@@ -84,7 +84,7 @@ impl Domain {
     /// The chain id in the salt of a domain that has no other. Tokens that were bridged to Polygon have it there (pos-portal,
     /// `EIP712Base`), because their message signing was made for wallets that are on another chain.
     pub(super) fn chain_in_salt(&self) -> Option<U256> {
-        let (None, Some(_), Some(Leaf::FixedBytes(salt))) = (self.chain_id, self.contract, &self.salt) else {
+        let (None, Some(_), Some(Scalar::FixedBytes(salt))) = (self.chain_id, self.contract, &self.salt) else {
             return None;
         };
         U256::try_from_be_slice(salt).filter(|id| !id.is_zero() && id.bit_len() <= CHAIN_ID_BITS)

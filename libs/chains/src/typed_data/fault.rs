@@ -85,7 +85,7 @@ pub enum BadTypedData {
     PrimaryType,
     /// `primaryType` is missing and cannot be inferred.
     #[error("`primaryType` is missing, and the message may be any of {candidates}; name its type")]
-    AnyPrimaryType {
+    AmbiguousPrimaryType {
         /// The types that no other type refers to.
         candidates: String,
     },
@@ -119,7 +119,7 @@ impl BadTypedData {
             | Self::Undeclared { path: text }
             | Self::UnknownType { name: text }
             | Self::Type { name: text, .. }
-            | Self::AnyPrimaryType { candidates: text } => shorten(text),
+            | Self::AmbiguousPrimaryType { candidates: text } => shorten(text),
             Self::Other(_)
             | Self::NoDocument
             | Self::Misnamed { .. }
@@ -133,14 +133,14 @@ impl BadTypedData {
 
 /// Shortens a text in the middle, because its end identifies the location.
 fn shorten(text: &mut String) {
-    let shown = |c: char| if c.is_control() { '\u{fffd}' } else { c };
-    let chars: Vec<char> = text.chars().map(shown).collect();
+    let printable = |c: char| if c.is_control() { '\u{fffd}' } else { c };
+    let chars: Vec<char> = text.chars().map(printable).collect();
     *text = match chars.len() {
         ..=TEXT_MAX_CHARS => chars.into_iter().collect(),
         length => {
             let half = TEXT_MAX_CHARS / 2;
-            let (begins, ends) = (chars.iter().take(half), chars.iter().skip(length - half));
-            begins.chain(&['…']).chain(ends).collect()
+            let (head, tail) = (chars.iter().take(half), chars.iter().skip(length - half));
+            head.chain(&['…']).chain(tail).collect()
         }
     };
 }

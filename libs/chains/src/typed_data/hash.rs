@@ -2,16 +2,16 @@
 //! viem, ethers and MetaMask do: they are not signed, and neither rules nor people see them.
 
 use super::fault::BadTypedData;
-use super::json::{Json, wrong};
+use super::json::{Json, invalid_value};
 use super::types::{Atom, Kind, Types};
-use super::{Fields, SHOWN_MAX_BYTES, VALUES_MAX};
+use super::{Fields, DISPLAY_MAX_BYTES, VALUES_MAX};
 use crate::address::parse_evm_address;
 use alloy_primitives::{Address, B256, I256, U256, hex, keccak256};
 use std::collections::BTreeMap;
 
 /// A scalar value: neither a struct nor an array.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Leaf {
+pub(super) enum Scalar {
     Bool(bool),
     Address(Address),
     Text(String),
@@ -23,7 +23,7 @@ pub(super) enum Leaf {
 }
 
 /// Formats the value as approvers and rules see it.
-impl std::fmt::Display for Leaf {
+impl std::fmt::Display for Scalar {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Bool(b) => write!(f, "{b}"),
@@ -36,7 +36,7 @@ impl std::fmt::Display for Leaf {
     }
 }
 
-impl Leaf {
+impl Scalar {
     /// Its 32 bytes in `encodeData`: atomic values as in the ABI, `bytes` and `string` by their hash.
     pub(super) fn word(&self) -> [u8; 32] {
         match self {
@@ -52,17 +52,17 @@ impl Leaf {
 }
 
 /// One walk over a message: hashes it and keeps its values.
-pub(super) struct Walk<'a> {
+pub(super) struct StructHasher<'a> {
     types: &'a Types,
     type_hashes: BTreeMap<&'a str, B256>,
-    leaves: Fields,
+    fields: Fields,
     /// How long all leaves are as text, with their paths.
-    shown_bytes: usize,
+    display_bytes: usize,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> StructHasher<'a> {
     pub(super) fn new(types: &'a Types) -> Self {
-        Self { types, type_hashes: BTreeMap::new(), leaves: Vec::new(), shown_bytes: 0 }
+        Self { types, type_hashes: BTreeMap::new(), fields: Vec::new(), display_bytes: 0 }
     }
 
     /// Hashes the message. Errors call it `message`.
@@ -70,22 +70,22 @@ impl<'a> Walk<'a> {
         self.structure(name, message, "")
     }
 
-    pub(super) fn into_leaves(self) -> Fields {
-        self.leaves
+    pub(super) fn into_fields(self) -> Fields {
+        self.fields
     }
 
     /// "hashStruct(s) = keccak256(typeHash || encodeData(s))".
     fn structure(&mut self, name: &'a str, value: &Json, path: &str) -> Result<B256, BadTypedData> {
         let members = self.types.members(name)?;
         let Json::Map(given) = value else {
-            return Err(wrong(&whole(path), value, format!("an object of type {name}")));
+            return Err(invalid_value(&full_path(path), value, format!("an object of type {name}")));
         };
-        let below = |member: &str| if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") };
+        let child_path = |member: &str| if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") };
         let mut data = self.type_hash(name)?.to_vec();
         for member in members {
-            let path = below(&member.name);
+            let path = child_path(&member.name);
             let found = given.iter().find(|(key, _)| *key == member.name);
-            let Some((_, value)) = found else { return Err(BadTypedData::Missing { path: whole(&path) }) };
+            let Some((_, value)) = found else { return Err(BadTypedData::Missing { path: full_path(&path) }) };
             data.extend(self.value(&member.kind, value, path)?);
         }
         Ok(keccak256(data))
@@ -94,40 +94,40 @@ impl<'a> Walk<'a> {
     fn value(&mut self, kind: &'a Kind, value: &Json, path: String) -> Result<[u8; 32], BadTypedData> {
         match (kind, value) {
             (Kind::Atom(atom), _) => {
-                let leaf = leaf(*atom, value, &whole(&path))?;
-                let word = leaf.word();
-                self.keep(path, leaf)?;
+                let scalar = scalar(*atom, value, &full_path(&path))?;
+                let word = scalar.word();
+                self.record(path, scalar)?;
                 Ok(word)
             }
             (Kind::Struct(name), _) => Ok(self.structure(name, value, &path)?.0),
-            (Kind::List(of, length), Json::List(items)) if length.is_none_or(|length| items.len() == length) => {
+            (Kind::List(element, length), Json::List(items)) if length.is_none_or(|length| items.len() == length) => {
                 let mut data = Vec::new();
                 for (at, item) in items.iter().enumerate() {
-                    data.extend(self.value(of, item, format!("{path}[{at}]"))?);
+                    data.extend(self.value(element, item, format!("{path}[{at}]"))?);
                 }
                 // "The array values are encoded as the keccak256 hash of the concatenated encodeData of their contents".
                 Ok(keccak256(data).0)
             }
-            (Kind::List(_, Some(length)), _) => Err(wrong(&whole(&path), value, format!("a list of {length}"))),
-            (Kind::List(_, None), _) => Err(wrong(&whole(&path), value, "a list")),
+            (Kind::List(_, Some(length)), _) => Err(invalid_value(&full_path(&path), value, format!("a list of {length}"))),
+            (Kind::List(_, None), _) => Err(invalid_value(&full_path(&path), value, "a list")),
         }
     }
 
-    fn keep(&mut self, path: String, leaf: Leaf) -> Result<(), BadTypedData> {
-        self.shown_bytes = self.shown_bytes.saturating_add(path.len()).saturating_add(leaf.to_string().len());
-        if self.leaves.len() == VALUES_MAX {
+    fn record(&mut self, path: String, scalar: Scalar) -> Result<(), BadTypedData> {
+        self.display_bytes = self.display_bytes.saturating_add(path.len()).saturating_add(scalar.to_string().len());
+        if self.fields.len() == VALUES_MAX {
             return Err(BadTypedData::TooLarge { what: "values", limit: VALUES_MAX });
         }
-        if self.shown_bytes > SHOWN_MAX_BYTES {
-            return Err(BadTypedData::TooLarge { what: "bytes of values with their paths", limit: SHOWN_MAX_BYTES });
+        if self.display_bytes > DISPLAY_MAX_BYTES {
+            return Err(BadTypedData::TooLarge { what: "bytes of values with their paths", limit: DISPLAY_MAX_BYTES });
         }
-        self.leaves.push((path, leaf));
+        self.fields.push((path, scalar));
         Ok(())
     }
 
     fn type_hash(&mut self, name: &'a str) -> Result<B256, BadTypedData> {
-        if let Some(known) = self.type_hashes.get(name) {
-            return Ok(*known);
+        if let Some(cached) = self.type_hashes.get(name) {
+            return Ok(*cached);
         }
         let hash = keccak256(self.types.encode_type(name)?);
         self.type_hashes.insert(name, hash);
@@ -136,27 +136,27 @@ impl<'a> Walk<'a> {
 }
 
 /// Where in the document a part of the message is. Rules and people see the paths within the message.
-fn whole(path: &str) -> String {
+fn full_path(path: &str) -> String {
     if path.is_empty() { "message".into() } else { format!("message.{path}") }
 }
 
 /// Reads a value of that type, in the form in which one writes it.
-pub(super) fn leaf(atom: Atom, value: &Json, path: &str) -> Result<Leaf, BadTypedData> {
+pub(super) fn scalar(atom: Atom, value: &Json, path: &str) -> Result<Scalar, BadTypedData> {
     let read = match (atom, value) {
-        (Atom::Bool, Json::Bool(b)) => Some(Leaf::Bool(*b)),
-        (Atom::Address, Json::Text(text)) => parse_evm_address(text).ok().map(|address| Leaf::Address(address.into())),
-        (Atom::Text, Json::Text(text)) => Some(Leaf::Text(text.clone())),
-        (Atom::Bytes, value) => bytes(value).map(Leaf::Bytes),
-        (Atom::FixedBytes(n), value) => bytes(value).filter(|bytes| bytes.len() == n).map(Leaf::FixedBytes),
-        (Atom::Uint(bits), value) => uint(value).filter(|n| n.bit_len() <= bits).map(Leaf::Uint),
-        (Atom::Int(bits), value) => int(value).filter(|n| fits(*n, bits)).map(Leaf::Int),
+        (Atom::Bool, Json::Bool(b)) => Some(Scalar::Bool(*b)),
+        (Atom::Address, Json::Text(text)) => parse_evm_address(text).ok().map(|address| Scalar::Address(address.into())),
+        (Atom::Text, Json::Text(text)) => Some(Scalar::Text(text.clone())),
+        (Atom::Bytes, value) => bytes(value).map(Scalar::Bytes),
+        (Atom::FixedBytes(n), value) => bytes(value).filter(|bytes| bytes.len() == n).map(Scalar::FixedBytes),
+        (Atom::Uint(bits), value) => uint(value).filter(|n| n.bit_len() <= bits).map(Scalar::Uint),
+        (Atom::Int(bits), value) => int(value).filter(|n| fits(*n, bits)).map(Scalar::Int),
         (Atom::Bool | Atom::Address | Atom::Text, _) => None,
     };
-    read.ok_or_else(|| wrong(path, value, form(atom)))
+    read.ok_or_else(|| invalid_value(path, value, expected_form(atom)))
 }
 
 /// The name of a type, and how one writes a value of it.
-fn form(atom: Atom) -> String {
+fn expected_form(atom: Atom) -> String {
     match atom {
         Atom::Bool => "bool: true or false, without quotes".into(),
         Atom::Address => "address: 0x and 40 hex digits, with the EIP-55 checksum if both cases are used".into(),
@@ -169,7 +169,7 @@ fn form(atom: Atom) -> String {
 }
 
 fn bytes(value: &Json) -> Option<Vec<u8>> {
-    if let Some(Json::List(bytes)) = saved("Buffer", "data", value) {
+    if let Some(Json::List(bytes)) = unwrap_js_object("Buffer", "data", value) {
         let byte = |byte: &Json| if let Json::Number(digits) = byte { digits.parse().ok() } else { None };
         return bytes.iter().map(byte).collect();
     }
@@ -180,7 +180,7 @@ fn bytes(value: &Json) -> Option<Vec<u8>> {
 }
 
 /// The content of an object as `JSON.stringify` saves it, with its class: a `Buffer` of Node.js, a `BigNumber` of ethers 5.
-fn saved<'a>(class: &str, member: &str, value: &'a Json) -> Option<&'a Json> {
+fn unwrap_js_object<'a>(class: &str, member: &str, value: &'a Json) -> Option<&'a Json> {
     let Json::Map(members) = value else { return None };
     match members.as_slice() {
         [(kind, Json::Text(named)), (name, content)] if kind == "type" && named == class && name == member => {
@@ -191,15 +191,15 @@ fn saved<'a>(class: &str, member: &str, value: &'a Json) -> Option<&'a Json> {
 }
 
 /// A number as it is written.
-fn written(value: &Json) -> Option<&str> {
-    match saved("BigNumber", "hex", value).unwrap_or(value) {
+fn number_text(value: &Json) -> Option<&str> {
+    match unwrap_js_object("BigNumber", "hex", value).unwrap_or(value) {
         Json::Number(text) | Json::Text(text) => Some(text),
         _ => None,
     }
 }
 
 fn uint(value: &Json) -> Option<U256> {
-    unsigned(written(value)?)
+    unsigned(number_text(value)?)
 }
 
 fn unsigned(text: &str) -> Option<U256> {
@@ -212,7 +212,7 @@ fn unsigned(text: &str) -> Option<U256> {
 }
 
 fn int(value: &Json) -> Option<I256> {
-    let text = written(value)?;
+    let text = number_text(value)?;
     match text.strip_prefix('-') {
         Some(digits) => I256::checked_from_sign_and_abs(alloy_primitives::Sign::Negative, unsigned(digits)?),
         None => I256::try_from(unsigned(text)?).ok(),

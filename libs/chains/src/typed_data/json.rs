@@ -28,22 +28,22 @@ pub(super) fn parse(edition: Edition, content: &[u8]) -> Result<Json, BadTypedDa
     Ok(match edition {
         // This edition takes every number that 64 bits hold.
         Edition::One => json,
-        Edition::Two => json.with_written(&mut number_texts(str::from_utf8(content).unwrap_or_default())),
+        Edition::Two => json.with_source_numbers(&mut number_texts(str::from_utf8(content).unwrap_or_default())),
     })
 }
 
 impl Json {
     /// Replaces each number with its source text, taken from `numbers` in document order. viem and MetaMask parse
     /// numbers as doubles, so 1797923475663000001 would be a different number there.
-    fn with_written<'a>(self, numbers: &mut impl Iterator<Item = &'a str>) -> Self {
+    fn with_source_numbers<'a>(self, numbers: &mut impl Iterator<Item = &'a str>) -> Self {
         match self {
             Self::Number(_) | Self::Rounded => match numbers.next() {
                 Some(number) if is_exact(number) => Self::Number(number.to_owned()),
                 _ => Self::Rounded,
             },
-            Self::List(items) => Self::List(items.into_iter().map(|item| item.with_written(numbers)).collect()),
+            Self::List(items) => Self::List(items.into_iter().map(|item| item.with_source_numbers(numbers)).collect()),
             Self::Map(members) => {
-                Self::Map(members.into_iter().map(|(key, value)| (key, value.with_written(numbers))).collect())
+                Self::Map(members.into_iter().map(|(key, value)| (key, value.with_source_numbers(numbers))).collect())
             }
             other => other,
         }
@@ -52,27 +52,27 @@ impl Json {
     pub(super) fn into_map(self, path: &str) -> Result<Vec<(String, Self)>, BadTypedData> {
         match self {
             Self::Map(members) => Ok(members),
-            other => Err(wrong(path, &other, "an object")),
+            other => Err(invalid_value(path, &other, "an object")),
         }
     }
 
     pub(super) fn into_list(self, path: &str) -> Result<Vec<Self>, BadTypedData> {
         match self {
             Self::List(items) => Ok(items),
-            other => Err(wrong(path, &other, "a list")),
+            other => Err(invalid_value(path, &other, "a list")),
         }
     }
 
     pub(super) fn into_text(self, path: &str) -> Result<String, BadTypedData> {
         match self {
             Self::Text(text) => Ok(text),
-            other => Err(wrong(path, &other, "a string")),
+            other => Err(invalid_value(path, &other, "a string")),
         }
     }
 }
 
 /// Returns the error for a value of the wrong form.
-pub(super) fn wrong(path: &str, given: &Json, want: impl Into<String>) -> BadTypedData {
+pub(super) fn invalid_value(path: &str, given: &Json, want: impl Into<String>) -> BadTypedData {
     let path = if path.is_empty() { "the document" } else { path }.into();
     BadTypedData::Value { path, given: given.to_string(), want: want.into() }
 }

@@ -6,18 +6,18 @@
 //! extent is unknown.
 
 use super::domain::Domain;
-use super::hash::Leaf;
+use super::hash::Scalar;
 use super::values::Values;
-use crate::evm::{PERMIT2, amount, lower, most};
+use crate::evm::{PERMIT2, amount, lower_hex, allowance_cap};
 use alloy_primitives::Address;
 use tally_domain::Edition;
-use tally_domain::facts::{Allowance, Amount, AssetRef, Most};
+use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap};
 
 const ERC2612: &str = "Permit(address owner,address spender,uint256 value,uint256 nonce,uint256 deadline)";
 const DAI: &str = "Permit(address holder,address spender,uint256 nonce,uint256 expiry,bool allowed)";
 /// ERC-4494, and the positions of Uniswap.
-const PIECE: &str = "Permit(address spender,uint256 tokenId,uint256 nonce,uint256 deadline)";
-const ALL_PIECES: &str = "PermitForAll(address operator,bool approved,uint256 nonce,uint256 deadline)";
+const NFT_PERMIT: &str = "Permit(address spender,uint256 tokenId,uint256 nonce,uint256 deadline)";
+const NFT_PERMIT_FOR_ALL: &str = "PermitForAll(address operator,bool approved,uint256 nonce,uint256 deadline)";
 const PERMIT_SINGLE: &str = "PermitSingle(PermitDetails details,address spender,uint256 sigDeadline)\
     PermitDetails(address token,uint160 amount,uint48 expiration,uint48 nonce)";
 const PERMIT_BATCH: &str = "PermitBatch(PermitDetails[] details,address spender,uint256 sigDeadline)\
@@ -48,13 +48,13 @@ pub(super) fn allowances(
     encode_type: &str,
     values: Values<'_>,
 ) -> Vec<Allowance> {
-    let known = |domain: &Domain| known(domain.contract?, encode_type, values);
+    let standard_allowances = |domain: &Domain| standard_allowances(domain.contract?, encode_type, values);
     match edition {
-        Edition::One => domain.chain_id.and_then(|_| known(domain)).unwrap_or_default(),
+        Edition::One => domain.chain_id.and_then(|_| standard_allowances(domain)).unwrap_or_default(),
         Edition::Two => {
             // A permit without a chain is valid on every chain, so its stated amount is not a bound.
             let bounded = domain.chain_id.or_else(|| domain.chain_in_salt());
-            let read = bounded.and_then(|_| known(domain).or_else(|| of_pieces(domain.contract?, encode_type, values)));
+            let read = bounded.and_then(|_| standard_allowances(domain).or_else(|| nft_allowances(domain.contract?, encode_type, values)));
             read.unwrap_or_else(|| by_name(domain, primary_type, values).into_iter().collect())
         }
     }
@@ -63,53 +63,53 @@ pub(super) fn allowances(
 /// The unlimited allowance of a message that is called a permit and has a spender, but is none of the known ones.
 fn by_name(domain: &Domain, primary_type: &str, values: Values<'_>) -> Option<Allowance> {
     let named = |path: &str| SPENDERS.contains(&path.rsplit('.').next().unwrap_or(path));
-    let spender = values.0.iter().find_map(|(path, leaf)| match leaf {
-        Leaf::Address(spender) if named(path) => Some(*spender),
+    let spender = values.0.iter().find_map(|(path, scalar)| match scalar {
+        Scalar::Address(spender) if named(path) => Some(*spender),
         _ => None,
     });
-    let contract = domain.contract.map(lower).unwrap_or_default();
+    let contract = domain.contract.map(lower_hex).unwrap_or_default();
     let primary_type = primary_type.to_ascii_lowercase();
     NAMES.iter().any(|name| primary_type.contains(name)).then_some(Allowance {
         asset: AssetRef::Contract(contract.clone()),
-        most: Most::Unlimited,
+        cap: AllowanceCap::Unlimited,
         owner: String::new(),
-        keeper: contract,
-        spender: lower(spender?),
-        use_by: None,
-        ends: None,
+        registry: contract,
+        spender: lower_hex(spender?),
+        submit_by: None,
+        expires_at: None,
     })
 }
 
 /// Reads an allowance for one NFT or for a whole collection.
-fn of_pieces(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
+fn nft_allowances(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
     let (asset, most, spender) = match encode_type {
-        PIECE => {
+        NFT_PERMIT => {
             let id = amount(values.uint("tokenId")?);
-            (AssetRef::Item { contract: lower(contract), id }, Most::UpTo(Amount::from(1)), "spender")
+            (AssetRef::Item { contract: lower_hex(contract), id }, AllowanceCap::UpTo(Amount::from(1)), "spender")
         }
-        ALL_PIECES => {
-            let most = if values.flag("approved")? { Most::Unlimited } else { Most::UpTo(Amount::from(0)) };
-            (AssetRef::Collection(lower(contract)), most, "operator")
+        NFT_PERMIT_FOR_ALL => {
+            let most = if values.flag("approved")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
+            (AssetRef::Collection(lower_hex(contract)), most, "operator")
         }
         _ => return None,
     };
-    let spender = lower(values.address(spender)?);
-    let use_by = values.moment("deadline");
-    Some(vec![Allowance { asset, most, owner: String::new(), keeper: lower(contract), spender, use_by, ends: None }])
+    let spender = lower_hex(values.address(spender)?);
+    let use_by = values.timestamp("deadline");
+    Some(vec![Allowance { asset, cap: most, owner: String::new(), registry: lower_hex(contract), spender, submit_by: use_by, expires_at: None }])
 }
 
 /// The allowances of a message whose type is known in full.
-fn known(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
+fn standard_allowances(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec<Allowance>> {
     let message = Permit(values);
     match encode_type {
         ERC2612 => {
-            let most = most(values.uint("value")?);
-            Some(vec![message.by("owner", contract, most, values.moment("deadline"))?])
+            let most = allowance_cap(values.uint("value")?);
+            Some(vec![message.token_permit("owner", contract, most, values.timestamp("deadline"))?])
         }
         DAI => {
-            let most = if values.flag("allowed")? { Most::Unlimited } else { Most::UpTo(Amount::from(0)) };
+            let most = if values.flag("allowed")? { AllowanceCap::Unlimited } else { AllowanceCap::UpTo(Amount::from(0)) };
             // DAI: "expiry == 0 || now <= expiry".
-            Some(vec![message.by("holder", contract, most, values.moment("expiry").filter(|at| *at != 0))?])
+            Some(vec![message.token_permit("holder", contract, most, values.timestamp("expiry").filter(|at| *at != 0))?])
         }
         PERMIT_SINGLE if contract == PERMIT2 => Some(vec![message.details("details")?]),
         PERMIT_BATCH if contract == PERMIT2 => message.each("details", |path| message.details(path)),
@@ -123,9 +123,9 @@ fn known(contract: Address, encode_type: &str, values: Values<'_>) -> Option<Vec
     }
 }
 
-/// Whether the type starts with `begins` and has exactly one more member, of any type. Permit2 hashes no other shape.
-fn has_witness(encode_type: &str, begins: &str) -> bool {
-    let rest = encode_type.strip_prefix(begins).and_then(|rest| rest.split_once(')'));
+/// Whether the type starts with `prefix` and has exactly one more member, of any type. Permit2 hashes no other shape.
+fn has_witness(encode_type: &str, prefix: &str) -> bool {
+    let rest = encode_type.strip_prefix(prefix).and_then(|rest| rest.split_once(')'));
     rest.is_some_and(|(witness, types)| {
         !witness.contains(',') && types.split(')').any(|definition| definition == TOKEN_PERMISSIONS)
     })
@@ -135,39 +135,39 @@ struct Permit<'a>(Values<'a>);
 
 impl Permit<'_> {
     /// A permit handled by the token contract itself. Once it is submitted, the allowance lasts until it is revoked.
-    fn by(&self, owner: &str, token: Address, most: Most, use_by: Option<u64>) -> Option<Allowance> {
-        let (asset, owner) = (AssetRef::Contract(lower(token)), lower(self.0.address(owner)?));
-        let (keeper, spender) = (lower(token), lower(self.0.address("spender")?));
-        Some(Allowance { asset, most, owner, keeper, spender, use_by, ends: None })
+    fn token_permit(&self, owner: &str, token: Address, most: AllowanceCap, use_by: Option<u64>) -> Option<Allowance> {
+        let (asset, owner) = (AssetRef::Contract(lower_hex(token)), lower_hex(self.0.address(owner)?));
+        let (keeper, spender) = (lower_hex(token), lower_hex(self.0.address("spender")?));
+        Some(Allowance { asset, cap: most, owner, registry: keeper, spender, submit_by: use_by, expires_at: None })
     }
 
     /// Permit2's `PermitDetails`. Without an expiration, the allowance ends within the block in which it is submitted.
     fn details(&self, path: &str) -> Option<Allowance> {
-        let use_by = self.0.moment("sigDeadline");
-        let ends = self.0.moment(&format!("{path}.expiration"))?;
+        let use_by = self.0.timestamp("sigDeadline");
+        let ends = self.0.timestamp(&format!("{path}.expiration"))?;
         Some(Allowance {
-            most: most(self.0.uint(&format!("{path}.amount"))?),
-            ends: if ends == 0 { use_by } else { Some(ends) },
+            cap: allowance_cap(self.0.uint(&format!("{path}.amount"))?),
+            expires_at: if ends == 0 { use_by } else { Some(ends) },
             ..self.permit2(path, use_by)?
         })
     }
 
     /// Permit2's `TokenPermissions`: used once, by the deadline.
     fn permitted(&self, path: &str) -> Option<Allowance> {
-        let use_by = self.0.moment("deadline");
-        let most = most(self.0.uint(&format!("{path}.amount"))?);
-        Some(Allowance { most, ends: use_by, ..self.permit2(path, use_by)? })
+        let use_by = self.0.timestamp("deadline");
+        let most = allowance_cap(self.0.uint(&format!("{path}.amount"))?);
+        Some(Allowance { cap: most, expires_at: use_by, ..self.permit2(path, use_by)? })
     }
 
     fn permit2(&self, path: &str, use_by: Option<u64>) -> Option<Allowance> {
         Some(Allowance {
-            asset: AssetRef::Contract(lower(self.0.address(&format!("{path}.token"))?)),
-            most: Most::Unlimited,
+            asset: AssetRef::Contract(lower_hex(self.0.address(&format!("{path}.token"))?)),
+            cap: AllowanceCap::Unlimited,
             owner: String::new(),
-            keeper: lower(PERMIT2),
-            spender: lower(self.0.address("spender")?),
-            use_by,
-            ends: None,
+            registry: lower_hex(PERMIT2),
+            spender: lower_hex(self.0.address("spender")?),
+            submit_by: use_by,
+            expires_at: None,
         })
     }
 

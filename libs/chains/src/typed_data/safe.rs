@@ -1,7 +1,7 @@
 //! Transactions of Safe (`SafeTx`), whose owners sign them as typed data. The call within is read like a transaction's.
 
 use super::values::Values;
-use crate::evm::{call_of_contract, delegated_call, lower};
+use crate::evm::{contract_call_facts, delegated_call, lower_hex};
 use alloy_primitives::{Address, U256, address};
 use alloy_sol_types::SolCall as _;
 use tally_domain::Edition;
@@ -59,15 +59,15 @@ pub(super) fn transaction(
     let batch =
         if call.delegated && MULTI_SEND.contains(&call.to) { multiSendCall::abi_decode(call.input).ok() } else { None };
     let batch = batch.filter(|batch| batch.abi_encode() == call.input);
-    let (by, calls) = match batch.as_ref().and_then(|batch| packed(&batch.transactions)) {
-        Some(calls) => (lower(call.to), calls),
+    let (batch_contract, calls) = match batch.as_ref().and_then(|batch| unpack_calls(&batch.transactions)) {
+        Some(calls) => (lower_hex(call.to), calls),
         None => (String::new(), vec![call]),
     };
-    Some(SafeTransaction { batch: by, calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect() })
+    Some(SafeTransaction { batch: batch_contract, calls: calls.iter().map(|call| call.read(edition, chain, safe)).collect() })
 }
 
 /// The calls of a batch: for each a byte for the operation, the address, the value, the length of the data, and the data.
-fn packed(mut rest: &[u8]) -> Option<Vec<Call<'_>>> {
+fn unpack_calls(mut rest: &[u8]) -> Option<Vec<Call<'_>>> {
     let mut calls = Vec::new();
     while let Some((operation, after)) = rest.split_first() {
         let (to, after) = after.split_first_chunk::<20>()?;
@@ -90,15 +90,15 @@ impl Call<'_> {
     fn read(&self, edition: Edition, chain: &str, safe: Address) -> SafeCall {
         let mut effect = match self.delegated {
             true => delegated_call(chain, self.to, self.input),
-            false => call_of_contract(edition, chain, self.to, self.value, self.input),
+            false => contract_call_facts(edition, chain, self.to, self.value, self.input),
         };
         if let Facts::Transaction(tx) = &mut effect {
             let payers = tx.movements.iter_mut().map(|movement| &mut movement.from);
             let owners = tx.allowances.iter_mut().map(|allowance| &mut allowance.owner);
             // An empty account would mean the signing key's own, but here the Safe is the sender.
-            payers.chain(owners).filter(|account| account.is_empty()).for_each(|account| *account = lower(safe));
+            payers.chain(owners).filter(|account| account.is_empty()).for_each(|account| *account = lower_hex(safe));
         }
-        SafeCall { to: lower(self.to), delegated: self.delegated, effect }
+        SafeCall { to: lower_hex(self.to), delegated: self.delegated, effect }
     }
 }
 

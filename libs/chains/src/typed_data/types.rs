@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const TYPES_MAX: usize = 64;
 
 /// Maximum number of array dimensions of one member.
-const BRACKETS_MAX: usize = 8;
+const DIMENSIONS_MAX: usize = 8;
 
 /// Maximum length of a type or member name, above anything in real contracts. Paths repeat a name for each value.
 const NAME_MAX_BYTES: usize = 128;
@@ -71,23 +71,23 @@ impl Types {
     }
 
     /// The members of the domain, where the document has its type.
-    pub(super) fn of_domain(&self) -> Option<&[Member]> {
+    pub(super) fn domain_members(&self) -> Option<&[Member]> {
         self.0.get(domain::TYPE_NAME).map(Vec::as_slice)
     }
 
     /// Infers a missing primary type as ethers does: it is the only type that no other type refers to.
-    pub(super) fn only_root(&self) -> Result<String, BadTypedData> {
+    pub(super) fn infer_primary_type(&self) -> Result<String, BadTypedData> {
         let has = |(of, members): (&String, &Vec<Member>), name: &str| {
             of != name && members.iter().any(|m| m.kind.structure() == Some(name))
         };
-        let of_messages = self.0.keys().filter(|name| *name != domain::TYPE_NAME);
-        let roots: Vec<_> = of_messages.filter(|name| !self.0.iter().any(|of| has(of, name))).collect();
+        let message_types = self.0.keys().filter(|name| *name != domain::TYPE_NAME);
+        let roots: Vec<_> = message_types.filter(|name| !self.0.iter().any(|of| has(of, name))).collect();
         match roots.as_slice() {
             [only] => Ok((*only).clone()),
             [] => Err(BadTypedData::Missing { path: "primaryType".into() }),
             several => {
                 let names: Vec<_> = several.iter().map(|name| name.as_str()).collect();
-                Err(BadTypedData::AnyPrimaryType { candidates: names.join(", ") })
+                Err(BadTypedData::AmbiguousPrimaryType { candidates: names.join(", ") })
             }
         }
     }
@@ -102,14 +102,14 @@ impl Types {
             }
         }
         found.remove(name);
-        self.agreed(name, &found)?;
+        self.check_colon_names(name, &found)?;
         let all = std::iter::once(name).chain(found);
         all.map(|name| self.encode_one(name)).collect()
     }
 
     /// Rejects names with a colon where wallets would compute different hashes. viem and MetaMask look up a struct by
     /// the part before the first colon, and ethers by the whole name.
-    fn agreed(&self, name: &str, others: &BTreeSet<&str>) -> Result<(), BadTypedData> {
+    fn check_colon_names(&self, name: &str, others: &BTreeSet<&str>) -> Result<(), BadTypedData> {
         let split = |name: &str| name.split_once(':').map(|(before, _)| before.to_owned());
         let alone = others.is_empty() && split(name).is_none_or(|before| !self.0.contains_key(&before));
         match std::iter::once(&name).chain(others).find(|name| name.contains(':')) {
@@ -195,7 +195,7 @@ fn kind(text: &str) -> Option<Kind> {
         None => return None,
     };
     let mut rest = brackets;
-    for _ in 0..BRACKETS_MAX {
+    for _ in 0..DIMENSIONS_MAX {
         let Some((length, after)) = rest.strip_prefix('[').and_then(|r| r.split_once(']')) else { break };
         let length = match length {
             "" => None,

@@ -62,7 +62,7 @@ fn transaction(d: Decoded) -> TransactionFacts {
 
 fn why_opaque(fields: &Eip1559) -> String {
     match evm("eip155:1", &eip1559_unsigned(fields)).unwrap().facts {
-        Facts::Opaque(o) => o.why,
+        Facts::Opaque(o) => o.description,
         other => panic!("not opaque: {other:?}"),
     }
 }
@@ -255,29 +255,29 @@ fn transfers_are_decoded_to_their_movements() {
     let zero = transaction(evm("eip155:1", &eip1559_unsigned(&zero)).unwrap());
     assert_eq!(zero.movements[0].amount, amount(0));
 
-    let most = Eip1559 { gas_limit: u64::MAX, max_fee_per_gas: u128::MAX, ..transfer_of_one_ether() };
-    let most = transaction(evm("eip155:1", &eip1559_unsigned(&most)).unwrap());
-    assert!(most.fee_max > amount(u128::MAX));
+    let max = Eip1559 { gas_limit: u64::MAX, max_fee_per_gas: u128::MAX, ..transfer_of_one_ether() };
+    let max = transaction(evm("eip155:1", &eip1559_unsigned(&max)).unwrap());
+    assert!(max.fee_max > amount(u128::MAX));
 }
 
 #[test]
 fn unrecognised_transactions_are_opaque() {
     let create = Eip1559 { to: None, input: vec![0x60], ..transfer_of_one_ether() };
     assert_eq!(why_opaque(&create), "contract creation");
-    let unlike = "call whose data is not the one encoding of transfer(address,uint256)";
+    let not_canonical = "call whose data is not the one encoding of transfer(address,uint256)";
     let good = token_transfer(1);
     for (change, why) in [
         (vec![0xa9, 0x05, 0x9c], "contract call with 3 bytes of call data, too few for a selector"),
-        (good.input[..67].to_vec(), unlike),
-        ([good.input.as_slice(), &[0]].concat(), unlike),
-        (good.input[..4].to_vec(), unlike),
+        (good.input[..67].to_vec(), not_canonical),
+        ([good.input.as_slice(), &[0]].concat(), not_canonical),
+        (good.input[..4].to_vec(), not_canonical),
     ] {
         assert_eq!(why_opaque(&Eip1559 { input: change, ..good.clone() }), why);
     }
     for padding in 4..16 {
         let mut dirty = good.clone();
         dirty.input[padding] = 1;
-        assert_eq!(why_opaque(&dirty), unlike, "byte {padding}");
+        assert_eq!(why_opaque(&dirty), not_canonical, "byte {padding}");
     }
     for selector in ["deadbeef", "39509351", "5ae401dc"] {
         let mut other = good.clone();

@@ -15,7 +15,7 @@ const V9: &str = include_str!("../samples/pain.001.001.09.xml");
 const V11: &str = include_str!("../samples/pain.001.001.11.xml");
 
 /// Informational elements that do not affect the facts. A party's `Id` is one too.
-const INERT: [&str; 21] = [
+const INFORMATIONAL: [&str; 21] = [
     "BtchBookg",
     "CtctDtls",
     "CtgyPurp",
@@ -103,13 +103,13 @@ fn later_versions_are_parsed_with_their_own_element_names() {
     assert_eq!(transfer.creditor.as_str(), "other:USABA:021000021/87654");
     assert_eq!(facts(&V11.replace("001.11", "001.09")), f);
 
-    let says = |file: &str, words: &str| assert!(fault(file).to_string().contains(words), "{}", fault(file));
+    let assert_message = |file: &str, phrase: &str| assert!(fault(file).to_string().contains(phrase), "{}", fault(file));
     let later = V3.replace("001.03", "001.09");
-    says(&later, "put it into `Dt`: `<Dt>2026-11-23</Dt>`");
-    says(&later.replace("<ReqdExctnDt>2026-11-23<", "<ReqdExctnDt><Dt>2026-11-23</Dt><"), "no `BIC`; write `BICFI`");
+    assert_message(&later, "put it into `Dt`: `<Dt>2026-11-23</Dt>`");
+    assert_message(&later.replace("<ReqdExctnDt>2026-11-23<", "<ReqdExctnDt><Dt>2026-11-23</Dt><"), "no `BIC`; write `BICFI`");
     let earlier = V9.replace("001.09", "001.03");
-    says(&earlier, "has the date itself");
-    says(&earlier.replace("<DtTm>2026-11-23T09:00:00Z</DtTm>", "2026-11-23"), "no `BICFI`; write `BIC`");
+    assert_message(&earlier, "has the date itself");
+    assert_message(&earlier.replace("<DtTm>2026-11-23T09:00:00Z</DtTm>", "2026-11-23"), "no `BICFI`; write `BIC`");
 }
 
 #[test]
@@ -181,9 +181,9 @@ fn an_unknown_element_is_refused_wherever_it_is() {
             let changed = format!("{}<Xtra>1</Xtra>{}", &file[..at], &file[at..]);
             let party_id = |i: usize| open[i] == "Id" && ["InitgPty", "Dbtr", "Cdtr"].contains(&open[i - 1].as_str());
             let bank_part = |i: usize| open[i] == "Nm" && open[i - 1] == "FinInstnId";
-            let inert = (1..open.len()).any(|i| INERT.contains(&open[i].as_str()) || party_id(i) || bank_part(i))
+            let informational = (1..open.len()).any(|i| INFORMATIONAL.contains(&open[i].as_str()) || party_id(i) || bank_part(i))
                 || open.last().is_some_and(|name| name == "Nm" && open.iter().any(|o| o.ends_with("Acct")));
-            if inert {
+            if informational {
                 assert_eq!(facts(&changed), facts(file), "{open:?}");
             } else {
                 let found = fault(&changed);

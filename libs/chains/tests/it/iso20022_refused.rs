@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use tally_chains::iso20022::{BadPayment, DEPTH_MAX, ELEMENTS_MAX, FILE_MAX_BYTES, Fault, payment};
 use tally_chains::{ChainError, decode};
-use tally_domain::account::Hidden;
+use tally_domain::account::HiddenChar;
 use tally_domain::{PayloadKind, Reason, Scheme};
 
 const V3: &str = include_str!("../samples/pain.001.001.03.xml");
@@ -32,8 +32,8 @@ fn entity(name: &str) -> Fault {
     Fault::Entity { name: name.into() }
 }
 
-fn parted(what: &'static str, within: &str) -> Fault {
-    Fault::Parted { what, within: within.into() }
+fn split_text(what: &'static str, within: &str) -> Fault {
+    Fault::SplitText { what, within: within.into() }
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn ambiguous_markup_is_rejected() {
         ("10<![CDATA[00.00]]>", "CDATA section"),
         ("<![CDATA[10]]><![CDATA[00.00]]>", "second CDATA section"),
     ] {
-        assert_eq!(fault(with(V3, "1000.00", to)), parted(what, "InstdAmt"));
+        assert_eq!(fault(with(V3, "1000.00", to)), split_text(what, "InstdAmt"));
     }
     assert_eq!(fault(with(V3, "1000.00", "1000.00<?x y?>")), Fault::Instruction);
     let styled = with(V3, "<Document", "<?xml-stylesheet href=\"x.xsl\"?>\n<Document");
@@ -119,10 +119,10 @@ fn invalid_utf8_and_truncated_files_are_rejected() {
     let at = V3.find('ö').unwrap();
     latin1.splice(at..at + 2, [0xf6]);
     assert_eq!(bad(&latin1), BadPayment { line: 10, fault: Fault::NotUtf8 { byte: 0xf6 } });
-    let control = Fault::Control { character: Hidden('\0') };
+    let control = Fault::Control { character: HiddenChar('\0') };
     assert_eq!(bad(with(V3, "Inkt", "Ink\0t")), BadPayment { line: 56, fault: control });
     let utf16: Vec<u8> = V11.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(fault(utf16), Fault::Unmarked);
+    assert_eq!(fault(utf16), Fault::MissingBom);
     assert_eq!(payment(b""), Err(ChainError::Empty));
 
     let whole = V9.trim_end().len();
@@ -271,7 +271,7 @@ fn other_payment_methods_are_rejected() {
     }
     let service = with(V3, "<SvcLvl>", "<SvcLvl><Cd>URGP</Cd></SvcLvl><SvcLvl>");
     assert!(matches!(fault(service), Fault::Duplicate { element, .. } if element == "SvcLvl"));
-    let twice = |file, element| assert_eq!(fault(file), Fault::Twice { element });
+    let twice = |file, element| assert_eq!(fault(file), Fault::SetAtBothLevels { element });
     twice(with(V3, "<Amt>", "<PmtTpInf><InstrPrty>HIGH</InstrPrty></PmtTpInf><Amt>"), "PmtTpInf");
     twice(with(V3, "<Cdtr>", "<ChrgBr>CRED</ChrgBr><Cdtr>"), "ChrgBr");
 }
@@ -313,13 +313,13 @@ proptest! {
     /// Pieces of XML and of the standard in any order.
     #[test]
     fn parsing_random_xml_fragments_never_panics(
-        pieces in proptest::collection::vec("<[/!?]?(Document|PmtInf|IBAN|--|DOCTYPE|xml)?/?>|[&;\\[\\]<>\"'= a1-]{0,3}", 0..40),
+        fragments in proptest::collection::vec("<[/!?]?(Document|PmtInf|IBAN|--|DOCTYPE|xml)?/?>|[&;\\[\\]<>\"'= a1-]{0,3}", 0..40),
         at in any::<prop::sample::Index>(),
     ) {
-        let pieces = pieces.concat();
-        let _ = payment(pieces.as_bytes());
+        let fragments = fragments.concat();
+        let _ = payment(fragments.as_bytes());
         let (mut file, at) = (V9.as_bytes().to_vec(), at.index(V9.len()));
-        file.splice(at..at, pieces.into_bytes());
+        file.splice(at..at, fragments.into_bytes());
         let _ = payment(&file);
     }
 

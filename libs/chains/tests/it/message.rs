@@ -55,7 +55,7 @@ fn empty_messages_and_messages_for_a_chain_are_refused() {
 #[test]
 fn non_text_message_reports_the_reason_and_position() {
     let why = |content: &[u8]| {
-        not_readable(Edition::Two, content).map(|why| format!("{why}: {}", why.way_out())).unwrap_or_default()
+        not_readable(Edition::Two, content).map(|why| format!("{why}: {}", why.advice())).unwrap_or_default()
     };
     assert_eq!(why(b"0e9d55f1c2a74b6088d3aa7e1f20b94c"), "32 bytes may be a digest: add a word or take one out");
     assert_eq!(why(b"Caf\xe9 Mosel"), "not UTF-8 (byte 4 is 0xE9): save it as UTF-8");
@@ -92,7 +92,7 @@ fn message_that_a_chain_accepts_as_a_transaction_is_not_text() {
 
 /// A transfer of 1.5 SOL as the official library (`solana-message`, through solders 0.29) writes it: without a version, as
 /// version 0, the same with a table of accounts, as version 1, and that with a fee.
-fn of_solana() -> [Vec<u8>; 5] {
+fn solana_messages() -> [Vec<u8>; 5] {
     let key = |byte: &str| byte.repeat(32);
     let (payer, payee, system, hash, table) = (key("11"), key("22"), key("00"), key("33"), key("44"));
     let data = "02000000002f685900000000";
@@ -108,7 +108,7 @@ fn of_solana() -> [Vec<u8>; 5] {
 
 #[test]
 fn no_ed25519_key_signs_a_transaction_of_solana_as_a_message() {
-    for (nth, message) in of_solana().into_iter().enumerate() {
+    for (nth, message) in solana_messages().into_iter().enumerate() {
         for edition in [Edition::One, Edition::Two] {
             let by_shares = decode_as(edition, PayloadKind::Message, Scheme::Ed25519, "", &message).unwrap_err();
             assert_eq!((by_shares.reason(), &by_shares), (Reason::TxType, &ChainError::SolanaTransaction), "{nth}");

@@ -26,7 +26,7 @@ fn spend_of_each_address_type_passes_consensus_in_both_psbt_versions() {
             (VENDOR, PAID, FEE),
             "{kinds:?}"
         );
-        assert_eq!((facts.kept.len(), facts.kept[0].path.to_string()), (1, "m/1/3".into()));
+        assert_eq!((facts.retained.len(), facts.retained[0].path.to_string()), (1, "m/1/3".into()));
         let signed = owner.sign(&psbt.serialize());
         assert_valid(&psbt, &signed.transaction);
         let tx: Transaction = deserialize(&signed.transaction).unwrap();
@@ -35,17 +35,17 @@ fn spend_of_each_address_type_passes_consensus_in_both_psbt_versions() {
         assert!(FEE.div_ceil(tx.vsize() as u64).abs_diff(facts.fee_rate) <= 1, "{} {}", tx.vsize(), facts.fee_rate);
 
         // Nothing but the signatures is new, and nothing is final.
-        let mut answer = Psbt::deserialize(&signed.payload).unwrap();
-        for input in &mut answer.inputs {
+        let mut returned = Psbt::deserialize(&signed.payload).unwrap();
+        for input in &mut returned.inputs {
             assert_eq!(std::mem::take(&mut input.partial_sigs).len() + input.tap_key_sig.take().iter().count(), 1);
         }
-        assert_eq!(answer, psbt);
+        assert_eq!(returned, psbt);
         assert_eq!(owner.sign(&signed.payload), signed, "signed again, it has no key twice");
 
-        let of_two = owner.sign(&version_two(&psbt, 0b111));
-        assert_eq!(of_two.transaction, signed.transaction);
+        let signed_v2 = owner.sign(&version_two(&psbt, 0b111));
+        assert_eq!(signed_v2.transaction, signed.transaction);
         assert_eq!(
-            of_two.payload,
+            signed_v2.payload,
             version_two(&Psbt::deserialize(&signed.payload).unwrap(), 0b100),
             "closed, of version 2"
         );
@@ -83,7 +83,7 @@ fn taproot_needs_no_previous_transactions_and_spends_outputs_with_scripts() {
 fn multisig_signature_is_added_and_the_last_one_finalises() {
     let signers = [Owner::seeded(1), Owner::seeded(2), Owner::seeded(3)];
     for wrap in [Wrap::P2wsh, Wrap::P2shP2wsh, Wrap::P2sh] {
-        let psbt = shared_payment(&signers, wrap);
+        let psbt = multisig_payment(&signers, wrap);
         let first = signers[2].sign(&psbt.serialize());
         assert_eq!((first.transaction.len(), first.transaction_id.as_str()), (0, ""));
         assert_valid(&psbt, &signers[0].sign(&first.payload).transaction);
@@ -102,7 +102,7 @@ fn key_paths_are_found_in_any_wallet_convention_and_unknown_fields_are_preserved
     for origin in [vec![44, 7], vec![], vec![hardened(84), hardened(0), hardened(0)], vec![0]] {
         let mut psbt = Owner { origin: Some(origin), ..owner.clone() }.payment(&[AddressType::P2wpkh; 2]);
         psbt.inputs[1].unknown.insert(raw::Key { type_value: 0xf0, key: vec![1] }, vec![2]);
-        assert_eq!(owner.facts(&psbt).kept[0].path.to_string(), "m/44/7/1/3");
+        assert_eq!(owner.facts(&psbt).retained[0].path.to_string(), "m/44/7/1/3");
         let signed = owner.sign(&psbt.serialize());
         assert_valid(&psbt, &signed.transaction);
         assert_eq!(Psbt::deserialize(&signed.payload).unwrap().inputs[1].unknown, psbt.inputs[1].unknown);
@@ -133,11 +133,11 @@ fn replacement_is_anchored_to_a_coin_that_both_transactions_spend() {
     assert_eq!([anchor(&second), anchor(&replacing(&most, &second).unwrap())], [anchor(&first); 2]);
 
     assert!(matches!(replacing(&first, &more).unwrap_err().fault, PsbtFault::NoReplacement { .. }));
-    let mut lying = Psbt::deserialize(&second).unwrap();
-    lying.inputs.remove(0);
-    lying.unsigned_tx.input.remove(0);
-    lying.unsigned_tx.output[1].value -= bitcoin::Amount::from_sat(COIN);
-    assert!(matches!(owner.fault(&lying.serialize()), PsbtFault::NoReplacement { .. }), "nodes check the mark");
+    let mut forged = Psbt::deserialize(&second).unwrap();
+    forged.inputs.remove(0);
+    forged.unsigned_tx.input.remove(0);
+    forged.unsigned_tx.output[1].value -= bitcoin::Amount::from_sat(COIN);
+    assert!(matches!(owner.fault(&forged.serialize()), PsbtFault::NoReplacement { .. }), "nodes check the mark");
 }
 
 #[test]
@@ -163,8 +163,8 @@ fn network_is_identified_by_genesis_block_and_has_its_own_address_format() {
         assert_eq!(read(Edition::Two, chain).unwrap_err().reason(), Reason::ChainMismatch, "{chain}");
     }
     assert_eq!(read(Edition::One, Network::Bitcoin.chain()).unwrap_err().reason(), Reason::ParameterRange);
-    let of_solana = tally_chains::Wallet { scheme: Scheme::Ed25519, ..owner.wallet() };
-    let refused = of_solana.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt);
+    let solana_wallet = tally_chains::Wallet { scheme: Scheme::Ed25519, ..owner.wallet() };
+    let refused = solana_wallet.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt);
     assert_eq!(refused.unwrap_err().reason(), Reason::KeyScheme);
 }
 
@@ -174,7 +174,7 @@ fn hsm_key_has_a_single_address() {
     let mut psbt = owner.payment(&[AddressType::P2wpkh; 2]);
     psbt.inputs.iter_mut().for_each(|input| input.bip32_derivation.clear());
     psbt.outputs[1].bip32_derivation.clear();
-    assert_eq!(owner.facts(&psbt).kept[0].path.to_string(), "m");
+    assert_eq!(owner.facts(&psbt).retained[0].path.to_string(), "m");
     assert_valid(&psbt, &owner.sign(&psbt.serialize()).transaction);
     let account = Account::new(&owner.wallet(), Network::Bitcoin).unwrap();
     assert!(account.xpub().is_none() && !account.descriptor(AddressType::P2wpkh, "0").contains('*'));

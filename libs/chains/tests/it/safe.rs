@@ -10,7 +10,7 @@ const SAFE: &str = "0x00000000000000000000000000000000000005af";
 const USDC: &str = "0xa0b86991c6218b36c1d19d4a2e9eb0ce3606eb48";
 /// `MultiSendCallOnly` 1.4.1, as `safe-deployments` has it.
 const MULTI_SEND: &str = "0x9641d764fc13c8b624c04430c7356c1c7c8102e2";
-const NOBODY: &str = "0x0000000000000000000000000000000000000000";
+const ZERO_ADDRESS: &str = "0x0000000000000000000000000000000000000000";
 
 fn safe_tx(to: &str, operation: u8, data: &[u8]) -> Value {
     json!({
@@ -23,7 +23,7 @@ fn safe_tx(to: &str, operation: u8, data: &[u8]) -> Value {
         "domain": { "chainId": 1, "verifyingContract": SAFE },
         "message": {
             "to": to, "value": "0", "data": format!("0x{}", hex::encode(data)), "operation": operation, "safeTxGas": "0",
-            "baseGas": "0", "gasPrice": "0", "gasToken": NOBODY, "refundReceiver": NOBODY, "nonce": 7,
+            "baseGas": "0", "gasPrice": "0", "gasToken": ZERO_ADDRESS, "refundReceiver": ZERO_ADDRESS, "nonce": 7,
         },
     })
 }
@@ -83,13 +83,13 @@ fn batch_through_the_official_safe_contract_is_decoded_call_by_call() {
     assert_eq!((batch.batch.as_str(), batch.calls.len()), (MULTI_SEND, 2));
     assert_pays(&batch.calls[0], 5);
     assert!(batch.calls[1].delegated);
-    let (more, to_nobody) = ([two.as_slice(), &[0]].concat(), packed(0, NOBODY, &[]));
+    let (more, to_zero) = ([two.as_slice(), &[0]].concat(), packed(0, ZERO_ADDRESS, &[]));
     for other in [
         // Anybody can write a contract with this function.
         safe_tx(ALICE, 1, &multi_send(&two)),
         safe_tx(MULTI_SEND, 0, &multi_send(&two)),
         safe_tx(MULTI_SEND, 1, &multi_send(&more)),
-        safe_tx(MULTI_SEND, 1, &multi_send(&to_nobody)),
+        safe_tx(MULTI_SEND, 1, &multi_send(&to_zero)),
         safe_tx(MULTI_SEND, 1, &multi_send(&[])),
         safe_tx(MULTI_SEND, 1, &[multi_send(&two), vec![0]].concat()),
     ] {

@@ -32,7 +32,7 @@ fn facts_of(to: Address, input: &[u8]) -> Facts {
 }
 
 /// Returns the facts of a call, or `None` if it is opaque.
-fn understood(to: Address, input: &[u8]) -> Option<TransactionFacts> {
+fn decoded_call(to: Address, input: &[u8]) -> Option<TransactionFacts> {
     match facts_of(to, input) {
         Facts::Transaction(tx) => Some(tx),
         Facts::Opaque(_) => None,
@@ -104,49 +104,49 @@ fn calls() -> Vec<(Address, Vec<u8>, &'static str)> {
 
 /// The effect of flipping one bit on a call's facts.
 #[derive(Debug, PartialEq, Eq)]
-enum Becomes {
+enum Effect {
     Opaque,
-    Another,
-    TheSame,
+    Changed,
+    Unchanged,
 }
 
-fn expected(kind: char, byte: usize, bit: usize) -> Becomes {
-    let within = |bytes: usize| if byte >= 32 - bytes { Becomes::Another } else { Becomes::Opaque };
+fn expected(kind: char, byte: usize, bit: usize) -> Effect {
+    let within = |bytes: usize| if byte >= 32 - bytes { Effect::Changed } else { Effect::Opaque };
     match kind {
         'a' | 't' => within(20),
         'e' => within(6),
-        'u' => Becomes::Another,
-        'b' if (byte, bit) == (31, 0) => Becomes::Another,
-        '8' if byte == 31 => Becomes::TheSame,
-        '-' => Becomes::TheSame,
-        _ => Becomes::Opaque,
+        'u' => Effect::Changed,
+        'b' if (byte, bit) == (31, 0) => Effect::Changed,
+        '8' if byte == 31 => Effect::Unchanged,
+        '-' => Effect::Unchanged,
+        _ => Effect::Opaque,
     }
 }
 
 #[test]
 fn flipped_call_bit_changes_the_facts_has_no_effect_or_makes_the_call_opaque() {
     for (to, good, words) in calls() {
-        let facts = understood(to, &good).unwrap();
+        let facts = decoded_call(to, &good).unwrap();
         for (at, kind) in words.chars().enumerate() {
             for (byte, bit) in (0..32).flat_map(|byte| (0..8).map(move |bit| (byte, bit))) {
                 let mut changed = good.clone();
                 changed[4 + 32 * at + byte] ^= 1 << bit;
-                let becomes = match understood(to, &changed) {
-                    None => Becomes::Opaque,
-                    Some(other) if other == facts => Becomes::TheSame,
-                    Some(_) => Becomes::Another,
+                let effect = match decoded_call(to, &changed) {
+                    None => Effect::Opaque,
+                    Some(other) if other == facts => Effect::Unchanged,
+                    Some(_) => Effect::Changed,
                 };
-                assert_eq!(becomes, expected(kind, byte, bit), "{} word {at}, byte {byte}, bit {bit}", facts.method);
+                assert_eq!(effect, expected(kind, byte, bit), "{} word {at}, byte {byte}, bit {bit}", facts.method);
             }
         }
         for bit in 0..32 {
             let mut other = good.clone();
             other[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(understood(to, &other), None, "{}: a selector of nothing", facts.method);
+            assert_eq!(decoded_call(to, &other), None, "{}: a selector of nothing", facts.method);
         }
         for longer in [1, 4, 32, 64] {
-            assert_eq!(understood(to, &[&good[..], &vec![0; longer][..]].concat()), None, "{longer} bytes behind it");
-            assert_eq!(understood(to, &good[..good.len() - longer]), None, "{longer} bytes fewer");
+            assert_eq!(decoded_call(to, &[&good[..], &vec![0; longer][..]].concat()), None, "{longer} bytes behind it");
+            assert_eq!(decoded_call(to, &good[..good.len() - longer]), None, "{longer} bytes fewer");
         }
     }
 }
@@ -156,25 +156,25 @@ fn flipped_call_bit_changes_the_facts_has_no_effect_or_makes_the_call_opaque() {
 fn every_multicall_byte_is_checked_including_padding() {
     let one = Bytes::from(call("transfer(address,uint256)", &(BOB, n(5)).abi_encode_params()));
     let good = call("multicall(bytes[])", &(vec![one.clone()],).abi_encode_params());
-    let facts = understood(TOKEN, &good).unwrap();
+    let facts = decoded_call(TOKEN, &good).unwrap();
     for at in 0..good.len() {
         let mut changed = good.clone();
         changed[at] ^= 1;
-        assert_ne!(understood(TOKEN, &changed).as_ref(), Some(&facts), "byte {at}");
+        assert_ne!(decoded_call(TOKEN, &changed).as_ref(), Some(&facts), "byte {at}");
     }
     assert_eq!(good.len(), 4 + 32 * 4 + 96, "68 bytes of a call are padded to 96");
     for at in 4 + 32 * 4 + 68..good.len() {
         let mut dirty = good.clone();
         dirty[at] = 1;
-        assert_eq!(understood(TOKEN, &dirty), None, "padding at {at}");
+        assert_eq!(decoded_call(TOKEN, &dirty), None, "padding at {at}");
     }
     // Permit2 has no `multicall`, and nested multicalls are not decoded.
-    assert_eq!(understood(PERMIT2, &good), None);
+    assert_eq!(decoded_call(PERMIT2, &good), None);
     let nested = call("multicall(bytes[])", &(vec![Bytes::from(good)],).abi_encode_params());
-    assert_eq!(understood(TOKEN, &nested), None);
+    assert_eq!(decoded_call(TOKEN, &nested), None);
     for signature in ["multicall(uint256,bytes[])", "multicall(bytes32,bytes[])"] {
         let input = call(signature, &(U256::MAX, vec![one.clone()]).abi_encode_params());
-        assert_eq!(understood(TOKEN, &input), None, "{signature}");
+        assert_eq!(decoded_call(TOKEN, &input), None, "{signature}");
     }
 }
 
@@ -185,7 +185,7 @@ fn arguments_at_non_canonical_offsets_are_opaque() {
     let word = |n: usize| U256::from(n).to_be_bytes::<32>();
     let padded = [&one[..], &[0; 28]].concat();
     let canonical = [&word(32)[..], &word(1), &word(32), &word(68), &padded].concat();
-    assert!(understood(TOKEN, &call("multicall(bytes[])", &canonical)).is_some(), "the control");
+    assert!(decoded_call(TOKEN, &call("multicall(bytes[])", &canonical)).is_some(), "the control");
     for elsewhere in [
         // The list a word further on, behind a count that says one; its one element a word further on.
         [&word(64)[..], &word(1), &word(1), &word(32), &word(68), &padded].concat(),
@@ -193,13 +193,13 @@ fn arguments_at_non_canonical_offsets_are_opaque() {
         // Very many that share their bytes, behind a count that says one.
         [&word(64)[..], &word(1), &word(1_000), &word(32).repeat(1_000), &word(68), &padded].concat(),
     ] {
-        assert_eq!(understood(TOKEN, &call("multicall(bytes[])", &elsewhere)), None);
+        assert_eq!(decoded_call(TOKEN, &call("multicall(bytes[])", &elsewhere)), None);
     }
     let head = [BOB.into_word().0, ALICE.into_word().0, word(7)].concat();
     let safe = |rest: &[[u8; 32]]| {
         call("safeTransferFrom(address,address,uint256,bytes)", &[&head[..], &rest.concat()].concat())
     };
-    assert!(understood(TOKEN, &safe(&[word(128), word(0)])).is_some(), "the control");
+    assert!(decoded_call(TOKEN, &safe(&[word(128), word(0)])).is_some(), "the control");
     for rest in [
         &[word(160), word(0), word(0)][..],
         // The offset points at the NFT's ID or at an address, which is then read as the length.
@@ -208,7 +208,7 @@ fn arguments_at_non_canonical_offsets_are_opaque() {
         &[word(128), word(0), word(0)],
         &[[0xff; 32], word(0)],
     ] {
-        assert_eq!(understood(TOKEN, &safe(rest)), None);
+        assert_eq!(decoded_call(TOKEN, &safe(rest)), None);
     }
 }
 

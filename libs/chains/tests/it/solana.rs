@@ -1,7 +1,7 @@
 //! Transactions of Solana, compiled by hand. `tests/e2e/wallets` has those of Solana's own library, and runs them.
 
 use tally_chains::solana::{BadSolana, address, expires, parse_address, token_account};
-use tally_chains::{ChainError, Decoded, Made, Wallet, assemble};
+use tally_chains::{ChainError, Decoded, ProducedSignature, Wallet, assemble};
 use tally_domain::dsse::SigningKey;
 use tally_domain::facts::{AssetRef, Facts, Payee, SpendFacts, SpendTerms};
 use tally_domain::solana::SolanaTransaction;
@@ -102,7 +102,7 @@ fn facts(content: &SolanaTransaction) -> SpendFacts {
 #[track_caller]
 fn opaque(content: &SolanaTransaction) -> String {
     match decode(content).unwrap().facts {
-        Facts::Opaque(opaque) => opaque.why,
+        Facts::Opaque(opaque) => opaque.description,
         other => panic!("{other:?}"),
     }
 }
@@ -158,8 +158,8 @@ fn the_owner_of_a_token_account_is_proven_by_derivation() {
         paid(&plain(std::slice::from_ref(&to_vendor))),
         [("transfer", 250, address(&tokens_of(vendor)), Payee::TokenAccount)]
     );
-    for lying in [named(&to_thief), plain(&[create(tokens_of(thief), vendor), to_thief.clone()])] {
-        assert_eq!(decode(&lying), Err(BadSolana::NotThePayees { payee: VENDOR.into() }.into()));
+    for forged in [named(&to_thief), plain(&[create(tokens_of(thief), vendor), to_thief.clone()])] {
+        assert_eq!(decode(&forged), Err(BadSolana::PayeeMismatch { payee: VENDOR.into() }.into()));
     }
     // An account that nothing is paid to is a gift of its rent.
     let gift = plain(&[create(tokens_of(vendor), vendor), to_thief]);
@@ -193,8 +193,8 @@ fn one_unknown_instruction_makes_the_transaction_opaque() {
         (of_token(&[9]), "instruction 9 of the Token"),
         ((key(TOKEN_2022), tokens(me, other).1, tokens(me, other).2), "Token-2022"),
     ] {
-        let said = opaque(&plain(&[sol(me, key(VENDOR), 1), instruction]));
-        assert!(said.contains(why), "{said}");
+        let why_opaque = opaque(&plain(&[sol(me, key(VENDOR), 1), instruction]));
+        assert!(why_opaque.contains(why), "{why_opaque}");
     }
 }
 
@@ -207,7 +207,7 @@ fn a_deposit_is_swept_to_the_address_that_pays_the_fee() {
     };
     let read = facts(&sweep("m"));
     assert_eq!(
-        (read.payouts.len(), read.kept[0].amount, read.fee, read.method_without_payee()),
+        (read.payouts.len(), read.retained[0].amount, read.fee, read.method_without_payee()),
         (0, 250, 10_000, "consolidate")
     );
     assert_eq!(
@@ -249,7 +249,7 @@ fn signatures_of_other_signers_are_verified_and_preserved() {
         transaction: [&[2], first, &[0; 64], &bytes].concat(),
         ..Default::default()
     };
-    let made = Made { public_key: &own("m"), signed_bytes: &bytes, signature: &ours };
+    let made = ProducedSignature { public_key: &own("m"), signed_bytes: &bytes, signature: &ours };
     let signed = |first: &[u8]| assemble(WalletKind::SolanaTransaction, &with(first).to_bytes(), &[made]).unwrap();
     assert_eq!(
         (signed(&[0; 64]).payload, signed(&[0; 64]).transaction),
@@ -259,7 +259,7 @@ fn signatures_of_other_signers_are_verified_and_preserved() {
         (signed(&theirs).transaction, signed(&theirs).transaction_id),
         ([&[2][..], &theirs, &ours, &bytes].concat(), address(&theirs))
     );
-    assert!(matches!(decode(&with(&ours)), Err(ChainError::Solana(BadSolana::OtherSignature { .. }))));
+    assert!(matches!(decode(&with(&ours)), Err(ChainError::Solana(BadSolana::InvalidSignature { .. }))));
 }
 
 #[test]
@@ -278,6 +278,6 @@ fn framed_message_cannot_be_read_as_a_transaction() {
         ];
         assert_eq!(read(text.as_bytes()).unwrap().jobs.first().to_sign.message(), expected.concat());
     }
-    assert_eq!(read(&[0xff]), Err(BadSolana::NoText.into()));
+    assert_eq!(read(&[0xff]), Err(BadSolana::NotText.into()));
     assert_eq!(read(b""), Err(ChainError::Empty));
 }

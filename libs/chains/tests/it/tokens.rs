@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, Bytes, U256, address, keccak256};
 use alloy_sol_types::SolValue;
 use tally_chains::{Decoded, EvmFees, EvmFields, decode_as, evm_address, evm_unsigned, parse_evm_address};
-use tally_domain::facts::{self, Allowance, Amount, AssetRef, Facts, Most, Movement, TransactionFacts};
+use tally_domain::facts::{self, Allowance, Amount, AssetRef, Facts, AllowanceCap, Movement, TransactionFacts};
 use tally_domain::{Edition, PayloadKind, Scheme};
 
 // As the EIPs write them.
@@ -57,7 +57,7 @@ fn decoded(edition: Edition, to: Address, input: &[u8], value: u128) -> Decoded 
     decode_as(edition, PayloadKind::EvmTransaction, Scheme::EcdsaSecp256k1, "eip155:1", &content).unwrap()
 }
 
-fn understood(to: Address, call: Vec<u8>) -> TransactionFacts {
+fn decoded_call(to: Address, call: Vec<u8>) -> TransactionFacts {
     match facts_of(to, &call, 0) {
         Facts::Transaction(tx) => tx,
         other => panic!("{other:?}"),
@@ -66,13 +66,13 @@ fn understood(to: Address, call: Vec<u8>) -> TransactionFacts {
 
 fn opaque(to: Address, input: &[u8]) -> String {
     match facts_of(to, input, 0) {
-        Facts::Opaque(opaque) => opaque.why,
+        Facts::Opaque(opaque) => opaque.description,
         other => panic!("{other:?}"),
     }
 }
 
 /// Whether the call is passed on to the bundle, which may have the contract's ABI.
-fn handed_on(to: Address, input: &[u8]) -> bool {
+fn is_passed_to_abi(to: Address, input: &[u8]) -> bool {
     match facts_of(to, input, 9) {
         Facts::Opaque(opaque) => opaque.call.is_some_and(|call| {
             assert_eq!((&call.input[..], call.value, call.fee_max), (input, Amount::from(9), Amount::from(21_000)));
@@ -86,7 +86,7 @@ fn n(n: u64) -> U256 {
     U256::from(n)
 }
 
-fn moved(asset: AssetRef, amount: u128, from: Option<Address>, to: Address) -> Movement {
+fn movement(asset: AssetRef, amount: u128, from: Option<Address>, to: Address) -> Movement {
     Movement { asset, amount: Amount::from(amount), from: from.map(lower).unwrap_or_default(), to: lower(to) }
 }
 
@@ -98,33 +98,33 @@ fn item(id: u128) -> AssetRef {
     AssetRef::Item { contract: lower(TOKEN), id: Amount::from(id) }
 }
 
-fn leave(asset: AssetRef, most: Most) -> Allowance {
+fn allowance(asset: AssetRef, most: AllowanceCap) -> Allowance {
     let (keeper, spender) = (lower(TOKEN), lower(BOB));
-    Allowance { asset, most, owner: String::new(), keeper, spender, use_by: None, ends: None }
+    Allowance { asset, cap: most, owner: String::new(), registry: keeper, spender, submit_by: None, expires_at: None }
 }
 
-fn up_to(n: u128) -> Most {
-    Most::UpTo(Amount::from(n))
+fn up_to(n: u128) -> AllowanceCap {
+    AllowanceCap::UpTo(Amount::from(n))
 }
 
 #[test]
 fn transfers_report_the_sender_if_the_call_names_one() {
-    let tx = understood(TOKEN, call!(TRANSFER_FROM, ALICE, BOB, n(5)));
+    let tx = decoded_call(TOKEN, call!(TRANSFER_FROM, ALICE, BOB, n(5)));
     assert_eq!((tx.method.as_str(), tx.allowances.len()), ("transferFrom", 0));
-    assert_eq!(tx.movements, [moved(token(), 5, Some(ALICE), BOB)]);
-    let piece = [moved(item(7), 1, Some(ALICE), BOB)];
-    let tx = understood(TOKEN, call!(SAFE, ALICE, BOB, n(7)));
-    assert_eq!((tx.method.as_str(), &tx.movements[..]), ("safeTransferFrom", &piece[..]));
-    assert_eq!(understood(TOKEN, call!(SAFE_DATA, ALICE, BOB, n(7), Bytes::new())).movements, piece);
-    let tx = understood(TOKEN, call!(SAFE_KINDS, ALICE, BOB, n(7), n(9), Bytes::new()));
-    assert_eq!(tx.movements, [moved(item(7), 9, Some(ALICE), BOB)]);
+    assert_eq!(tx.movements, [movement(token(), 5, Some(ALICE), BOB)]);
+    let nft = [movement(item(7), 1, Some(ALICE), BOB)];
+    let tx = decoded_call(TOKEN, call!(SAFE, ALICE, BOB, n(7)));
+    assert_eq!((tx.method.as_str(), &tx.movements[..]), ("safeTransferFrom", &nft[..]));
+    assert_eq!(decoded_call(TOKEN, call!(SAFE_DATA, ALICE, BOB, n(7), Bytes::new())).movements, nft);
+    let tx = decoded_call(TOKEN, call!(SAFE_KINDS, ALICE, BOB, n(7), n(9), Bytes::new()));
+    assert_eq!(tx.movements, [movement(item(7), 9, Some(ALICE), BOB)]);
     let batch = |ids: &[u64], amounts: &[u64], data: &'static [u8]| {
         let all = |list: &[u64]| list.iter().map(|i| n(*i)).collect::<Vec<_>>();
         call!(BATCH, ALICE, BOB, all(ids), all(amounts), Bytes::from_static(data))
     };
-    let tx = understood(TOKEN, batch(&[7, 8], &[9, 0], b""));
+    let tx = decoded_call(TOKEN, batch(&[7, 8], &[9, 0], b""));
     assert_eq!(tx.method, "safeBatchTransferFrom");
-    assert_eq!(tx.movements, [moved(item(7), 9, Some(ALICE), BOB), moved(item(8), 0, Some(ALICE), BOB)]);
+    assert_eq!(tx.movements, [movement(item(7), 9, Some(ALICE), BOB), movement(item(8), 0, Some(ALICE), BOB)]);
 
     for (ids, amounts) in [(&[7, 8][..], &[9][..]), (&[], &[]), (&[1; 257], &[1; 257])] {
         assert!(opaque(TOKEN, &batch(ids, amounts, b"")).starts_with("batch of"));
@@ -141,59 +141,59 @@ fn transfers_report_the_sender_if_the_call_names_one() {
 
 #[test]
 fn approvals_report_spender_and_amount() {
-    let allowed = |call: Vec<u8>| understood(TOKEN, call).allowances;
-    assert_eq!(allowed(call!(APPROVE, BOB, n(5))), [leave(token(), up_to(5))]);
-    assert_eq!(allowed(call!(APPROVE, BOB, n(0))), [leave(token(), up_to(0))]);
-    assert_eq!(allowed(call!(APPROVE, BOB, U256::MAX)), [leave(token(), Most::Unlimited)]);
+    let allowed = |call: Vec<u8>| decoded_call(TOKEN, call).allowances;
+    assert_eq!(allowed(call!(APPROVE, BOB, n(5))), [allowance(token(), up_to(5))]);
+    assert_eq!(allowed(call!(APPROVE, BOB, n(0))), [allowance(token(), up_to(0))]);
+    assert_eq!(allowed(call!(APPROVE, BOB, U256::MAX)), [allowance(token(), AllowanceCap::Unlimited)]);
     // Contracts that store allowances in fewer bits treat the maximum of that width as unlimited.
     for bits in [96, 128, 160] {
         let all = U256::MAX >> (256 - bits);
-        assert_eq!(allowed(call!(APPROVE, BOB, all)), [leave(token(), Most::Unlimited)], "{bits}");
+        assert_eq!(allowed(call!(APPROVE, BOB, all)), [allowance(token(), AllowanceCap::Unlimited)], "{bits}");
         for near in [all - n(1), all + n(1)] {
-            assert!(matches!(allowed(call!(APPROVE, BOB, near))[0].most, Most::UpTo(_)), "{bits}");
+            assert!(matches!(allowed(call!(APPROVE, BOB, near))[0].cap, AllowanceCap::UpTo(_)), "{bits}");
         }
     }
     let almost = allowed(call!(APPROVE, BOB, U256::MAX - n(1)));
-    assert!(matches!(almost[0].most, Most::UpTo(amount) if amount > Amount::from(u128::MAX)));
+    assert!(matches!(almost[0].cap, AllowanceCap::UpTo(amount) if amount > Amount::from(u128::MAX)));
     let all = AssetRef::Collection(lower(TOKEN));
-    let operator = |yes| understood(TOKEN, call!(FOR_ALL, BOB, yes));
-    assert_eq!(operator(true).allowances, [leave(all.clone(), Most::Unlimited)]);
+    let operator = |yes| decoded_call(TOKEN, call!(FOR_ALL, BOB, yes));
+    assert_eq!(operator(true).allowances, [allowance(all.clone(), AllowanceCap::Unlimited)]);
     assert_eq!(
         (operator(false).method.as_str(), operator(false).allowances),
-        ("setApprovalForAll", vec![leave(all, up_to(0))])
+        ("setApprovalForAll", vec![allowance(all, up_to(0))])
     );
     assert_eq!(operator(true).movements, []);
 
     // Coins that go along are a movement to the contract.
     let Facts::Transaction(paid) = facts_of(TOKEN, &call!(APPROVE, BOB, n(5)), 3) else { panic!() };
-    assert_eq!(paid.movements, [moved(AssetRef::Native, 3, None, TOKEN)]);
-    assert_eq!((paid.method.as_str(), paid.allowances), ("approve", vec![leave(token(), up_to(5))]));
+    assert_eq!(paid.movements, [movement(AssetRef::Native, 3, None, TOKEN)]);
+    assert_eq!((paid.method.as_str(), paid.allowances), ("approve", vec![allowance(token(), up_to(5))]));
 }
 
 #[test]
 fn submitted_permits_report_owner_and_deadline() {
-    let owned = |most, use_by| Allowance { owner: lower(ALICE), use_by, ..leave(token(), most) };
+    let owned = |most, use_by| Allowance { owner: lower(ALICE), submit_by: use_by, ..allowance(token(), most) };
     let zero = alloy_primitives::B256::ZERO;
-    let permit = |value, deadline| understood(TOKEN, call!(PERMIT, ALICE, BOB, value, deadline, n(27), zero, zero));
+    let permit = |value, deadline| decoded_call(TOKEN, call!(PERMIT, ALICE, BOB, value, deadline, n(27), zero, zero));
     assert_eq!(permit(n(5), n(99)).allowances, [owned(up_to(5), Some(99))]);
-    assert_eq!(permit(U256::MAX, U256::MAX).allowances, [owned(Most::Unlimited, None)]);
+    assert_eq!(permit(U256::MAX, U256::MAX).allowances, [owned(AllowanceCap::Unlimited, None)]);
     assert_eq!(permit(n(5), n(99)).method, "permit");
     let dai = |expiry, yes| {
-        understood(TOKEN, call!(DAI_PERMIT, ALICE, BOB, n(0), n(expiry), yes, n(27), zero, zero)).allowances
+        decoded_call(TOKEN, call!(DAI_PERMIT, ALICE, BOB, n(0), n(expiry), yes, n(27), zero, zero)).allowances
     };
-    assert_eq!(dai(99, true), [owned(Most::Unlimited, Some(99))]);
+    assert_eq!(dai(99, true), [owned(AllowanceCap::Unlimited, Some(99))]);
     assert_eq!(dai(0, false), [owned(up_to(0), None)]);
 }
 
 #[test]
 fn permit2_is_known_at_its_own_address_only() {
     let approve = |amount: U256, expiration| call!(PERMIT2_APPROVE, TOKEN, BOB, amount, n(expiration));
-    let kept = |most, ends| Allowance { keeper: lower(PERMIT2), ends: Some(ends), ..leave(token(), most) };
-    assert_eq!(understood(PERMIT2, approve(n(5), 99)).allowances, [kept(up_to(5), 99)]);
-    assert_eq!(understood(PERMIT2, approve(U256::MAX >> 96, 99)).allowances, [kept(Most::Unlimited, 99)]);
+    let permit2_allowance = |most, ends| Allowance { registry: lower(PERMIT2), expires_at: Some(ends), ..allowance(token(), most) };
+    assert_eq!(decoded_call(PERMIT2, approve(n(5), 99)).allowances, [permit2_allowance(up_to(5), 99)]);
+    assert_eq!(decoded_call(PERMIT2, approve(U256::MAX >> 96, 99)).allowances, [permit2_allowance(AllowanceCap::Unlimited, 99)]);
     // `expiration` has 48 bits, and no value means "never". 0 means the transaction's own block.
-    assert_eq!(understood(PERMIT2, approve(n(5), (1 << 48) - 1)).allowances, [kept(up_to(5), (1 << 48) - 1)]);
-    assert_eq!(understood(PERMIT2, approve(n(5), 0)).allowances, [kept(up_to(5), 0)]);
+    assert_eq!(decoded_call(PERMIT2, approve(n(5), (1 << 48) - 1)).allowances, [permit2_allowance(up_to(5), (1 << 48) - 1)]);
+    assert_eq!(decoded_call(PERMIT2, approve(n(5), 0)).allowances, [permit2_allowance(up_to(5), 0)]);
     for (amount, expiration) in [(U256::MAX >> 95, 99), (n(5), 1 << 48)] {
         assert!(opaque(PERMIT2, &approve(amount, expiration)).starts_with("call whose data"));
     }
@@ -215,9 +215,9 @@ fn a_multicall_is_understood_if_each_call_in_it_is() {
     let transfer: Bytes = call!(TRANSFER, ALICE, n(1)).into();
     let approve: Bytes = call!(APPROVE, BOB, n(2)).into();
     let both = call!(MULTICALL, vec![transfer.clone(), approve.clone()]);
-    let tx = understood(TOKEN, both.clone());
+    let tx = decoded_call(TOKEN, both.clone());
     assert_eq!(tx.method, "multicall");
-    assert_eq!((tx.movements, tx.allowances), (vec![moved(token(), 1, None, ALICE)], vec![leave(token(), up_to(2))]));
+    assert_eq!((tx.movements, tx.allowances), (vec![movement(token(), 1, None, ALICE)], vec![allowance(token(), up_to(2))]));
     let why = |calls: Vec<Bytes>| opaque(TOKEN, &call!(MULTICALL, calls));
     let unknown: Bytes = call!(INCREASE, BOB, n(2)).into();
     assert_eq!(why(vec![transfer.clone(), unknown]), "call 2 of a multicall: contract call with selector 0x39509351");
@@ -287,18 +287,18 @@ fn only_non_standard_calls_are_passed_to_bundle_abis() {
     known.sort();
     assert_eq!(selectors, known);
     for signature in standard {
-        assert!(!handed_on(TOKEN, &call(signature, [])), "{signature}");
-        assert!(!handed_on(TOKEN, &call(signature, [0; 31])), "{signature}");
+        assert!(!is_passed_to_abi(TOKEN, &call(signature, [])), "{signature}");
+        assert!(!is_passed_to_abi(TOKEN, &call(signature, [0; 31])), "{signature}");
     }
-    assert!(handed_on(TOKEN, &call!(INCREASE, BOB, n(5))));
-    assert!(handed_on(TOKEN, &[1, 2, 3, 4]));
-    assert!(!handed_on(TOKEN, &[1, 2, 3]));
+    assert!(is_passed_to_abi(TOKEN, &call!(INCREASE, BOB, n(5))));
+    assert!(is_passed_to_abi(TOKEN, &[1, 2, 3, 4]));
+    assert!(!is_passed_to_abi(TOKEN, &[1, 2, 3]));
     assert_eq!(facts::PERMIT2, lower(PERMIT2));
-    assert!(!handed_on(PERMIT2, &call!(PERMIT2_TRANSFER, ALICE, BOB, n(1), TOKEN)));
+    assert!(!is_passed_to_abi(PERMIT2, &call!(PERMIT2_TRANSFER, ALICE, BOB, n(1), TOKEN)));
     // A multicall with an unknown call in it stays opaque as a whole.
     let inner = vec![Bytes::from(call!(TRANSFER, BOB, n(1))), Bytes::from(call!(INCREASE, BOB, n(5)))];
     assert!(opaque(TOKEN, &call!(MULTICALL, inner.clone())).starts_with("call 2 of a multicall: contract call with"));
-    assert!(!handed_on(TOKEN, &call!(MULTICALL, inner)));
+    assert!(!is_passed_to_abi(TOKEN, &call!(MULTICALL, inner)));
 }
 
 /// `codes`, their length, schema 0, and the marker (ERC-8021).
@@ -310,13 +310,13 @@ fn attribution(codes: &str) -> Vec<u8> {
 fn attribution_suffix_is_not_part_of_the_call() {
     let (call, suffix) = (call!(TRANSFER, BOB, n(5)), attribution("baseapp,morpho"));
     let attributed = [call.as_slice(), &suffix].concat();
-    let expected = TransactionFacts { attribution: "baseapp,morpho".into(), ..understood(TOKEN, call.clone()) };
-    assert_eq!(understood(TOKEN, attributed.clone()), expected);
+    let expected = TransactionFacts { attribution: "baseapp,morpho".into(), ..decoded_call(TOKEN, call.clone()) };
+    assert_eq!(decoded_call(TOKEN, attributed.clone()), expected);
     let list = call!(MULTICALL, vec![Bytes::from(call.clone())]);
-    assert_eq!(understood(TOKEN, [list, suffix.clone()].concat()).movements, expected.movements);
+    assert_eq!(decoded_call(TOKEN, [list, suffix.clone()].concat()).movements, expected.movements);
     // The digest covers the whole input. Edition 1 does not recognise attributions.
     let old = decoded(Edition::One, TOKEN, &attributed, 0);
-    assert!(matches!(&old.facts, Facts::Opaque(opaque) if opaque.why.contains("not the one encoding of transfer")));
+    assert!(matches!(&old.facts, Facts::Opaque(opaque) if opaque.description.contains("not the one encoding of transfer")));
     assert_eq!(old.jobs.first().to_sign, decoded(Edition::Two, TOKEN, &attributed, 0).jobs.first().to_sign);
 
     for near in [
@@ -332,7 +332,7 @@ fn attribution_suffix_is_not_part_of_the_call() {
     assert!(opaque(BOB, &suffix).contains("no call comes before"));
     // An amount whose last bytes resemble an attribution is still an amount.
     let amount = U256::from_be_slice(&suffix[suffix.len() - 32..]);
-    assert_eq!(understood(TOKEN, call!(TRANSFER, BOB, amount)).attribution, "");
+    assert_eq!(decoded_call(TOKEN, call!(TRANSFER, BOB, amount)).attribution, "");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::common::typed::*;
 use alloy_primitives::{B256, U256, b256, keccak256};
 use serde_json::{Value, json};
 use tally_chains::{ChainError, Decoded, ToSign, chain_of, decode, decode_as, decode_hsm, evm_address};
-use tally_domain::facts::{Allowance, Amount, AssetRef, Authorization, Facts, Most, Movement, TypedDataFacts};
+use tally_domain::facts::{Allowance, Amount, AssetRef, Authorization, Facts, AllowanceCap, Movement, TypedDataFacts};
 use tally_domain::{Edition, HsmScheme, PayloadKind, Reason, Scheme};
 
 const BOB: &str = "0x3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
@@ -63,13 +63,13 @@ fn address_word(address: &str) -> B256 {
     address.parse::<alloy_primitives::Address>().unwrap().into_word()
 }
 
-fn allowed(keeper: &str, token: &str, most: Most, use_by: Option<u64>, ends: Option<u64>) -> Allowance {
+fn allowed(keeper: &str, token: &str, most: AllowanceCap, use_by: Option<u64>, ends: Option<u64>) -> Allowance {
     let asset = AssetRef::Contract(token.into());
-    Allowance { asset, most, owner: String::new(), keeper: keeper.into(), spender: BOB.into(), use_by, ends }
+    Allowance { asset, cap: most, owner: String::new(), registry: keeper.into(), spender: BOB.into(), submit_by: use_by, expires_at: ends }
 }
 
-fn up_to(n: u128) -> Most {
-    Most::UpTo(Amount::from(n))
+fn up_to(n: u128) -> AllowanceCap {
+    AllowanceCap::UpTo(Amount::from(n))
 }
 
 fn usdc_permit(value: &str, deadline: &str) -> Value {
@@ -93,7 +93,7 @@ fn an_erc_2612_permit_has_the_contracts_digest_and_is_an_allowance() {
     assert_eq!(digest(&permit), by_constants(separator, type_hash, &words));
     let owned = |most, use_by| Allowance { owner: ALICE.into(), ..allowed(USDC, USDC, most, use_by, None) };
     assert_eq!(facts(&permit).allowances, [owned(up_to(5_000_000), Some(1_800_000_000))]);
-    assert_eq!(facts(&usdc_permit(MAX, MAX)).allowances, [owned(Most::Unlimited, None)]);
+    assert_eq!(facts(&usdc_permit(MAX, MAX)).allowances, [owned(AllowanceCap::Unlimited, None)]);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn dai_permit_matches_the_contract_digest_and_is_all_or_nothing() {
     let words = [address_word(ALICE), address_word(BOB), word(3), word(9), word(1)];
     assert_eq!(digest(&permit(9, true)), by_constants(separator, type_hash, &words));
     let owned = |most, use_by| Allowance { owner: ALICE.into(), ..allowed(DAI, DAI, most, use_by, None) };
-    assert_eq!(facts(&permit(9, true)).allowances, [owned(Most::Unlimited, Some(9))]);
+    assert_eq!(facts(&permit(9, true)).allowances, [owned(AllowanceCap::Unlimited, Some(9))]);
     assert_eq!(facts(&permit(0, false)).allowances, [owned(up_to(0), None)]);
 }
 
@@ -157,7 +157,7 @@ fn permit2_permits_match_the_contract_digests_and_are_allowances() {
     let one = |most, ends| allowed(PERMIT2, USDC, most, Some(50), Some(ends));
     assert_eq!(facts(&single("7", 90)).allowances, [one(up_to(7), 90)]);
     let all = "0xffffffffffffffffffffffffffffffffffffffff";
-    assert_eq!(facts(&single(all, 90)).allowances, [one(Most::Unlimited, 90)]);
+    assert_eq!(facts(&single(all, 90)).allowances, [one(AllowanceCap::Unlimited, 90)]);
     assert_eq!(
         facts(&single("7", 0)).allowances,
         [one(up_to(7), 50)],
@@ -191,7 +191,7 @@ fn permit2_transfers_match_the_contract_digests_and_are_single_use_allowances() 
     assert_eq!(facts(&one).allowances, [once(up_to(7))]);
     let list = json!([{ "token": USDC, "amount": "7" }, { "token": USDC, "amount": MAX }]);
     let batch = transfer_from("PermitBatchTransferFrom", "TokenPermissions[]", list);
-    assert_eq!(facts(&batch).allowances, [once(up_to(7)), once(Most::Unlimited)]);
+    assert_eq!(facts(&batch).allowances, [once(up_to(7)), once(AllowanceCap::Unlimited)]);
 }
 
 /// A Permit2 transfer with a witness, whose type the spender defines.
@@ -249,7 +249,7 @@ fn permit2_witness_does_not_reduce_the_allowance() {
     let mut early = bare;
     early["types"]["PermitWitnessTransferFrom"].as_array_mut().unwrap().swap(3, 4);
     for (unknown, contract) in [(two, PERMIT2), (narrow, PERMIT2), (elsewhere, ALICE), (early, PERMIT2)] {
-        assert_eq!(facts(&unknown).allowances, [endless(contract)]);
+        assert_eq!(facts(&unknown).allowances, [unlimited(contract)]);
     }
 }
 
@@ -265,8 +265,8 @@ fn the_domains_salt_is_a_fact() {
 }
 
 /// An unlimited allowance for the spender.
-fn endless(contract: &str) -> Allowance {
-    allowed(contract, contract, Most::Unlimited, None, None)
+fn unlimited(contract: &str) -> Allowance {
+    allowed(contract, contract, AllowanceCap::Unlimited, None, None)
 }
 
 /// A type that differs anywhere from a known permit could mean anything, so it counts as an unlimited allowance.
@@ -278,20 +278,20 @@ fn unrecognised_permit_counts_as_an_unlimited_allowance() {
     renamed["message"].as_object_mut().unwrap().remove("value");
     let mut narrow = usdc_permit("5", "9");
     narrow["types"]["Permit"][2]["type"] = "uint128".into();
-    let mut turned = usdc_permit("5", "9");
-    turned["types"]["Permit"].as_array_mut().unwrap().swap(0, 1);
-    for unread in [renamed, narrow, turned] {
-        assert_eq!(facts(&unread).allowances, [endless(USDC)]);
+    let mut reordered = usdc_permit("5", "9");
+    reordered["types"]["Permit"].as_array_mut().unwrap().swap(0, 1);
+    for unrecognised in [renamed, narrow, reordered] {
+        assert_eq!(facts(&unrecognised).allowances, [unlimited(USDC)]);
     }
     let mut nowhere = usdc_permit("5", "9");
     nowhere["domain"].as_object_mut().unwrap().remove("verifyingContract");
-    assert_eq!(facts(&nowhere).allowances, [endless("")]);
+    assert_eq!(facts(&nowhere).allowances, [unlimited("")]);
     let mut other = single("7", 90);
     other["domain"]["verifyingContract"] = ALICE.into();
-    assert_eq!(facts(&other).allowances, [endless(ALICE)]);
+    assert_eq!(facts(&other).allowances, [unlimited(ALICE)]);
     assert_eq!(
         facts(&transfer_from("PermitBatchTransferFrom", "TokenPermissions[]", json!([]))).allowances,
-        [endless(PERMIT2)]
+        [unlimited(PERMIT2)]
     );
     // A permit that is valid on every chain is not bounded by its amount.
     for mut anywhere in [usdc_permit("5", "9"), single("7", 90)] {
@@ -299,7 +299,7 @@ fn unrecognised_permit_counts_as_an_unlimited_allowance() {
         let contract = anywhere["domain"]["verifyingContract"].as_str().unwrap().to_owned();
         match read("", &anywhere).unwrap().facts {
             Facts::TypedData(facts) => {
-                assert_eq!((facts.allowances, facts.chain.as_str()), (vec![endless(&contract)], ""))
+                assert_eq!((facts.allowances, facts.chain.as_str()), (vec![unlimited(&contract)], ""))
             }
             other => panic!("{other:?}"),
         }
@@ -312,7 +312,7 @@ fn unrecognised_permit_counts_as_an_unlimited_allowance() {
         facts(&json!({ "types": types, "primaryType": name, "domain": domain, "message": message })).allowances
     };
     for name in ["TokenPermit", "ApproveWithAuthorization", "IncreaseAllowanceWithAuthorization"] {
-        assert_eq!(named(name), [endless(USDC)]);
+        assert_eq!(named(name), [unlimited(USDC)]);
     }
     assert_eq!(named("Order"), []);
 }
@@ -370,7 +370,7 @@ fn chain_id_in_the_salt_identifies_the_chain() {
     }
     assert_eq!(facts("eip155:1", &polygon), None);
     for other in [MAX.to_owned(), format!("0x{:064x}", 0), format!("0x{:064x}", 1u64 << 63)] {
-        assert_eq!(facts("", &salted(other)), Some((String::new(), vec![endless(USDC_E)])));
+        assert_eq!(facts("", &salted(other)), Some((String::new(), vec![unlimited(USDC_E)])));
     }
 }
 
@@ -400,9 +400,9 @@ fn nft_permits_are_allowances_for_one_nft_or_for_all() {
     let words = [address_word(BOB), word(1), word(1), word(50)];
     assert_eq!(digest(&all(true)), by_constants(separator, type_hash, &words));
     let asset = AssetRef::Collection(USDC.into());
-    for (yes, most) in [(true, Most::Unlimited), (false, up_to(0))] {
-        let leave = Allowance { asset: asset.clone(), ..allowed(USDC, USDC, most, Some(50), None) };
-        assert_eq!(facts(&all(yes)).allowances, [leave]);
+    for (yes, most) in [(true, AllowanceCap::Unlimited), (false, up_to(0))] {
+        let allowance = Allowance { asset: asset.clone(), ..allowed(USDC, USDC, most, Some(50), None) };
+        assert_eq!(facts(&all(yes)).allowances, [allowance]);
     }
 }
 
@@ -531,8 +531,8 @@ fn a_struct_may_have_a_colon_in_its_name() {
     let type_hash = keccak256("HyperliquidTransaction:UsdSend(string hyperliquidChain,string amount,uint64 time)");
     let words = [keccak256("Testnet"), keccak256("1"), word(9)];
     assert_eq!(digest(&document), by_constants(separator, type_hash, &words));
-    let shown: Vec<_> = facts(&document).fields.into_iter().map(|(path, _)| path).collect();
-    assert_eq!(shown, ["hyperliquidChain", "amount", "time"], "nothing is shown that is not signed");
+    let displayed: Vec<_> = facts(&document).fields.into_iter().map(|(path, _)| path).collect();
+    assert_eq!(displayed, ["hyperliquidChain", "amount", "time"], "nothing is shown that is not signed");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::common::typed::*;
 use serde_json::{Value, json};
 use tally_chains::{
-    BadTypedData, ChainError, OtherDocument, SHOWN_MAX_BYTES, VALUES_MAX, decode, decode_as, read_json,
+    BadTypedData, ChainError, OtherDocument, DISPLAY_MAX_BYTES, VALUES_MAX, decode, decode_as, read_json,
 };
 use tally_domain::{Edition, PayloadKind, Reason, Scheme};
 
@@ -100,8 +100,8 @@ fn number_is_accepted_only_if_exact_as_a_double() {
         assert_eq!(read("int256", &number).unwrap(), read("int256", &quoted).unwrap(), "{number}");
     }
     for number in ["9007199254740993", "1797923475663000000", "18446744073709551615", "100000000000000000001", "-0"] {
-        let said = read("int256", number).unwrap_err().to_string();
-        assert!(said.contains("`message.price` is a number that JSON parsers may round; it must be int256: "), "{said}");
+        let error_text = read("int256", number).unwrap_err().to_string();
+        assert!(error_text.contains("`message.price` is a number that JSON parsers may round; it must be int256: "), "{error_text}");
     }
     // As a body of JSON-RPC is read.
     let document: Value = read_json(&ticket("uint256", "100000000000000000001"), 0).unwrap();
@@ -155,28 +155,28 @@ fn error_for_a_misnamed_member_gives_the_correct_name() {
 /// Each error names the place in the document, what is there and what must be.
 #[test]
 fn errors_report_the_actual_and_expected_value() {
-    let said = |kind, value| {
+    let error_text = |kind, value| {
         let text = ticket(kind, value);
         decode(PayloadKind::TypedData, Scheme::EcdsaSecp256k1, "eip155:1", text.as_bytes()).unwrap_err().to_string()
     };
     let digits = "a non-negative whole number, with all of its digits and in quotes";
     for number in ["115792089237316195423570985008687907853269984665640564039457584007913129639935", "1.5", "1e3"] {
         let rounded = "typed data: `message.price` is a number that JSON parsers may round; it must be uint256: ";
-        assert_eq!(said("uint256", number), format!("{rounded}{digits}"));
+        assert_eq!(error_text("uint256", number), format!("{rounded}{digits}"));
     }
-    assert_eq!(said("uint8", "256"), format!("typed data: `message.price` is 256; it must be uint8: {digits}"));
+    assert_eq!(error_text("uint8", "256"), format!("typed data: `message.price` is 256; it must be uint8: {digits}"));
     assert_eq!(
-        said("bytes2", "\"0x01\""),
+        error_text("bytes2", "\"0x01\""),
         "typed data: `message.price` is \"0x01\"; it must be bytes2: 0x and 4 hex digits, in quotes"
     );
-    assert_eq!(said("string", "null"), "typed data: `message.price` is null; it must be string: text in quotes");
-    assert_eq!(said("bool[]", "{}"), "typed data: `message.price` is an object; it must be a list");
+    assert_eq!(error_text("string", "null"), "typed data: `message.price` is null; it must be string: text in quotes");
+    assert_eq!(error_text("bool[]", "{}"), "typed data: `message.price` is an object; it must be a list");
     assert!(
-        said("uint", "1")
+        error_text("uint", "1")
             .contains("`uint` is not valid in a type definition: wallets interpret it inconsistently; specify the bit width")
     );
     // Cut in the middle, so that the place at the end is still there.
-    let long = said("bool", &format!("\"{}\"", "x".repeat(50_000)));
+    let long = error_text("bool", &format!("\"{}\"", "x".repeat(50_000)));
     assert!(long.len() < 400 && long.ends_with("x\"; it must be bool: true or false, without quotes"), "{long}");
 }
 
@@ -184,7 +184,7 @@ fn errors_report_the_actual_and_expected_value() {
 /// them.
 #[test]
 fn domain_with_a_non_standard_type_is_rejected() {
-    let said = |members_of_domain: Value, domain: Value| {
+    let error_text = |members_of_domain: Value, domain: Value| {
         let mut document = mail();
         document["types"]["EIP712Domain"] = members_of_domain;
         document["domain"] = domain;
@@ -192,22 +192,22 @@ fn domain_with_a_non_standard_type_is_rejected() {
     };
     let contract = json!({ "chainId": 1, "verifyingContract": ALICE });
     assert_eq!(
-        said(members(&[("uint256", "chainId"), ("string", "verifyingContract")]), contract.clone()),
+        error_text(members(&[("uint256", "chainId"), ("string", "verifyingContract")]), contract.clone()),
         "`domain.verifyingContract` is declared as string; it must be address"
     );
     assert_eq!(
-        said(members(&[("string", "chainId")]), json!({ "chainId": 1 })),
+        error_text(members(&[("string", "chainId")]), json!({ "chainId": 1 })),
         "`domain.chainId` is declared as string; it must be uint256"
     );
     assert_eq!(
-        said(members(&[("uint256", "chainId")]), contract.clone()),
+        error_text(members(&[("uint256", "chainId")]), contract.clone()),
         "`domain.verifyingContract` is not declared in types.EIP712Domain; declare it there, or remove it"
     );
     assert_eq!(
-        said(members(&[("uint8", "chainId")]), json!({ "chainId": 137_000 })),
+        error_text(members(&[("uint8", "chainId")]), json!({ "chainId": 137_000 })),
         "`domain.chainId` is 137000; it must be uint8: a non-negative whole number, with all of its digits and in quotes"
     );
-    let more = said(members(&[("uint256", "chainId"), ("string", "url")]), json!({ "chainId": 1 }));
+    let more = error_text(members(&[("uint256", "chainId"), ("string", "url")]), json!({ "chainId": 1 }));
     assert!(more.starts_with("`types.EIP712Domain.url` is not valid in a type definition"), "{more}");
 }
 
@@ -340,7 +340,7 @@ fn expanding_or_deeply_nested_documents_are_parsed_or_rejected_quickly() {
         message = json!({ names[i].clone(): message });
     }
     let why = refused(&document(&nested, message));
-    assert_eq!(why, BadTypedData::TooLarge { what: "bytes of values with their paths", limit: SHOWN_MAX_BYTES });
+    assert_eq!(why, BadTypedData::TooLarge { what: "bytes of values with their paths", limit: DISPLAY_MAX_BYTES });
     let mut long = mail();
     long["domain"].as_object_mut().unwrap().insert(format!("\u{1b}{}", "x".repeat(50_000)), 1.into());
     let e = read("eip155:1", &long).unwrap_err().to_string();

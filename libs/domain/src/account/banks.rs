@@ -4,7 +4,7 @@ use super::{Account, Agent, OTHER, clearing, names};
 use std::collections::BTreeSet;
 
 /// Position of the bank's clearing number in a country's IBANs (the IBAN registry of ISO 13616).
-const IN_IBANS: [(&str, &str, std::ops::Range<usize>); 6] = [
+const CLEARING_IN_IBAN: [(&str, &str, std::ops::Range<usize>); 6] = [
     ("AT", "ATBLZ", 4..9),
     ("CH", "CHBCC", 4..9),
     ("DE", "DEBLZ", 4..12),
@@ -24,19 +24,19 @@ impl Account {
             match part.split_once(':') {
                 Some((system, member)) => {
                     let system = clearing::code(system);
-                    let member = clearing::member(system, member).unwrap_or_else(|_| names::plain(member));
+                    let member = clearing::member(system, member).unwrap_or_else(|_| names::normalize(member));
                     found.insert(format!("{system}:{member}"));
                 }
                 None => found.extend([part.to_owned(), part.chars().take(8).collect()]),
             }
         }
-        let in_iban = IN_IBANS.into_iter().filter(|(country, ..)| self.is_iban() && self.0.starts_with(country));
+        let in_iban = CLEARING_IN_IBAN.into_iter().filter(|(country, ..)| self.is_iban() && self.0.starts_with(country));
         found.extend(in_iban.filter_map(|(_, system, at)| Some(format!("{system}:{}", self.0.get(at)?))));
         found
     }
 
     /// Whether the account's IBAN has the bank letters and the country of this BIC.
-    pub fn has_letters_of(&self, bic: &str) -> bool {
+    pub fn matches_bic(&self, bic: &str) -> bool {
         self.is_iban() && self.0.get(4..8) == bic.get(..4) && self.0.get(..2) == bic.get(4..6)
     }
 }

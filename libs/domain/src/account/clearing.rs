@@ -1,6 +1,6 @@
 //! Normalizes bank numbers in national clearing systems.
 
-use super::names::plain;
+use super::names::normalize;
 
 /// A clearing system whose numbers all have the same form.
 pub(super) struct System {
@@ -11,30 +11,30 @@ pub(super) struct System {
     /// How many characters a number has.
     pub(super) length: usize,
     /// Whether numbers may begin with zeros, which spreadsheets remove.
-    fills: bool,
+    zero_padded: bool,
     /// Longest account number at a bank of the system.
-    pub(super) account: usize,
+    pub(super) account_max_len: usize,
     /// A description of the format, for error messages.
-    form: &'static str,
+    format_hint: &'static str,
 }
 
 #[rustfmt::skip]
 pub(super) const SYSTEMS: [System; 15] = [
-    System { code: "ATBLZ", prefix: "AT", length: 5, fills: false, account: 11, form: "an Austrian bank code has 5 digits, such as `19043`" },
-    System { code: "AUBSB", prefix: "AU", length: 6, fills: true, account: 9, form: "an Australian BSB has 6 digits, such as `062000`" },
-    System { code: "CACPA", prefix: "CC", length: 9, fills: false, account: 12, form: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`" },
-    System { code: "CHBCC", prefix: "SW", length: 5, fills: false, account: 12, form: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
-    System { code: "CHSIC", prefix: "SW", length: 6, fills: true, account: 12, form: "a SIC number has 6 digits, such as `001008`" },
-    System { code: "DEBLZ", prefix: "BL", length: 8, fills: false, account: 10, form: "a German bank code has 8 digits, such as `37040044`" },
-    System { code: "GBDSC", prefix: "SC", length: 6, fills: true, account: 8, form: "a British sort code has 6 digits, such as `601613`" },
-    System { code: "IENCC", prefix: "IE", length: 6, fills: false, account: 8, form: "an Irish sort code has 6 digits, such as `931152`" },
-    System { code: "INFSC", prefix: "IN", length: 11, fills: false, account: 18, form: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
-    System { code: "NZNCC", prefix: "NZ", length: 6, fills: true, account: 10, form: "a New Zealand bank and branch have 6 digits, such as `010102`" },
-    System { code: "PLKNR", prefix: "PL", length: 8, fills: false, account: 16, form: "a Polish bank code has 8 digits, such as `10901014`" },
-    System { code: "SESBA", prefix: "SE", length: 4, fills: false, account: 10, form: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`" },
-    System { code: "USABA", prefix: "FW", length: 9, fills: true, account: 17, form: "an American routing number (ABA) has 9 digits, such as `021000021`" },
-    System { code: "USPID", prefix: "CP", length: 4, fills: true, account: 17, form: "a CHIPS participant number has 4 digits, such as `0002`" },
-    System { code: "ZANCC", prefix: "ZA", length: 6, fills: true, account: 13, form: "a South African branch code has 6 digits, such as `051001`" },
+    System { code: "ATBLZ", prefix: "AT", length: 5, zero_padded: false, account_max_len: 11, format_hint: "an Austrian bank code has 5 digits, such as `19043`" },
+    System { code: "AUBSB", prefix: "AU", length: 6, zero_padded: true, account_max_len: 9, format_hint: "an Australian BSB has 6 digits, such as `062000`" },
+    System { code: "CACPA", prefix: "CC", length: 9, zero_padded: false, account_max_len: 12, format_hint: "a Canadian routing number has 9 digits: 0, 3 of the institution and 5 of the branch, such as `000300123`; or it is written as on cheques, `00123-003`" },
+    System { code: "CHBCC", prefix: "SW", length: 5, zero_padded: false, account_max_len: 12, format_hint: "a Swiss bank's number has 3 to 5 digits, such as `00762`" },
+    System { code: "CHSIC", prefix: "SW", length: 6, zero_padded: true, account_max_len: 12, format_hint: "a SIC number has 6 digits, such as `001008`" },
+    System { code: "DEBLZ", prefix: "BL", length: 8, zero_padded: false, account_max_len: 10, format_hint: "a German bank code has 8 digits, such as `37040044`" },
+    System { code: "GBDSC", prefix: "SC", length: 6, zero_padded: true, account_max_len: 8, format_hint: "a British sort code has 6 digits, such as `601613`" },
+    System { code: "IENCC", prefix: "IE", length: 6, zero_padded: false, account_max_len: 8, format_hint: "an Irish sort code has 6 digits, such as `931152`" },
+    System { code: "INFSC", prefix: "IN", length: 11, zero_padded: false, account_max_len: 18, format_hint: "an Indian IFSC has 4 letters, 0, and 6 letters or digits, such as `HDFC0000123`" },
+    System { code: "NZNCC", prefix: "NZ", length: 6, zero_padded: true, account_max_len: 10, format_hint: "a New Zealand bank and branch have 6 digits, such as `010102`" },
+    System { code: "PLKNR", prefix: "PL", length: 8, zero_padded: false, account_max_len: 16, format_hint: "a Polish bank code has 8 digits, such as `10901014`" },
+    System { code: "SESBA", prefix: "SE", length: 4, zero_padded: false, account_max_len: 10, format_hint: "a Swedish clearing number has 4 digits, such as `5839`; one that begins with 8 may have its check digit, such as `8327-9`" },
+    System { code: "USABA", prefix: "FW", length: 9, zero_padded: true, account_max_len: 17, format_hint: "an American routing number (ABA) has 9 digits, such as `021000021`" },
+    System { code: "USPID", prefix: "CP", length: 4, zero_padded: true, account_max_len: 17, format_hint: "a CHIPS participant number has 4 digits, such as `0002`" },
+    System { code: "ZANCC", prefix: "ZA", length: 6, zero_padded: true, account_max_len: 13, format_hint: "a South African branch code has 6 digits, such as `051001`" },
 ];
 
 /// Prefixes in MT messages for systems whose numbers are not checked.
@@ -66,7 +66,7 @@ pub(super) fn code(given: &str) -> &str {
 
 /// Normalizes a clearing number: removes the prefix and separators, and restores missing leading zeros.
 pub(super) fn member(code: &str, given: &str) -> Result<String, &'static str> {
-    let number = plain(given);
+    let number = normalize(given);
     let Some(system) = system(code) else {
         let prefix = OTHER_PREFIXES.into_iter().find(|(other, _)| *other == code).map_or(code, |(_, prefix)| prefix);
         let own = [code, prefix].into_iter().filter(|own| !own.is_empty()).find_map(|own| number.strip_prefix(own));
@@ -76,13 +76,13 @@ pub(super) fn member(code: &str, given: &str) -> Result<String, &'static str> {
         [system.code, system.prefix].into_iter().filter_map(|own| number.strip_prefix(own)).collect::<Vec<_>>();
     forms.insert(0, &number);
     let exact = forms.iter().find_map(|number| system.exact(given, number));
-    exact.or_else(|| forms.iter().find_map(|number| system.filled(number))).ok_or(system.form)
+    exact.or_else(|| forms.iter().find_map(|number| system.padded(number))).ok_or(system.format_hint)
 }
 
 /// Infers the clearing system when the file does not name it, and returns it with the normalized number. Uses the
 /// number's prefix, or else the country if exactly one of its systems fits.
-pub(super) fn unnamed(country: Option<&str>, given: &str) -> Option<(&'static str, String)> {
-    let number = plain(given);
+pub(super) fn infer_system(country: Option<&str>, given: &str) -> Option<(&'static str, String)> {
+    let number = normalize(given);
     let prefixed = |code: &'static str, prefix: &str| {
         let rest = [code, prefix].into_iter().find_map(|own| number.strip_prefix(own))?;
         match system(code) {
@@ -97,8 +97,8 @@ pub(super) fn unnamed(country: Option<&str>, given: &str) -> Option<(&'static st
     known.into_iter().find_map(|(code, prefix)| prefixed(code, prefix)).or_else(|| {
         let of_country = || SYSTEMS.iter().filter(|system| country.is_some_and(|own| system.code.starts_with(own)));
         let exact = of_country().filter_map(|system| Some((system.code, system.exact(given, &number)?)));
-        let filled = of_country().filter_map(|system| Some((system.code, system.filled(&number)?)));
-        only(exact).or_else(|| only(filled))
+        let padded = of_country().filter_map(|system| Some((system.code, system.padded(&number)?)));
+        only(exact).or_else(|| only(padded))
     })
 }
 
@@ -107,7 +107,7 @@ fn only<T>(mut found: impl Iterator<Item = T>) -> Option<T> {
 }
 
 /// Returns the forms in which a clearing number may be prefixed to an account number.
-pub(super) fn before_accounts(code: &str, member: &str) -> Vec<String> {
+pub(super) fn account_prefixes(code: &str, member: &str) -> Vec<String> {
     let mut forms = match (code, member.split_at_checked(4)) {
         ("SESBA", _) => swedbank_digit(member).map(|digit| format!("{member}{digit}")).into_iter().collect(),
         // 0, institution, branch.
@@ -136,7 +136,7 @@ pub(super) fn swedbank_digit(member: &str) -> Option<char> {
 impl System {
     /// The number, if it has the system's form. `given` still has its separators.
     fn exact(&self, given: &str, number: &str) -> Option<String> {
-        let of_form = match self.code {
+        let well_formed = match self.code {
             "INFSC" => {
                 let (bank, branch) = number.split_at_checked(4)?;
                 bank.bytes().all(|b| b.is_ascii_uppercase()) && branch.starts_with('0')
@@ -144,7 +144,7 @@ impl System {
             _ => is_digits(number),
         };
         match (self.code, number.len()) {
-            _ if !of_form => None,
+            _ if !well_formed => None,
             ("SESBA", 5) => {
                 let (member, digit) = number.split_at_checked(4)?;
                 swedbank_digit(member).filter(|right| digit.starts_with(*right)).map(|_| giro(member))
@@ -165,10 +165,10 @@ impl System {
     }
 
     /// Restores the leading zeros of a number that lost them. If it still begins with a zero, another digit is missing.
-    fn filled(&self, number: &str) -> Option<String> {
-        let lost = self.fills && is_digits(number) && (1..self.length).contains(&number.len());
-        let filled = (lost && !number.starts_with('0')).then(|| format!("{number:0>length$}", length = self.length))?;
-        (self.code != "USABA" || has_right_aba_digit(&filled)).then_some(filled)
+    fn padded(&self, number: &str) -> Option<String> {
+        let lost = self.zero_padded && is_digits(number) && (1..self.length).contains(&number.len());
+        let padded = (lost && !number.starts_with('0')).then(|| format!("{number:0>length$}", length = self.length))?;
+        (self.code != "USABA" || has_valid_aba_digit(&padded)).then_some(padded)
     }
 }
 
@@ -178,9 +178,9 @@ fn giro(member: &str) -> String {
 }
 
 /// The check digit of routing numbers: weights 3, 7 and 1 (ANSI X9).
-fn has_right_aba_digit(number: &str) -> bool {
-    let weighed = number.chars().filter_map(|c| c.to_digit(10)).zip([3, 7, 1].into_iter().cycle());
-    weighed.map(|(digit, weight)| digit * weight).sum::<u32>().is_multiple_of(10)
+fn has_valid_aba_digit(number: &str) -> bool {
+    let weighted = number.chars().filter_map(|c| c.to_digit(10)).zip([3, 7, 1].into_iter().cycle());
+    weighted.map(|(digit, weight)| digit * weight).sum::<u32>().is_multiple_of(10)
 }
 
 fn is_digits(text: &str) -> bool {

@@ -26,14 +26,14 @@ const BBANS: [(&str, &str); 89] = [
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadIban {
     /// It has an invisible character, or an unusual space.
-    #[error("there is {} in the IBAN; remove it", Hidden(*.0))]
-    Hidden(char),
+    #[error("there is {} in the IBAN; remove it", HiddenChar(*.0))]
+    HiddenChar(char),
     /// It has separators, as in print.
     #[error("there are spaces or other separators in the IBAN; remove them")]
     Separators,
     /// It has lowercase letters.
     #[error("the IBAN has lowercase letters; write it in uppercase")]
-    SmallLetters,
+    Lowercase,
     /// It does not begin with a country and check digits.
     #[error("an IBAN begins with the two letters of its country and two check digits")]
     Start,
@@ -44,24 +44,24 @@ pub enum BadIban {
         country: String,
     },
     /// Too long or too short.
-    #[error("an IBAN of {country} has {want} characters, and this one has {has}")]
+    #[error("an IBAN of {country} has {expected} characters, and this one has {actual}")]
     Length {
         /// The country.
         country: String,
         /// The expected number of characters.
-        want: usize,
+        expected: usize,
         /// The actual number of characters.
-        has: usize,
+        actual: usize,
     },
     /// A letter where a digit should be, or the other way round.
-    #[error("character {at} of an IBAN of {country} must be {want}, not `{given}`")]
+    #[error("character {at} of an IBAN of {country} must be {expected}, not `{given}`")]
     Character {
         /// The country.
         country: String,
         /// Position of the character, from 1.
         at: usize,
         /// The kind of character that belongs there.
-        want: &'static str,
+        expected: &'static str,
         /// The character that is there.
         given: char,
     },
@@ -72,9 +72,9 @@ pub enum BadIban {
 
 /// An invisible character or an unusual space. It displays as its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Hidden(pub char);
+pub struct HiddenChar(pub char);
 
-impl Hidden {
+impl HiddenChar {
     /// The first such character in a text.
     pub fn first(text: &str) -> Option<Self> {
         text.chars().map(Self).find(|c| c.is_space() || c.is_invisible())
@@ -94,27 +94,27 @@ impl Hidden {
     }
 }
 
-impl fmt::Display for Hidden {
+impl fmt::Display for HiddenChar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = match self.0 {
+        let description = match self.0 {
             '\u{a0}' | '\u{202f}' => "a no-break space",
             _ if self.is_space() => "an unusual space",
             _ => "an invisible character",
         };
-        write!(f, "{what} (U+{:04X})", u32::from(self.0))
+        write!(f, "{description} (U+{:04X})", u32::from(self.0))
     }
 }
 
 /// Checks an IBAN against the registry.
 pub(super) fn check(text: &str) -> Result<(), BadIban> {
-    if let Some(Hidden(c)) = Hidden::first(text) {
-        return Err(BadIban::Hidden(c));
+    if let Some(HiddenChar(c)) = HiddenChar::first(text) {
+        return Err(BadIban::HiddenChar(c));
     }
     if text.contains(|c: char| c.is_whitespace() || matches!(c, '-' | '.' | '/')) {
         return Err(BadIban::Separators);
     }
     if text.contains(|c: char| c.is_ascii_lowercase()) {
-        return Err(BadIban::SmallLetters);
+        return Err(BadIban::Lowercase);
     }
     let (country, rest) = text.split_at_checked(2).ok_or(BadIban::Start)?;
     let (check, bban) = rest.split_at_checked(2).ok_or(BadIban::Start)?;
@@ -123,33 +123,33 @@ pub(super) fn check(text: &str) -> Result<(), BadIban> {
     }
     let country = country.to_owned();
     let Some(form) = form(&country) else { return Err(BadIban::Country { country }) };
-    let (want, has) = (4 + form.len(), text.chars().count());
-    if want != has {
-        return Err(BadIban::Length { country, want, has });
+    let (expected, actual) = (4 + form.len(), text.chars().count());
+    if expected != actual {
+        return Err(BadIban::Length { country, expected, actual });
     }
-    if let Some((at, (want, given))) = form.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.has(*c)) {
-        return Err(BadIban::Character { country, at: at + 5, want: want.name(), given });
+    if let Some((at, (expected, given))) = form.into_iter().zip(bban.chars()).enumerate().find(|(_, (k, c))| !k.accepts(*c)) {
+        return Err(BadIban::Character { country, at: at + 5, expected: expected.name(), given });
     }
-    if has_right_check_digits(text) { Ok(()) } else { Err(BadIban::Check) }
+    if has_valid_check_digits(text) { Ok(()) } else { Err(BadIban::Check) }
 }
 
 /// Computes the IBAN for a country and a BBAN, if the BBAN has the country's structure.
-pub(super) fn of(country: &str, bban: &str) -> Option<String> {
+pub(super) fn from_bban(country: &str, bban: &str) -> Option<String> {
     let form = form(country)?;
-    let fits = form.len() == bban.len() && form.into_iter().zip(bban.chars()).all(|(kind, c)| kind.has(c));
+    let fits = form.len() == bban.len() && form.into_iter().zip(bban.chars()).all(|(kind, c)| kind.accepts(c));
     let rest = remainder(bban.chars().chain(country.chars()).chain("00".chars()));
     fits.then(|| format!("{country}{:02}{bban}", 98 - rest))
 }
 
 /// Whether the country has IBANs.
-pub(super) fn has(country: &str) -> bool {
+pub(super) fn is_iban_country(country: &str) -> bool {
     form(country).is_some()
 }
 
 /// Checks the digits by ISO 13616: with country and check digits moved to the end, and letters written as 10 to 35, the
 /// number is 1 modulo 97. Check digits are 02 to 98: 00, 01 and 99 have the same remainders as 97, 98 and 02, and would
 /// give one account two names.
-pub(super) fn has_right_check_digits(text: &str) -> bool {
+pub(super) fn has_valid_check_digits(text: &str) -> bool {
     let Some((head, account)) = text.split_at_checked(4) else { return false };
     let in_range = head.get(2..).is_some_and(|check| !matches!(check, "00" | "01" | "99"));
     in_range && remainder(account.chars().chain(head.chars())) == 1
@@ -170,7 +170,7 @@ enum Kind {
 }
 
 impl Kind {
-    fn has(self, c: char) -> bool {
+    fn accepts(self, c: char) -> bool {
         match self {
             Self::Digit => c.is_ascii_digit(),
             Self::Capital => c.is_ascii_uppercase(),

@@ -7,7 +7,7 @@ use super::{OTHER, iban};
 const AFTER_CLEARING: [(&str, usize, usize); 4] = [("AT", 5, 11), ("DE", 8, 10), ("DK", 4, 10), ("PL", 8, 16)];
 
 /// How many characters at the end of an account number are compared first.
-const ENDING: usize = 4;
+const SUFFIX_LEN: usize = 4;
 
 /// Start of Plusgirot's Swedish IBANs, after country and check digits.
 const PLUSGIRO_IN_IBANS: &str = "95";
@@ -16,7 +16,7 @@ const PLUSGIRO_IN_IBANS: &str = "95";
 const SORT_CODE: usize = 6;
 
 /// The parts of an account without an IBAN.
-struct Numbered<'a> {
+struct DomesticAccount<'a> {
     bic: Option<&'a str>,
     /// Clearing system, empty where the file does not name it, and the bank's number there.
     clearing: Option<(&'a str, String)>,
@@ -25,8 +25,8 @@ struct Numbered<'a> {
 }
 
 /// The canonical name of an account, from any of its names.
-pub(super) fn one(text: &str) -> String {
-    let Some(account) = Numbered::read(text) else { return text.to_owned() };
+pub(super) fn canonical(text: &str) -> String {
+    let Some(account) = DomesticAccount::read(text) else { return text.to_owned() };
     if let Some(iban) = account.iban() {
         return iban;
     }
@@ -39,12 +39,12 @@ pub(super) fn one(text: &str) -> String {
 }
 
 /// Whether two canonical names may belong to one account.
-pub(super) fn may_be_one(a: &str, b: &str) -> bool {
-    match (Numbered::read(a), Numbered::read(b)) {
+pub(super) fn may_be_same(a: &str, b: &str) -> bool {
+    match (DomesticAccount::read(a), DomesticAccount::read(b)) {
         _ if a == b => true,
-        (Some(a), Some(b)) => a.may_be(&b),
-        (Some(numbered), None) => numbered.may_have(b),
-        (None, Some(numbered)) => numbered.may_have(a),
+        (Some(a), Some(b)) => a.may_match(&b),
+        (Some(domestic), None) => domestic.may_have_iban(b),
+        (None, Some(domestic)) => domestic.may_have_iban(a),
         // The letters name the bank, and that name may change; sort code and number stay.
         (None, None) => is_by_sort_code(a.get(..2)) && a.get(..2) == b.get(..2) && a.get(8..) == b.get(8..),
     }
@@ -52,26 +52,26 @@ pub(super) fn may_be_one(a: &str, b: &str) -> bool {
 
 /// Whether two names certainly belong to one account. A British or Irish IBAN is the bank's letters, the sort code and
 /// the number.
-pub(super) fn is_one(a: &str, b: &str) -> bool {
-    let by_sort_code = |text: &str| match Numbered::read(text) {
+pub(super) fn is_same(a: &str, b: &str) -> bool {
+    let by_sort_code = |text: &str| match DomesticAccount::read(text) {
         Some(account) => account.by_sort_code(),
         None => Some(format!("{}{}", text.get(..2)?, text.get(8..)?)).filter(|_| is_by_sort_code(text.get(..2))),
     };
     a == b || by_sort_code(a).is_some_and(|account| by_sort_code(b) == Some(account))
 }
 
-/// The end of the account's number, which is the same for all names that [`may_be_one`] accepts.
-pub(super) fn ending(text: &str) -> String {
-    let number = Numbered::read(text).map_or_else(|| text.to_owned(), |account| account.padded());
-    number.chars().skip(number.chars().count().saturating_sub(ENDING)).collect()
+/// The end of the account's number, which is the same for all names that [`may_be_same`] accepts.
+pub(super) fn suffix(text: &str) -> String {
+    let number = DomesticAccount::read(text).map_or_else(|| text.to_owned(), |account| account.padded());
+    number.chars().skip(number.chars().count().saturating_sub(SUFFIX_LEN)).collect()
 }
 
 /// The form to write instead of this name, if the account may have others.
-pub(super) fn unsure(text: &str) -> Option<&'static str> {
-    let account = Numbered::read(text)?;
+pub(super) fn naming_hint(text: &str) -> Option<&'static str> {
+    let account = DomesticAccount::read(text)?;
     match (account.country(), &account.clearing) {
         _ if account.is_giro() => None,
-        (Some(country), _) if iban::has(country) => Some("write its IBAN"),
+        (Some(country), _) if iban::is_iban_country(country) => Some("write its IBAN"),
         (_, Some(("", _))) => Some("name the clearing system (`ClrSysId`) of its bank"),
         (_, Some(_)) => None,
         (_, None) => Some("name its bank by the clearing number (`ClrSysMmbId`)"),
@@ -84,7 +84,7 @@ pub(super) fn system_of(country: &str, member: &str) -> Option<&'static str> {
     fitting.next().map(|system| system.code).filter(|_| fitting.next().is_none())
 }
 
-impl<'a> Numbered<'a> {
+impl<'a> DomesticAccount<'a> {
     fn read(text: &'a str) -> Option<Self> {
         let (bank, number) = text.strip_prefix(OTHER)?.split_once('/')?;
         let (bic, clearing) = match bank.split_once('+') {
@@ -94,7 +94,7 @@ impl<'a> Numbered<'a> {
         };
         let clearing = clearing.and_then(|c| c.split_once(':')).map(|(system, given)| {
             let system = clearing::code(system);
-            (system, clearing::member(system, given).unwrap_or_else(|_| plain(given)))
+            (system, clearing::member(system, given).unwrap_or_else(|_| normalize(given)))
         });
         Some(Self { bic, clearing, number })
     }
@@ -107,19 +107,19 @@ impl<'a> Numbered<'a> {
 
     /// Returns the account number without separators or a leading clearing number. The clearing number is removed only
     /// if the whole is too long to be an account number.
-    fn own(&self) -> String {
-        let number = plain(self.number);
+    fn bare_number(&self) -> String {
+        let number = normalize(self.number);
         let Some((code, member)) = &self.clearing else { return number };
-        let Some(longest) = clearing::system(code).map(|system| system.account) else { return number };
+        let Some(longest) = clearing::system(code).map(|system| system.account_max_len) else { return number };
         let fits = |rest: &&str| (1..=longest).contains(&rest.len());
-        let forms = clearing::before_accounts(code, member);
+        let forms = clearing::account_prefixes(code, member);
         let rest = forms.iter().find_map(|bank| number.strip_prefix(bank.as_str()).filter(fits));
         rest.filter(|_| number.len() > longest).map_or_else(|| number.clone(), str::to_owned)
     }
 
-    /// [`Numbered::own`] without leading zeros.
+    /// [`DomesticAccount::bare_number`] without leading zeros.
     fn digits(&self) -> String {
-        unfilled(&self.own())
+        strip_zeros(&self.bare_number())
     }
 
     /// Returns all candidate account numbers. A leading clearing number cannot be detected reliably if both numbers are
@@ -130,7 +130,7 @@ impl<'a> Numbered<'a> {
         match &self.clearing {
             _ if self.is_giro() => {}
             Some((code, member)) => {
-                let mut banks = clearing::before_accounts(code, member);
+                let mut banks = clearing::account_prefixes(code, member);
                 // `83279` and nine digits may be `8327` and ten.
                 banks.extend(clearing::swedbank_digit(member).filter(|_| *code == "SESBA").map(String::from));
                 cut.extend(banks.iter().filter_map(|bank| digits.strip_prefix(bank.as_str())));
@@ -140,15 +140,15 @@ impl<'a> Numbered<'a> {
                 let systems = SYSTEMS.iter().filter(|system| country.is_some_and(|own| system.code.starts_with(own)));
                 // A lost zero makes the bank's number one digit shorter, and Swedbank's check digit makes it one
                 // longer.
-                let long = systems.filter(|system| digits.len() > system.account);
+                let long = systems.filter(|system| digits.len() > system.account_max_len);
                 cut.extend(long.flat_map(|s| [s.length - 1, s.length, s.length + 1]).filter_map(|at| digits.get(at..)));
             }
         }
-        let cut = cut.into_iter().filter(|rest| rest.len() >= ENDING).map(unfilled).collect::<Vec<_>>();
+        let cut = cut.into_iter().filter(|rest| rest.len() >= SUFFIX_LEN).map(strip_zeros).collect::<Vec<_>>();
         std::iter::once(digits).chain(cut).collect()
     }
 
-    /// [`Numbered::digits`], padded with zeros so that a short number differs from the end of a longer one.
+    /// [`DomesticAccount::digits`], padded with zeros so that a short number differs from the end of a longer one.
     fn padded(&self) -> String {
         padded(&self.digits())
     }
@@ -164,7 +164,7 @@ impl<'a> Numbered<'a> {
     /// The IBAN, if the country's structure consists of parts that are known here. Parts of a BBAN that a bank computes
     /// by its own rules are not guessed.
     fn iban(&self) -> Option<String> {
-        let number = plain(self.number);
+        let number = normalize(self.number);
         if self.is_giro() {
             return None;
         }
@@ -174,25 +174,25 @@ impl<'a> Numbered<'a> {
         if whole.is_some() {
             return whole;
         }
-        let full = iban::of(country, &number);
+        let full = iban::from_bban(country, &number);
         if full.is_some() {
             return full;
         }
-        let number = self.own();
+        let number = self.bare_number();
         let member = self.clearing.as_ref().map(|(_, member)| member.as_str());
         let bank = self.bic.and_then(|bic| bic.get(..4));
         match (country, member, bank) {
             ("GB" | "IE", Some(sort_code), Some(bank)) => {
-                iban::of(country, &format!("{bank}{sort_code}{}", filled(&number, 8)?))
+                iban::from_bban(country, &format!("{bank}{sort_code}{}", zero_pad(&number, 8)?))
             }
             // The number has both sort code and account.
-            ("GB" | "IE", None, Some(bank)) => iban::of(country, &format!("{bank}{number}")),
-            ("NL", _, Some(bank)) => iban::of(country, &format!("{bank}{}", filled(&number, 10)?)),
-            ("CZ" | "SK", member, _) => iban::of(country, &czech(self.number, member)?),
+            ("GB" | "IE", None, Some(bank)) => iban::from_bban(country, &format!("{bank}{number}")),
+            ("NL", _, Some(bank)) => iban::from_bban(country, &format!("{bank}{}", zero_pad(&number, 10)?)),
+            ("CZ" | "SK", member, _) => iban::from_bban(country, &czech(self.number, member)?),
             (_, Some(member), _) => {
                 let (_, bank_digits, digits) = AFTER_CLEARING.into_iter().find(|(known, ..)| *known == country)?;
-                let bban = format!("{member}{}", filled(&number, digits)?);
-                iban::of(country, &bban).filter(|_| member.len() == bank_digits)
+                let bban = format!("{member}{}", zero_pad(&number, digits)?);
+                iban::from_bban(country, &bban).filter(|_| member.len() == bank_digits)
             }
             _ => None,
         }
@@ -202,10 +202,10 @@ impl<'a> Numbered<'a> {
     fn by_sort_code(&self) -> Option<String> {
         let (code, member) = self.clearing.as_ref()?;
         let known = matches!(*code, "GBDSC" | "IENCC") && member.len() == SORT_CODE;
-        Some(format!("{}{member}{}", code.get(..2)?, filled(&self.own(), 8)?)).filter(|_| known)
+        Some(format!("{}{member}{}", code.get(..2)?, zero_pad(&self.bare_number(), 8)?)).filter(|_| known)
     }
 
-    fn may_be(&self, other: &Self) -> bool {
+    fn may_match(&self, other: &Self) -> bool {
         let same_country = match (self.country(), other.country()) {
             (Some(own), Some(others)) => own == others,
             _ => true,
@@ -223,7 +223,7 @@ impl<'a> Numbered<'a> {
         same_country && same_bank && self.numbers().iter().any(|number| others.contains(number))
     }
 
-    fn may_have(&self, iban: &str) -> bool {
+    fn may_have_iban(&self, iban: &str) -> bool {
         let (country, bban) = (iban.get(..2), iban.get(4..).unwrap_or_default());
         // Of the giros, only Plusgirot's accounts have IBANs of their own.
         let is_plusgiro = || bban.starts_with(PLUSGIRO_IN_IBANS) && !self.is_bankgiro();
@@ -239,28 +239,28 @@ fn is_by_sort_code(country: Option<&str>) -> bool {
     matches!(country, Some("GB" | "IE"))
 }
 
-pub(super) fn plain(text: &str) -> String {
+pub(super) fn normalize(text: &str) -> String {
     text.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_uppercase()).collect()
 }
 
 /// Pads a number with leading zeros.
-fn filled(number: &str, digits: usize) -> Option<String> {
+fn zero_pad(number: &str, digits: usize) -> Option<String> {
     let fits = (1..=digits).contains(&number.len()) && number.bytes().all(|b| b.is_ascii_digit());
     fits.then(|| format!("{number:0>digits$}"))
 }
 
-fn unfilled(number: &str) -> String {
+fn strip_zeros(number: &str) -> String {
     let digits = number.trim_start_matches('0');
     if digits.is_empty() { "0".into() } else { digits.into() }
 }
 
 fn padded(number: &str) -> String {
-    format!("{number:0>ENDING$}")
+    format!("{number:0>SUFFIX_LEN$}")
 }
 
 /// `19-2000145399/0800`: prefix, number and bank; a BBAN has the bank first.
 fn czech(number: &str, member: Option<&str>) -> Option<String> {
     let (account, bank) = number.split_once('/').map_or((number, member), |(account, bank)| (account, Some(bank)));
     let (prefix, account) = account.split_once('-').unwrap_or(("0", account));
-    Some(format!("{}{}{}", filled(bank?, 4)?, filled(prefix, 6)?, filled(account, 10)?))
+    Some(format!("{}{}{}", zero_pad(bank?, 4)?, zero_pad(prefix, 6)?, zero_pad(account, 10)?))
 }

@@ -77,25 +77,25 @@ fn ibans_have_the_length_and_structure_of_their_country() {
     ]) {
         assert_eq!(Account::registered_iban(iban).unwrap().as_str(), iban);
     }
-    let why = |text: &str| Account::registered_iban(text).unwrap_err().to_string();
+    let error = |text: &str| Account::registered_iban(text).unwrap_err().to_string();
     // Each has right check digits.
-    assert_eq!(why("DE3320000000008765432"), "an IBAN of DE has 22 characters, and this one has 21");
-    assert_eq!(why("US64SVBKUS6S3300958879"), "`US` has no IBANs; specify the account number and the bank instead");
-    assert!(why("NL69KADE007654321O").starts_with("character 18 of an IBAN of NL must be a digit, not `O`"));
-    assert_eq!(why("\u{202a}NL69KADE0076543210"), "there is an invisible character (U+202A) in the IBAN; remove it");
-    assert_eq!(why("NL69\u{a0}KADE"), "there is a no-break space (U+00A0) in the IBAN; remove it");
-    assert!(why("NL69 KADE 0076 5432 10").contains("spaces"));
-    assert!(why("nl69kade0076543210").contains("lowercase letters"));
-    assert!(why("NL70KADE0076543210").contains("check digits"));
-    assert!(why("12345678").contains("begins with"));
-    assert!(why("").contains("begins with"));
-    assert!(why("éé").contains("begins with"));
+    assert_eq!(error("DE3320000000008765432"), "an IBAN of DE has 22 characters, and this one has 21");
+    assert_eq!(error("US64SVBKUS6S3300958879"), "`US` has no IBANs; specify the account number and the bank instead");
+    assert!(error("NL69KADE007654321O").starts_with("character 18 of an IBAN of NL must be a digit, not `O`"));
+    assert_eq!(error("\u{202a}NL69KADE0076543210"), "there is an invisible character (U+202A) in the IBAN; remove it");
+    assert_eq!(error("NL69\u{a0}KADE"), "there is a no-break space (U+00A0) in the IBAN; remove it");
+    assert!(error("NL69 KADE 0076 5432 10").contains("spaces"));
+    assert!(error("nl69kade0076543210").contains("lowercase letters"));
+    assert!(error("NL70KADE0076543210").contains("check digits"));
+    assert!(error("12345678").contains("begins with"));
+    assert!(error("").contains("begins with"));
+    assert!(error("éé").contains("begins with"));
 }
 
 #[test]
 fn account_spellings_normalise_to_one_identifier() {
-    let name = |text: &str| Account::parse(text).unwrap().by_one_name().to_string();
-    for (texts, one) in [
+    let name = |text: &str| Account::parse(text).unwrap().canonical().to_string();
+    for (texts, canonical) in [
         (
             &["other:DEBLZ:37040044/532013000", "other:COBADEFF+DEBLZ:37040044/0532013000", "DE89370400440532013000"][..],
             "DE89370400440532013000",
@@ -125,18 +125,18 @@ fn account_spellings_normalise_to_one_identifier() {
         (&["other:USABA:021000021/000"], "other:USABA:021000021/0"),
     ] {
         for text in texts {
-            assert_eq!(name(text), one, "{text}");
-            assert_eq!(name(one), one);
+            assert_eq!(name(text), canonical, "{text}");
+            assert_eq!(name(canonical), canonical);
         }
     }
 }
 
 #[test]
 fn possible_account_aliases_are_detected_and_a_better_identifier_is_suggested() {
-    let read = |text: &str| Account::parse(text).unwrap().by_one_name();
-    let may_be = |a: &str, b: &str| {
-        assert_eq!(read(a).may_be(&read(b)), read(b).may_be(&read(a)));
-        read(a).may_be(&read(b))
+    let read = |text: &str| Account::parse(text).unwrap().canonical();
+    let may_match = |a: &str, b: &str| {
+        assert_eq!(read(a).may_match(&read(b)), read(b).may_match(&read(a)));
+        read(a).may_match(&read(b))
     };
     for (a, b) in [
         ("other:CHASUS33/12345678", "other:USABA:021000021/12345678"),
@@ -144,8 +144,8 @@ fn possible_account_aliases_are_detected_and_a_better_identifier_is_suggested() 
         ("other:GBDSC:601613/31926819", "GB29NWBK60161331926819"),
         ("other:CHBCC:762/11623852957", "CH9300762011623852957"),
     ] {
-        assert!(may_be(a, b), "{a} {b}");
-        assert!(read(a).better_name().is_some(), "{a}");
+        assert!(may_match(a, b), "{a} {b}");
+        assert!(read(a).naming_hint().is_some(), "{a}");
     }
     for (a, b) in [
         ("other:CHASUS33/12345678", "other:USABA:021000021/12345679"),
@@ -155,10 +155,10 @@ fn possible_account_aliases_are_detected_and_a_better_identifier_is_suggested() 
         ("other:GBDSC:601614/31926819", "GB29NWBK60161331926819"),
         ("DE89370400440532013000", "NL91ABNA0417164300"),
     ] {
-        assert!(!may_be(a, b), "{a} {b}");
+        assert!(!may_match(a, b), "{a} {b}");
     }
     for sure in ["DE89370400440532013000", "other:USABA:021000021/12345678", "other:SESBA:9900/7123459"] {
-        assert_eq!(read(sure).better_name(), None, "{sure}");
+        assert_eq!(read(sure).naming_hint(), None, "{sure}");
     }
     let bic = Agent::bic("CHASUS33");
     assert_eq!(Agent::unnamed_clearing(bic.as_ref(), "021000021"), Agent::clearing("USABA", "021000021"));
@@ -194,7 +194,7 @@ fn clearing_numbers_are_normalised_or_rejected_with_the_expected_format() {
         (None, None, "20-20-15", ":202015"),
     ] {
         let bic = bic.and_then(Agent::bic);
-        let bank = Agent::numbered(system, bic.as_ref(), given).unwrap();
+        let bank = Agent::normalized_clearing(system, bic.as_ref(), given).unwrap();
         assert_eq!(bank.as_str(), written, "{given}");
     }
     for (system, given, form) in [
@@ -208,16 +208,16 @@ fn clearing_numbers_are_normalised_or_rejected_with_the_expected_format() {
         ("SESBA", "83278", "4 digits"),
         ("INFSC", "HDFC123", "4 letters, 0"),
     ] {
-        let why = Agent::numbered(Some(system), None, given).unwrap_err();
-        assert!(why.contains(form), "{given}: {why}");
-        assert!(Account::parse(&format!("other:{system}:{given}/1")).unwrap().bad_clearing().is_some());
+        let error = Agent::normalized_clearing(Some(system), None, given).unwrap_err();
+        assert!(error.contains(form), "{given}: {error}");
+        assert!(Account::parse(&format!("other:{system}:{given}/1")).unwrap().clearing_error().is_some());
     }
 }
 
 #[test]
 fn bank_code_prefix_is_stripped_from_the_account_number() {
-    let name = |text: &str| Account::parse(text).unwrap().by_one_name();
-    for (given, one) in [
+    let name = |text: &str| Account::parse(text).unwrap().canonical();
+    for (given, canonical) in [
         ("other:SESBA:5839/58398257466", "other:SESBA:5839/8257466"),
         ("other:SESBA:6789/6789123456789", "other:SESBA:6789/123456789"),
         ("other:SESBA:3300/33001212121212", "other:SESBA:3300/1212121212"),
@@ -230,8 +230,8 @@ fn bank_code_prefix_is_stripped_from_the_account_number() {
         ("other:DEBLZ:37040044/37040044532013000", "DE89370400440532013000"),
         ("other:SESBA:5839/5839123", "other:SESBA:5839/5839123"),
     ] {
-        assert_eq!(name(given).as_str(), one, "{given}");
-        assert_eq!(name(one).as_str(), one);
+        assert_eq!(name(given).as_str(), canonical, "{given}");
+        assert_eq!(name(canonical).as_str(), canonical);
     }
     for (a, b) in [
         ("SE4550000000058398257466", "other:SESBA:5839/58398257466"),
@@ -244,24 +244,24 @@ fn bank_code_prefix_is_stripped_from_the_account_number() {
         ("other:CTBAAU2S/06200010123456", "other:AUBSB:062000/10123456"),
     ] {
         let (a, b) = (name(a), name(b));
-        assert!(a.may_be(&b) && b.may_be(&a) && a.ending() == b.ending(), "{a} {b}");
+        assert!(a.may_match(&b) && b.may_match(&a) && a.suffix() == b.suffix(), "{a} {b}");
     }
     for (a, b) in [
         ("SE7160000000000123456789", "other:SESBA:6789/6789123456780"),
         ("other:SESBA:9900/99001234", "other:SESBA:9900/1234"),
         ("other:SESBA:5839/58398257466", "other:SESBA:5840/8257466"),
     ] {
-        assert!(!name(a).may_be(&name(b)), "{a} {b}");
+        assert!(!name(a).may_match(&name(b)), "{a} {b}");
     }
 }
 
 #[test]
 fn british_iban_matches_its_sort_code_and_account_number() {
-    let name = |text: &str| Account::parse(text).unwrap().by_one_name();
+    let name = |text: &str| Account::parse(text).unwrap().canonical();
     let iban = name("GB29NWBK60161331926819");
-    assert!(iban.is(&name("other:GBDSC:60-16-13/31926819")) && name("other:GBDSC:601613/31926819").is(&iban));
+    assert!(iban.is_same_account(&name("other:GBDSC:60-16-13/31926819")) && name("other:GBDSC:601613/31926819").is_same_account(&iban));
     for other in ["other:GBDSC:601613/31926818", "other:GBDSC:601614/31926819", "other:NWBKGB2L/31926819"] {
-        assert!(!iban.is(&name(other)), "{other}");
+        assert!(!iban.is_same_account(&name(other)), "{other}");
     }
 }
 
@@ -275,6 +275,6 @@ fn all_identifiers_of_a_bank_are_listed() {
     assert_eq!(banks("other:USABA:021000021/1", Some(both)), "CHASUS33 USABA:021000021");
     assert_eq!(banks("DE89370400440532013000", Agent::bic("COBADEFF370")), "COBADEFF COBADEFF370 DEBLZ:37040044");
     assert_eq!(banks("GB29NWBK60161331926819", None), "GBDSC:601613");
-    assert!(Account::parse("NL91ABNA0417164300").unwrap().has_letters_of("ABNANL2A"));
-    assert!(!Account::parse("NL91ABNA0417164300").unwrap().has_letters_of("INGBNL2A"));
+    assert!(Account::parse("NL91ABNA0417164300").unwrap().matches_bic("ABNANL2A"));
+    assert!(!Account::parse("NL91ABNA0417164300").unwrap().matches_bic("INGBNL2A"));
 }

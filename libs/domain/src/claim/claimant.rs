@@ -9,7 +9,7 @@ use crate::ids::{RequestId, Tenant};
 pub struct Claimant {
     /// Identifies the one-time event that the reservation covers. This is either a request with its intent, or an
     /// account's transaction, ERC-20 payment or permit with a given nonce, whichever request asks for it.
-    pub once: Digest,
+    pub exclusion_key: Digest,
     /// The request that makes the reservation.
     pub request: RequestId,
 }
@@ -18,12 +18,12 @@ impl Claimant {
     /// The claimant for a request with this intent. Another intent under the same id is another claimant.
     pub fn of_intent(tenant: &Tenant, request: RequestId, intent: &Digest) -> Self {
         let hash = TaggedHash::new("tally/v1/claimant/intent").field(tenant.as_str().as_bytes());
-        Self { once: hash.field(&request.0).field(&intent.0).finish(), request }
+        Self { exclusion_key: hash.field(&request.0).field(&intent.0).finish(), request }
     }
 
     /// Whether both cover the same one-time event.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.once == other.once
+        self.exclusion_key == other.exclusion_key
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
     fn single_use_identifier_depends_on_every_field() {
         let (acme, globex) = (Tenant::parse("acme").unwrap(), Tenant::parse("globex").unwrap());
         let of =
-            |tenant, request, intent| Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).once;
+            |tenant, request, intent| Claimant::of_intent(tenant, RequestId([request; 16]), &Digest([intent; 32])).exclusion_key;
         let names = [
             of(&acme, 1, 1),
             of(&acme, 1, 2),

@@ -4,18 +4,18 @@
 mod index;
 mod units;
 
-use super::{CLAIMS_MAX, Claimant, ISSUED_AT_TOLERANCE_MS, Interval, LineClaim, horizon_ms};
+use super::{RESERVATIONS_MAX, Claimant, ISSUED_AT_TOLERANCE_MS, Interval, BucketReservation, horizon_ms};
 use crate::time::{CLOCK_TOLERANCE_MS, UnixMillis};
 use index::Index;
 use std::cmp::Ordering;
-pub use units::{Units, most};
+pub use units::{Units, largest_reservation};
 
 /// A reservation that this node has voted for, possibly more than once, because new attempts at a request reuse its
 /// ranges.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Voted {
+pub struct VotedReservation {
     /// Its claimant.
-    pub by: Claimant,
+    pub claimant: Claimant,
     /// Its number among the request's reservations in this bucket, from 1.
     pub nth: u32,
     /// The reserved ranges, in ascending order.
@@ -26,7 +26,7 @@ pub struct Voted {
     pub last: UnixMillis,
 }
 
-impl Voted {
+impl VotedReservation {
     /// Whether `at` is less than `horizon_ms` away from the period in which this reservation was issued.
     pub fn is_near(&self, at: UnixMillis, horizon_ms: u64) -> bool {
         at.0.saturating_sub(self.last.0) < horizon_ms && self.first.0.saturating_sub(at.0) < horizon_ms
@@ -34,62 +34,62 @@ impl Voted {
 
     /// The total units reserved.
     pub fn units(&self) -> u128 {
-        self.intervals.iter().fold(0, |sum, piece| sum.saturating_add(piece.units()))
+        self.intervals.iter().fold(0, |sum, range| sum.saturating_add(range.units()))
     }
 }
 
 /// Why this node refuses to vote for a reservation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Excluded {
+pub enum ReservationConflict {
     /// Another request has reserved this range.
     #[error("another request has reserved part of the range")]
-    Taken(Interval),
+    Overlap(Interval),
     /// The limit was lowered. This reservation and those of other requests would exceed it, counting the ranges above
     /// the new maximum.
     #[error("the limit was lowered, and other requests' reservations leave too little budget")]
-    Lowered,
+    LimitLowered,
     /// The reservation is so old that the voter may have pruned others that conflict with it.
     #[error("the reservation is too old: this node may have pruned reservations that conflict with it")]
-    Forgotten,
-    /// The request has already made [`CLAIMS_MAX`] reservations in this bucket.
+    Pruned,
+    /// The request has already made [`RESERVATIONS_MAX`] reservations in this bucket.
     #[error("the request has already reserved budget three times in the limit bucket")]
     TooMany,
 }
 
 /// The reservations that a voter has recorded for one limit bucket.
 #[derive(Debug, Clone)]
-pub struct LineMemory {
-    forgotten: UnixMillis,
+pub struct BucketLedger {
+    pruned_before: UnixMillis,
     index: Index,
     /// Units reserved by other requests. Set only in a partial view of the bucket.
-    held: Option<u128>,
+    reserved_by_others: Option<u128>,
 }
 
-impl Default for LineMemory {
+impl Default for BucketLedger {
     fn default() -> Self {
-        Self { forgotten: UnixMillis(0), index: Index::default(), held: None }
+        Self { pruned_before: UnixMillis(0), index: Index::default(), reserved_by_others: None }
     }
 }
 
-impl LineMemory {
-    /// Builds the record from all reservations last issued at `forgotten` or later. Older ones may be included.
-    pub fn new(forgotten: UnixMillis, voted: Vec<Voted>) -> Self {
+impl BucketLedger {
+    /// Builds the record from all reservations last issued at `pruned_before` or later. Older ones may be included.
+    pub fn new(pruned_before: UnixMillis, voted: Vec<VotedReservation>) -> Self {
         let mut index = Index::default();
         voted.into_iter().for_each(|voted| index.put(voted));
-        Self { forgotten, index, held: None }
+        Self { pruned_before, index, reserved_by_others: None }
     }
 
     /// Builds a partial view of a bucket that is sufficient to decide on one reservation.
     ///
     /// `voted` must contain all of the request's own reservations, every overlapping range of other requests, and one
-    /// range above the bucket's maximum if there is any. `held` is the total that others have reserved, if the decision
+    /// range above the bucket's maximum if there is any. `reserved_by_others` is the total that others have reserved, if the decision
     /// needs it.
-    pub fn part(forgotten: UnixMillis, voted: Vec<Voted>, held: u128) -> Self {
-        Self { held: Some(held), ..Self::new(forgotten, voted) }
+    pub fn partial(pruned_before: UnixMillis, voted: Vec<VotedReservation>, reserved_by_others: u128) -> Self {
+        Self { reserved_by_others: Some(reserved_by_others), ..Self::new(pruned_before, voted) }
     }
 
     /// The recorded reservations, ordered by claimant, request and number.
-    pub fn voted(&self) -> impl Iterator<Item = &Voted> {
+    pub fn voted(&self) -> impl Iterator<Item = &VotedReservation> {
         self.index.iter()
     }
 
@@ -104,124 +104,124 @@ impl LineMemory {
     }
 
     /// The pruning cutoff. Reservations last issued before it may have been dropped.
-    pub fn forgotten(&self) -> UnixMillis {
-        self.forgotten
+    pub fn pruned_before(&self) -> UnixMillis {
+        self.pruned_before
     }
 
     /// Decides whether this node may vote for the reservation. Returns the record that must be stored before anyone can
     /// learn of the vote.
     ///
     /// # Errors
-    /// [`Excluded`].
-    pub fn consider(&self, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis) -> Result<Voted, Excluded> {
-        let horizon = horizon_ms(claim.window_ms);
+    /// [`ReservationConflict`].
+    pub fn evaluate(&self, claimant: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<VotedReservation, ReservationConflict> {
+        let horizon = horizon_ms(reservation.window_ms);
         // INVARIANT: a pruned reservation is at least a horizon older than any that gets a vote, so they cannot
         // conflict. If a clock ran ahead and the voter pruned too much, it refuses to vote until time has caught up.
-        if issued_at < self.forgotten.plus(horizon) {
-            return Err(Excluded::Forgotten);
+        if issued_at < self.pruned_before.plus(horizon) {
+            return Err(ReservationConflict::Pruned);
         }
-        let in_the_way = |piece: &Interval| self.others(*piece, by, issued_at, claim.window_ms).next();
-        if let Some(taken) = claim.intervals.iter().find_map(in_the_way) {
-            return Err(Excluded::Taken(taken));
+        let first_conflict = |range: &Interval| self.conflicts(*range, claimant, issued_at, reservation.window_ms).next();
+        if let Some(conflict) = reservation.intervals.iter().find_map(first_conflict) {
+            return Err(ReservationConflict::Overlap(conflict));
         }
-        if self.is_overdrawn(by, issued_at, claim.window_ms, claim.max, claim.amount()) {
-            return Err(Excluded::Lowered);
+        if self.is_overdrawn(claimant, issued_at, reservation.window_ms, reservation.max, reservation.amount()) {
+            return Err(ReservationConflict::LimitLowered);
         }
-        let own = || self.index.of(by).filter(|v| v.by == *by);
-        if let Some(again) = own().find(|v| v.intervals == claim.intervals) {
-            let (first, last) = (again.first.min(issued_at), again.last.max(issued_at));
-            return Ok(Voted { first, last, ..again.clone() });
+        let own = || self.index.of(claimant).filter(|v| v.claimant == *claimant);
+        if let Some(existing) = own().find(|v| v.intervals == reservation.intervals) {
+            let (first, last) = (existing.first.min(issued_at), existing.last.max(issued_at));
+            return Ok(VotedReservation { first, last, ..existing.clone() });
         }
-        if own().count() >= CLAIMS_MAX {
-            return Err(Excluded::TooMany);
+        if own().count() >= RESERVATIONS_MAX {
+            return Err(ReservationConflict::TooMany);
         }
         let nth = own().map(|v| v.nth).max().unwrap_or(0).saturating_add(1);
-        Ok(Voted { by: by.clone(), nth, intervals: claim.intervals.clone(), first: issued_at, last: issued_at })
+        Ok(VotedReservation { claimant: claimant.clone(), nth, intervals: reservation.intervals.clone(), first: issued_at, last: issued_at })
     }
 
     /// Returns other claimants' ranges that conflict with this range at time `at`.
-    pub fn others(
+    pub fn conflicts(
         &self,
-        piece: Interval,
-        by: &Claimant,
+        range: Interval,
+        claimant: &Claimant,
         at: UnixMillis,
         window_ms: u64,
     ) -> impl Iterator<Item = Interval> {
         let horizon = horizon_ms(window_ms);
-        let others = self.index.overlapping(piece).filter(move |(_, v)| !v.by.is_same(by) && v.is_near(at, horizon));
-        others.map(|(piece, _)| piece)
+        let conflicts = self.index.overlapping(range).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
+        conflicts.map(|(range, _)| range)
     }
 
     /// Whether the limit was lowered so far that `amount` plus the others' reservations exceeds it, counting the ranges
     /// above the new maximum.
-    pub fn is_overdrawn(&self, by: &Claimant, at: UnixMillis, window_ms: u64, max: u128, amount: u128) -> bool {
+    pub fn is_overdrawn(&self, claimant: &Claimant, at: UnixMillis, window_ms: u64, max: u128, amount: u128) -> bool {
         let horizon = horizon_ms(window_ms);
         // Disjoint ranges can add up to more than the limit only if some extend above it.
-        let is_beyond = self.index.beyond(max).any(|(_, v)| !v.by.is_same(by) && v.is_near(at, horizon));
-        is_beyond && self.held(by, at, window_ms).saturating_add(amount) > max
+        let is_beyond = self.index.beyond(max).any(|(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon));
+        is_beyond && self.reserved_by_others(claimant, at, window_ms).saturating_add(amount) > max
     }
 
     /// Returns the units reserved by other requests at `at`. Only the largest reservation of each counts, because a
     /// request is signed once.
-    pub fn held(&self, by: &Claimant, at: UnixMillis, window_ms: u64) -> u128 {
-        self.held.unwrap_or_else(|| self.index.held(by, at, horizon_ms(window_ms)))
+    pub fn reserved_by_others(&self, claimant: &Claimant, at: UnixMillis, window_ms: u64) -> u128 {
+        self.reserved_by_others.unwrap_or_else(|| self.index.reserved_by_others(claimant, at, horizon_ms(window_ms)))
     }
 
     /// Returns the ranges that a leader must avoid when it looks for free budget at time `at`. Ranges that conflict
     /// with the reservation come first, then those above it, then those below it.
-    pub fn around(&self, by: &Claimant, claim: &LineClaim, at: UnixMillis) -> impl Iterator<Item = Interval> {
-        let horizon = horizon_ms(claim.window_ms);
-        let from = claim.intervals.first().map_or(0, |piece| piece.from);
-        let to = claim.intervals.last().map_or(0, |piece| piece.to);
+    pub fn occupied_around(&self, claimant: &Claimant, reservation: &BucketReservation, at: UnixMillis) -> impl Iterator<Item = Interval> {
+        let horizon = horizon_ms(reservation.window_ms);
+        let from = reservation.intervals.first().map_or(0, |range| range.from);
+        let to = reservation.intervals.last().map_or(0, |range| range.to);
         let rest = [Interval::new(to, u128::MAX), Interval::new(0, from)];
-        let here = claim.intervals.iter().flat_map(|piece| self.index.overlapping(*piece));
-        let beside = rest.into_iter().flatten().flat_map(|piece| self.index.within(piece));
-        let beside = beside.filter(move |(piece, _)| piece.from >= to || piece.to <= from);
-        here.chain(beside).filter(move |(_, v)| !v.by.is_same(by) && v.is_near(at, horizon)).map(|(piece, _)| piece)
+        let here = reservation.intervals.iter().flat_map(|range| self.index.overlapping(*range));
+        let nearby = rest.into_iter().flatten().flat_map(|range| self.index.within(range));
+        let nearby = nearby.filter(move |(range, _)| range.from >= to || range.to <= from);
+        here.chain(nearby).filter(move |(_, v)| !v.claimant.is_same(claimant) && v.is_near(at, horizon)).map(|(range, _)| range)
     }
 
     /// This claimant's reservations, ordered by request and number.
-    pub fn own(&self, by: &Claimant) -> impl Iterator<Item = &Voted> {
-        self.index.of(by)
+    pub fn own(&self, claimant: &Claimant) -> impl Iterator<Item = &VotedReservation> {
+        self.index.of(claimant)
     }
 
     /// All reservations that overlap this range, regardless of request and issue time.
-    pub fn over(&self, piece: Interval) -> impl Iterator<Item = (Interval, &Voted)> {
-        self.index.overlapping(piece)
+    pub fn overlapping(&self, range: Interval) -> impl Iterator<Item = (Interval, &VotedReservation)> {
+        self.index.overlapping(range)
     }
 
-    /// Stores the record that [`LineMemory::consider`] returned, and prunes reservations that can no longer conflict.
-    pub fn keep(&mut self, voted: Voted, window_ms: u64) {
-        self.forgotten = self.forgotten.max(forget_before(voted.last, window_ms));
-        self.index.drop_before(self.forgotten);
+    /// Stores the record that [`BucketLedger::evaluate`] returned, and prunes reservations that can no longer conflict.
+    pub fn record(&mut self, voted: VotedReservation, window_ms: u64) {
+        self.pruned_before = self.pruned_before.max(prune_cutoff(voted.last, window_ms));
+        self.index.drop_before(self.pruned_before);
         self.index.put(voted);
     }
 }
 
 /// Compares the recorded reservations, ignoring insertion order.
-impl PartialEq for LineMemory {
+impl PartialEq for BucketLedger {
     fn eq(&self, other: &Self) -> bool {
-        self.forgotten == other.forgotten && self.voted().eq(other.voted())
+        self.pruned_before == other.pruned_before && self.voted().eq(other.voted())
     }
 }
 
-impl Eq for LineMemory {}
+impl Eq for BucketLedger {}
 
-impl PartialOrd for LineMemory {
+impl PartialOrd for BucketLedger {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for LineMemory {
+impl Ord for BucketLedger {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.forgotten.cmp(&other.forgotten).then_with(|| self.voted().cmp(other.voted()))
+        self.pruned_before.cmp(&other.pruned_before).then_with(|| self.voted().cmp(other.voted()))
     }
 }
 
 /// Returns the pruning cutoff after a vote for a reservation issued at `issued_at`. The next reservation may be issued
 /// up to 2D earlier, and be checked by a clock that was set back by 2d. Even then it is a horizon away from the pruned
 /// ones.
-pub fn forget_before(issued_at: UnixMillis, window_ms: u64) -> UnixMillis {
+pub fn prune_cutoff(issued_at: UnixMillis, window_ms: u64) -> UnixMillis {
     issued_at.minus(horizon_ms(window_ms).saturating_add(2 * (ISSUED_AT_TOLERANCE_MS + CLOCK_TOLERANCE_MS)))
 }

@@ -1,9 +1,9 @@
 //! The canonical encoding of reservations in votes.
 
-use super::{BadClaim, Claims, Interval, LineClaim};
+use super::{BadReservation, Reservations, Interval, BucketReservation};
 use crate::digest::Digest;
 use crate::intent::decode_canonical;
-use crate::limit::LineId;
+use crate::limit::BucketId;
 use crate::time::UnixMillis;
 use prost::Message as _;
 
@@ -12,13 +12,13 @@ struct Body {
     #[prost(uint64, tag = "1")]
     issued_at_ms: u64,
     #[prost(message, repeated, tag = "2")]
-    lines: Vec<Line>,
+    buckets: Vec<BucketBody>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Line {
+struct BucketBody {
     #[prost(bytes = "vec", tag = "1")]
-    line: Vec<u8>,
+    bucket: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     max: Vec<u8>,
     #[prost(uint64, tag = "3")]
@@ -28,39 +28,39 @@ struct Line {
     intervals: Vec<Vec<u8>>,
 }
 
-impl Claims {
+impl Reservations {
     /// Canonical bytes; never empty.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let line = |l: &LineClaim| Line {
-            line: l.line.0.0.to_vec(),
+        let bucket = |l: &BucketReservation| BucketBody {
+            bucket: l.bucket.0.0.to_vec(),
             max: l.max.to_be_bytes().to_vec(),
             window_ms: l.window_ms,
-            intervals: l.intervals.iter().map(|piece| piece.to_bytes()).collect(),
+            intervals: l.intervals.iter().map(|range| range.to_bytes()).collect(),
         };
-        Body { issued_at_ms: self.issued_at.0, lines: self.lines.iter().map(line).collect() }.encode_to_vec()
+        Body { issued_at_ms: self.issued_at.0, buckets: self.buckets.iter().map(bucket).collect() }.encode_to_vec()
     }
 
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadClaim`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadClaim> {
-        let body: Body = decode_canonical(bytes).map_err(|_| BadClaim::Malformed)?;
-        let lines = body.lines.iter().map(Line::read).collect::<Result<_, _>>()?;
-        Self::in_order(UnixMillis(body.issued_at_ms), lines)
+    /// [`BadReservation`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadReservation> {
+        let body: Body = decode_canonical(bytes).map_err(|_| BadReservation::Malformed)?;
+        let buckets = body.buckets.iter().map(BucketBody::read).collect::<Result<_, _>>()?;
+        Self::from_sorted(UnixMillis(body.issued_at_ms), buckets)
     }
 }
 
-impl Line {
-    fn read(&self) -> Result<LineClaim, BadClaim> {
-        let line = Digest::from_slice(&self.line).map(LineId).ok_or(BadClaim::Malformed)?;
-        let max = number(&self.max).ok_or(BadClaim::Malformed)?;
+impl BucketBody {
+    fn read(&self) -> Result<BucketReservation, BadReservation> {
+        let bucket = Digest::from_slice(&self.bucket).map(BucketId).ok_or(BadReservation::Malformed)?;
+        let max = number(&self.max).ok_or(BadReservation::Malformed)?;
         let intervals = self
             .intervals
             .iter()
-            .map(|b| Interval::from_bytes(b).ok_or(BadClaim::Malformed))
+            .map(|b| Interval::from_bytes(b).ok_or(BadReservation::Malformed))
             .collect::<Result<_, _>>()?;
-        LineClaim::of_line(line, max, self.window_ms, intervals)
+        BucketReservation::of_bucket(bucket, max, self.window_ms, intervals)
     }
 }
 

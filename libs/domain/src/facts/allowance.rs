@@ -9,22 +9,22 @@ pub struct Allowance {
     /// The asset that may be moved.
     pub asset: AssetRef,
     /// The maximum total that may be moved.
-    pub most: Most,
+    pub cap: AllowanceCap,
     /// The account that owns the asset, if the content names one; empty if it is the signing key's own.
     pub owner: String,
     /// The contract that records the allowance: the asset's own, or one that many assets trust.
-    pub keeper: String,
+    pub registry: String,
     /// The account that may move the asset, to anywhere.
     pub spender: String,
     /// Last moment at which the allowance can be submitted, in seconds since 1970; none if there is no end.
-    pub use_by: Option<u64>,
+    pub submit_by: Option<u64>,
     /// Moment at which the submitted allowance ends, in seconds since 1970; none if it never does.
-    pub ends: Option<u64>,
+    pub expires_at: Option<u64>,
 }
 
 /// The cap on an allowance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Most {
+pub enum AllowanceCap {
     /// This amount. Zero revokes the allowance.
     UpTo(Amount),
     /// Everything that the owner has or will have.

@@ -63,8 +63,8 @@ mod tests {
         assert_eq!(split_attribution(&one), Some((&[0xdd; 4][..], "baseapp".into())));
         let registry = "cc".repeat(20);
         let two = bytes(&format!("dddddddd{registry}210502626173656170702C6D6F7270686F0E01{marker}"));
-        let said = format!("baseapp,morpho of registry 0x{registry} on eip155:8453");
-        assert_eq!(split_attribution(&two), Some((&[0xdd; 4][..], said)));
+        let expected = format!("baseapp,morpho of registry 0x{registry} on eip155:8453");
+        assert_eq!(split_attribution(&two), Some((&[0xdd; 4][..], expected)));
         for none in [
             format!("ddddddddff{marker}"),
             // No codes, an empty one, an unreadable one, a length beyond the data, and a marker that is cut off.

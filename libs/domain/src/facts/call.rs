@@ -24,7 +24,7 @@ pub const PERMIT2: &str = "0x000000000022d473030f116ddee9f6b43ac78ba3";
 
 /// An undecoded call with a non-standard selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnreadCall {
+pub struct UndecodedCall {
     /// Native coins that the call sends.
     pub value: Amount,
     /// The call data, at least a selector.

@@ -22,7 +22,7 @@ pub struct SpendFacts {
     /// Payments to others, in transaction order.
     pub payouts: Vec<Payout>,
     /// Payments to the key's own addresses.
-    pub kept: Vec<Kept>,
+    pub retained: Vec<SelfPayment>,
     /// The key's maximum additional cost: the fee, and on Solana the rent of the payees' token accounts.
     pub fee: u64,
     /// Satoshis per virtual byte, rounded up, or micro-lamports per compute unit.
@@ -64,7 +64,7 @@ pub enum Payee {
 
 /// Value that goes to an address of the key itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct SelfPayment {
     /// The native coin, or an SPL token's mint.
     pub asset: AssetRef,
     /// The amount, in the asset's smallest unit.
@@ -114,8 +114,8 @@ impl SpendFacts {
     }
 
     /// The total of one asset that is paid to the key's own addresses.
-    pub fn kept(&self, asset: &AssetRef) -> u128 {
-        self.kept.iter().filter(|kept| kept.asset == *asset).map(|kept| u128::from(kept.amount)).sum()
+    pub fn retained(&self, asset: &AssetRef) -> u128 {
+        self.retained.iter().filter(|retained| retained.asset == *asset).map(|retained| u128::from(retained.amount)).sum()
     }
 
     /// The durable nonce, if the transaction has one.
@@ -133,7 +133,7 @@ impl SpendFacts {
 
     /// The method of the transaction if it pays nobody.
     pub fn method_without_payee(&self) -> &'static str {
-        if self.kept.is_empty() && self.nonce().is_some() { super::CANCEL_NONCE } else { CONSOLIDATE }
+        if self.retained.is_empty() && self.nonce().is_some() { super::CANCEL_NONCE } else { CONSOLIDATE }
     }
 }
 

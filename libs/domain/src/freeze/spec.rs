@@ -1,6 +1,6 @@
 //! A client's request to freeze, or to lift freezes: the content of an intent.
 
-use super::{FreezeName, NameBody, Scope, names_in, names_out};
+use super::{FreezeName, NameBody, Scope, decode_names, encode_names};
 use crate::ids::KeyName;
 use crate::intent::{BadIntent, decode_canonical};
 use prost::Message as _;
@@ -73,7 +73,7 @@ impl FreezeSpec {
 impl UnfreezeSpec {
     /// The canonical bytes that go into an intent's content.
     pub fn to_bytes(&self) -> Vec<u8> {
-        Body::of(&self.scope, names_out(&self.lifts)).encode_to_vec()
+        Body::of(&self.scope, encode_names(&self.lifts)).encode_to_vec()
     }
 
     /// Reads an intent's content.
@@ -82,7 +82,7 @@ impl UnfreezeSpec {
     /// [`BadIntent`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadIntent> {
         let body: Body = decode_canonical(bytes)?;
-        let lifts = names_in(&body.lifts).ok_or(BadIntent::Field { field: "lifts" })?;
+        let lifts = decode_names(&body.lifts).ok_or(BadIntent::Field { field: "lifts" })?;
         Ok(Self { scope: body.scope()?, lifts })
     }
 }

@@ -53,9 +53,9 @@ impl WalletKind {
     }
 
     /// Parses that name.
-    pub fn parse(word: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         let all = [Self::Psbt, Self::BitcoinMessage, Self::SolanaTransaction, Self::SolanaMessage];
-        all.into_iter().find(|kind| kind.as_str() == word)
+        all.into_iter().find(|kind| kind.as_str() == name)
     }
 
     /// Whether this is a message rather than a transaction.
@@ -155,8 +155,8 @@ impl Intent {
         if self.action != action {
             return Err(Refusal::malformed("action"));
         }
-        let is_order = action.order_kind() == Some(self.kind) && self.path.is_root() && self.chain.is_empty();
-        if is_order { Ok(&self.content) } else { Err(Refusal::malformed("kind")) }
+        let is_params = action.order_kind() == Some(self.kind) && self.path.is_root() && self.chain.is_empty();
+        if is_params { Ok(&self.content) } else { Err(Refusal::malformed("kind")) }
     }
 }
 
@@ -166,9 +166,9 @@ mod tests {
 
     #[test]
     fn each_content_kind_is_either_a_payload_or_action_parameters() {
-        let orders: Vec<_> = (0..256).filter_map(Action::from_number).filter_map(Action::order_kind).collect();
+        let param_kinds: Vec<_> = (0..256).filter_map(Action::from_number).filter_map(Action::order_kind).collect();
         for kind in (0..256).filter_map(ContentKind::from_number) {
-            assert_ne!(kind.payload().is_some(), orders.contains(&kind), "{kind:?}");
+            assert_ne!(kind.payload().is_some(), param_kinds.contains(&kind), "{kind:?}");
         }
     }
 }

@@ -10,12 +10,12 @@ use crate::reason::Refusal;
 use prost::Message as _;
 
 /// Longest name of an exact action: it comes from a client and is printed on one line.
-const WORD_MAX_BYTES: usize = 64;
+const NAME_MAX_BYTES: usize = 64;
 
 /// An action, or a kind of content to sign, within a category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExactAction {
-    word: &'static str,
+    name: &'static str,
     category: Action,
 }
 
@@ -33,14 +33,14 @@ impl ExactAction {
     /// not know the exact action answers `MALFORMED`, and cannot mistake the intent for one of the category.
     pub const KIND: ContentKind = ContentKind::KeyEnd;
 
-    /// An action named `word`: 1 to 64 characters out of `a-z`, `0-9` and `_`. Nodes refuse any other name.
-    pub const fn new(word: &'static str, category: Action) -> Self {
-        Self { word, category }
+    /// An action named `name`: 1 to 64 characters out of `a-z`, `0-9` and `_`. Nodes refuse any other name.
+    pub const fn new(name: &'static str, category: Action) -> Self {
+        Self { name, category }
     }
 
     /// The stable name.
     pub fn as_str(self) -> &'static str {
-        self.word
+        self.name
     }
 
     /// The value of [`Intent::action`].
@@ -50,7 +50,7 @@ impl ExactAction {
 
     /// The value of [`Intent::content`] for this action's own `content`.
     pub fn encode(self, content: Vec<u8>) -> Vec<u8> {
-        ExactContent { action: self.word.into(), content }.encode_to_vec()
+        ExactContent { action: self.name.into(), content }.encode_to_vec()
     }
 }
 
@@ -66,7 +66,7 @@ impl Intent {
     /// # Errors
     /// `MALFORMED` when the intent asks for anything but `action`, or has a path or chain although it signs nothing.
     pub fn exact_content(&self, action: ExactAction) -> Result<Vec<u8>, Refusal> {
-        let exact = self.exact().filter(|exact| self.action == action.category && exact.action == action.word);
+        let exact = self.exact().filter(|exact| self.action == action.category && exact.action == action.name);
         let exact = exact.ok_or_else(|| Refusal::malformed("action"))?;
         let fits = self.action == Action::Sign || (self.path.is_root() && self.chain.is_empty());
         if fits { Ok(exact.content) } else { Err(Refusal::malformed("kind")) }
@@ -78,6 +78,6 @@ impl Intent {
         }
         let exact: ExactContent = decode_canonical(&self.content).ok()?;
         let is_plain = exact.action.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
-        (is_plain && (1..=WORD_MAX_BYTES).contains(&exact.action.len())).then_some(exact)
+        (is_plain && (1..=NAME_MAX_BYTES).contains(&exact.action.len())).then_some(exact)
     }
 }

@@ -150,8 +150,8 @@ fn exact_action_is_signed_with_the_intent_and_cannot_be_read_as_another() {
 fn missing_or_malformed_exact_action_falls_back_to_the_category_name() {
     let later = with_exact_action(ExactAction::new("later", Action::Sign), b"");
     assert_eq!(Intent { kind: ContentKind::Message, ..later }.exact_action(), "sign");
-    for word in ["", "Upper", "line\n", "a".repeat(65).leak()] {
-        assert_eq!(with_exact_action(ExactAction::new(word, Action::Sign), b"abc").exact_action(), "sign", "{word:?}");
+    for name in ["", "Upper", "line\n", "a".repeat(65).leak()] {
+        assert_eq!(with_exact_action(ExactAction::new(name, Action::Sign), b"abc").exact_action(), "sign", "{name:?}");
     }
 }
 

@@ -68,7 +68,7 @@ impl ShareChange {
 
 /// The content of an intent that asks for new shares.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareOrder {
+pub struct ShareChangeParams {
     /// The epoch that the client last saw. Of two requests from the same epoch, only one is carried out.
     pub from: Epoch,
     /// The requested change.
@@ -85,7 +85,7 @@ struct Body {
     nodes: Vec<String>,
 }
 
-impl ShareOrder {
+impl ShareChangeParams {
     /// The canonical bytes; names ascend.
     pub fn to_bytes(&self) -> Vec<u8> {
         let (t, nodes) = match &self.change {
@@ -115,7 +115,7 @@ impl ShareOrder {
             };
             Some(Self { from: Epoch(from), change })
         };
-        read().filter(|order| order.to_bytes() == bytes).ok_or_else(|| Refusal::malformed("content"))
+        read().filter(|params| params.to_bytes() == bytes).ok_or_else(|| Refusal::malformed("content"))
     }
 }
 
@@ -137,12 +137,12 @@ impl Holders {
 
 impl fmt::Display for Holders {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {}", self.threshold.t(), listed(&self.nodes))
+        write!(f, "{} of {}", self.threshold.t(), join_names(&self.nodes))
     }
 }
 
 /// Names with commas between them.
-pub fn listed<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+pub fn join_names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
     nodes.into_iter().map(NodeName::as_str).collect::<Vec<_>>().join(",")
 }
 
@@ -150,7 +150,7 @@ pub fn listed<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
 #[derive(Debug, Clone)]
 pub struct ChangeFacts {
     /// The request parameters.
-    pub order: ShareOrder,
+    pub params: ShareChangeParams,
     /// The key before the change.
     pub key: KeyFacts,
     /// The current share holders.
@@ -162,9 +162,9 @@ pub struct ChangeFacts {
 /// Approvers sign this text, so it changes only with a new edition.
 impl fmt::Display for ChangeFacts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { order, key, before, after } = self;
-        write!(f, "{key}\nsigners in epoch {}: {before}\nsigners afterwards: {after}", order.from.0)?;
-        order
+        let Self { params, key, before, after } = self;
+        write!(f, "{key}\nsigners in epoch {}: {before}\nsigners afterwards: {after}", params.from.0)?;
+        params
             .change
             .repaired()
             .iter()

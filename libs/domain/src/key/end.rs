@@ -2,7 +2,7 @@
 //! can be reversed. Each can lose the key's funds, so each needs a quorum certificate: votes from a majority of nodes,
 //! each applying the policy independently.
 
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::dsse::{Envelope, SigningKey};
 use crate::intent::decode_canonical;
 use crate::roster::Roster;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// DSSE payload type of a node's vote to retire or to destroy a key.
-pub const KEY_END_TYPE: &str = "application/vnd.tally.key-end.v1+protobuf";
+pub const RETIREMENT_TYPE: &str = "application/vnd.tally.key-end.v1+protobuf";
 
 /// The digest by which a vote names the key of an encoded record. New shares do not change it.
 pub fn key_digest(record: &[u8]) -> Digest {
@@ -21,17 +21,17 @@ pub fn key_digest(record: &[u8]) -> Digest {
 
 /// The retirement or destruction of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum KeyEnd {
+pub enum KeyRetirement {
     /// The key signs nothing any more. Its secret stays.
     Retire = 1,
     /// The secret of a retired key is erased.
     Destroy = 2,
 }
 
-impl KeyEnd {
+impl KeyRetirement {
     /// The step that an action asks for.
     pub fn of(action: Action) -> Option<Self> {
-        [Self::Retire, Self::Destroy].into_iter().find(|end| end.action() == action)
+        [Self::Retire, Self::Destroy].into_iter().find(|stage| stage.action() == action)
     }
 
     /// The action that asks for it.
@@ -59,10 +59,10 @@ impl KeyEnd {
     }
 
     /// The state of a node that has stored this step's certificate.
-    pub fn certified(self) -> EndState {
+    pub fn certified(self) -> RetirementState {
         match self {
-            Self::Retire => EndState::Retired,
-            Self::Destroy => EndState::Destroying,
+            Self::Retire => RetirementState::Retired,
+            Self::Destroy => RetirementState::Destroying,
         }
     }
 }
@@ -107,7 +107,7 @@ impl fmt::Display for KeyFacts {
 
 /// One node's progress in retiring or destroying a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum EndState {
+pub enum RetirementState {
     /// The node does not sign or vote for the key.
     Retired,
     /// The destruction is certified, and the node has yet to erase its part of the secret.
@@ -116,7 +116,7 @@ pub enum EndState {
     Destroyed,
 }
 
-impl EndState {
+impl RetirementState {
     /// The name in responses and in the store.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -127,14 +127,14 @@ impl EndState {
     }
 
     /// Parses that name.
-    pub fn parse(word: &str) -> Option<Self> {
-        [Self::Retired, Self::Destroying, Self::Destroyed].into_iter().find(|state| state.as_str() == word)
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Retired, Self::Destroying, Self::Destroyed].into_iter().find(|state| state.as_str() == name)
     }
 }
 
 /// A vote to retire or destroy a key. Its bytes are the request's result, and are identical at every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyEndVote {
+pub struct RetirementVote {
     /// The cluster.
     pub cluster: ClusterId,
     /// The key.
@@ -142,7 +142,7 @@ pub struct KeyEndVote {
     /// [`key_digest`] of the key's record. A node erases no other key of this name.
     pub record: Digest,
     /// Whether to retire or destroy the key.
-    pub end: KeyEnd,
+    pub stage: KeyRetirement,
     /// Tenant of the key and of the request.
     pub tenant: Tenant,
     /// The request that asks for it.
@@ -160,7 +160,7 @@ struct Body {
     #[prost(bytes = "vec", tag = "3")]
     record: Vec<u8>,
     #[prost(uint32, tag = "4")]
-    end: u32,
+    stage: u32,
     #[prost(string, tag = "5")]
     tenant: String,
     #[prost(bytes = "vec", tag = "6")]
@@ -169,14 +169,14 @@ struct Body {
     intent: Vec<u8>,
 }
 
-impl KeyEndVote {
+impl RetirementVote {
     /// The canonical bytes, which the nodes sign.
     pub fn to_bytes(&self) -> Vec<u8> {
         Body {
             cluster: self.cluster.as_str().into(),
             key: self.key.as_str().into(),
             record: self.record.0.to_vec(),
-            end: self.end as u32,
+            stage: self.stage as u32,
             tenant: self.tenant.as_str().into(),
             request_id: self.request_id.0.to_vec(),
             intent: self.intent.0.to_vec(),
@@ -187,9 +187,9 @@ impl KeyEndVote {
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        decode_canonical(bytes).ok().and_then(Self::from_body).ok_or(BadStatement::Malformed)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        decode_canonical(bytes).ok().and_then(Self::from_body).ok_or(BadSignedMessage::Malformed)
     }
 
     fn from_body(b: Body) -> Option<Self> {
@@ -197,7 +197,7 @@ impl KeyEndVote {
             cluster: ClusterId::parse(&b.cluster).ok()?,
             key: KeyName::parse(&b.key).ok()?,
             record: Digest::from_slice(&b.record)?,
-            end: [KeyEnd::Retire, KeyEnd::Destroy].into_iter().find(|end| *end as u32 == b.end)?,
+            stage: [KeyRetirement::Retire, KeyRetirement::Destroy].into_iter().find(|stage| *stage as u32 == b.stage)?,
             tenant: Tenant::parse(&b.tenant).ok()?,
             request_id: RequestId::from_slice(&b.request_id)?,
             intent: Digest::from_slice(&b.intent)?,
@@ -205,30 +205,30 @@ impl KeyEndVote {
     }
 
     /// Signs the vote with a node's boot key. The node stores it before it sends it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(KEY_END_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(RETIREMENT_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies one node's signed vote, and returns the node and the vote.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a vote from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(KEY_END_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a vote from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(RETIREMENT_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
-        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadStatement::UnknownNode) }
+        if vote.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 }
 
 /// A quorum certificate from a majority of nodes. It proves to any node that a key is retired, or is to be destroyed.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub struct KeyEndCertificate {
+pub struct RetirementCertificate {
     /// One vote of each node.
     #[prost(message, repeated, tag = "1")]
-    pub votes: Vec<Statement>,
+    pub votes: Vec<SignedMessage>,
 }
 
-impl KeyEndCertificate {
+impl RetirementCertificate {
     /// The number of votes required: a majority, and always more than the number of malicious nodes that the roster
     /// tolerates.
     pub fn votes_needed(roster: &Roster) -> usize {
@@ -238,25 +238,25 @@ impl KeyEndCertificate {
     /// Verifies that enough distinct nodes cast the same vote, and returns that vote.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<KeyEndVote, BadStatement> {
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<RetirementVote, BadSignedMessage> {
         let claimed = self.claimed()?;
         let mut voters = BTreeSet::new();
-        for statement in &self.votes {
-            let (voter, vote) = KeyEndVote::open(statement, roster)?;
+        for message in &self.votes {
+            let (voter, vote) = RetirementVote::verify(message, roster)?;
             if vote != claimed || !voters.insert(voter) {
-                return Err(BadStatement::Malformed);
+                return Err(BadSignedMessage::Malformed);
             }
         }
-        if voters.len() >= Self::votes_needed(roster) { Ok(claimed) } else { Err(BadStatement::Malformed) }
+        if voters.len() >= Self::votes_needed(roster) { Ok(claimed) } else { Err(BadSignedMessage::Malformed) }
     }
 
     /// Returns the first vote without verifying any signature.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn claimed(&self) -> Result<KeyEndVote, BadStatement> {
-        let signed = self.votes.first().and_then(|vote| vote.signed.as_ref()).ok_or(BadStatement::Malformed)?;
-        KeyEndVote::from_bytes(&signed.payload)
+    /// [`BadSignedMessage::Malformed`].
+    pub fn claimed(&self) -> Result<RetirementVote, BadSignedMessage> {
+        let signed = self.votes.first().and_then(|vote| vote.signed.as_ref()).ok_or(BadSignedMessage::Malformed)?;
+        RetirementVote::from_bytes(&signed.payload)
     }
 }

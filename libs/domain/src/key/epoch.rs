@@ -2,7 +2,7 @@
 //! nodes votes for it, each applying the policy independently.
 
 use super::{KeyCertificate, KeyRecord};
-use crate::boot::{BadStatement, Statement};
+use crate::boot::{BadSignedMessage, SignedMessage};
 use crate::dsse::{Envelope, SigningKey};
 use crate::intent::decode_canonical;
 use crate::roster::Roster;
@@ -44,27 +44,27 @@ impl EpochVote {
     /// Reads canonical bytes.
     ///
     /// # Errors
-    /// [`BadStatement::Malformed`].
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadStatement> {
-        let body: Body = decode_canonical(bytes).map_err(|_| BadStatement::Malformed)?;
+    /// [`BadSignedMessage::Malformed`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, BadSignedMessage> {
+        let body: Body = decode_canonical(bytes).map_err(|_| BadSignedMessage::Malformed)?;
         let ids = RequestId::from_slice(&body.request_id).zip(Digest::from_slice(&body.intent));
-        let (request_id, intent) = ids.ok_or(BadStatement::Malformed)?;
+        let (request_id, intent) = ids.ok_or(BadSignedMessage::Malformed)?;
         Ok(Self { record: KeyRecord::from_bytes(&body.record)?, request_id, intent })
     }
 
     /// Signs the vote with a node's boot key. The node stores it before it sends it.
-    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> Statement {
-        Statement::sign(EPOCH_TYPE, self.to_bytes(), boot_key, boot_cert)
+    pub fn sign(&self, boot_key: &SigningKey, boot_cert: &Envelope) -> SignedMessage {
+        SignedMessage::sign(EPOCH_TYPE, self.to_bytes(), boot_key, boot_cert)
     }
 
     /// Verifies one node's signed vote, and returns the node and the vote.
     ///
     /// # Errors
-    /// [`BadStatement`], including for a vote from another cluster.
-    pub fn open(statement: &Statement, roster: &Roster) -> Result<(NodeName, Self), BadStatement> {
-        let (cert, bytes) = statement.open(EPOCH_TYPE, roster)?;
+    /// [`BadSignedMessage`], including for a vote from another cluster.
+    pub fn verify(message: &SignedMessage, roster: &Roster) -> Result<(NodeName, Self), BadSignedMessage> {
+        let (cert, bytes) = message.open(EPOCH_TYPE, roster)?;
         let vote = Self::from_bytes(bytes)?;
-        if vote.record.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadStatement::UnknownNode) }
+        if vote.record.cluster == roster.cluster { Ok((cert.node, vote)) } else { Err(BadSignedMessage::UnknownNode) }
     }
 }
 
@@ -77,26 +77,26 @@ pub struct EpochCertificate {
     /// The quorum's votes. A node votes for one record per epoch and any two quorums share an honest node, so each
     /// epoch has a single record.
     #[prost(message, repeated, tag = "2")]
-    pub votes: Vec<Statement>,
+    pub votes: Vec<SignedMessage>,
 }
 
 impl EpochCertificate {
     /// Verifies the holders' signatures and the quorum's votes, and returns the vote.
     ///
     /// # Errors
-    /// [`BadStatement`].
-    pub fn open(&self, roster: &Roster) -> Result<EpochVote, BadStatement> {
-        let claimed = self.claimed().ok_or(BadStatement::Malformed)?;
-        let voter = |statement| match EpochVote::open(statement, roster)? {
+    /// [`BadSignedMessage`].
+    pub fn verify(&self, roster: &Roster) -> Result<EpochVote, BadSignedMessage> {
+        let claimed = self.claimed().ok_or(BadSignedMessage::Malformed)?;
+        let voter = |message| match EpochVote::verify(message, roster)? {
             (voter, vote) if vote == claimed => Ok(voter),
-            _ => Err(BadStatement::Malformed),
+            _ => Err(BadSignedMessage::Malformed),
         };
         let voters = self.votes.iter().map(voter).collect::<Result<BTreeSet<_>, _>>()?;
         let is_quorum = voters.len() == self.votes.len() && voters.len() >= Quorum::of(roster).votes();
-        if is_quorum && self.holders.open(roster)? == claimed.record {
+        if is_quorum && self.holders.verify(roster)? == claimed.record {
             Ok(claimed)
         } else {
-            Err(BadStatement::Malformed)
+            Err(BadSignedMessage::Malformed)
         }
     }
 

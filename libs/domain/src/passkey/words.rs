@@ -10,7 +10,7 @@ const WORD_BITS: u32 = 11;
 const WORDS: u32 = 6;
 
 /// The first bits of a digest, as six words.
-pub fn words(digest: &Digest) -> String {
+pub fn mnemonic(digest: &Digest) -> String {
     let bits = digest.0.iter().take(16).fold(0_u128, |bits, byte| bits << 8 | u128::from(*byte));
     let number = |place: u32| (bits >> (u128::BITS - WORD_BITS * place)) & ((1 << WORD_BITS) - 1);
     let word = |place| ENGLISH.lines().nth(usize::try_from(number(place)).ok()?);

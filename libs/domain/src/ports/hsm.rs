@@ -67,7 +67,7 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
     fn seal(&self, id: SealingKeyId, aad: Vec<u8>, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Decrypts the output of [`Hsm::seal`]. Fails if `aad` differs or the ciphertext was modified.
-    fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
+    fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
 
     /// Destroys a sealing key, which makes everything encrypted under it unrecoverable.
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>>;
@@ -86,24 +86,24 @@ pub trait Hsm: VaultHsm + BackupHsm + Send + Sync {
 
     /// Creates an AES-256 KEK that never leaves the node's HSMs and is restricted to GCM. Only the primary HSM creates
     /// KEKs. If the outcome of a call is unknown, the caller retries with a new ID.
-    fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>>;
+    fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>>;
 
     /// Copies a KEK from the primary to the standby HSM. The call is idempotent. Returns the standby's check value, for
     /// the caller to compare.
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>>;
 
     /// Generates a data key of `bytes` bytes in the HSM and encrypts it under a KEK.
-    fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>>;
+    fn generate_data_key(&self, bytes: usize, params: SealParams) -> Pending<Result<DataKey, HsmError>>;
 
     /// Encrypts under a KEK and binds to the AAD.
-    fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>>;
+    fn wrap(&self, params: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Decrypts the output of [`Hsm::wrap`] or [`Hsm::generate_data_key`] from either of the node's HSMs. Fails with
     /// [`HsmError::Integrity`] if the AAD differs or the ciphertext was modified.
-    fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
+    fn unwrap(&self, params: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>>;
 
     /// Decrypts under one KEK and encrypts under another, without giving out the plaintext.
-    fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>>;
+    fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Destroys a KEK in all of the node's HSMs, which makes everything encrypted under it unrecoverable. Succeeds if
     /// the KEK does not exist.
@@ -151,7 +151,7 @@ pub struct HsmStatus {
     /// The error from this probe's test signature with the identity key, or `None` if it succeeded.
     pub fault: Option<HsmError>,
     /// How long ago the identity key last signed, in milliseconds.
-    pub proven_ms_ago: Option<u64>,
+    pub last_signed_ms_ago: Option<u64>,
     /// Latencies of successful operations, for each operation that has been asked for.
     pub latencies: Vec<Latency>,
     /// The status of the standby HSM, if the node has one.
@@ -244,28 +244,28 @@ pub enum HsmError {
     #[error("the encrypted data fails its integrity check: it was modified, or belongs to another key or context")]
     Integrity,
     /// The key does not exist in the HSM.
-    #[error("the HSM has no {what}; this may be the wrong HSM, or the key was destroyed")]
+    #[error("the HSM has no {detail}; this may be the wrong HSM, or the key was destroyed")]
     KeyNotFound {
         /// Description of the key.
-        what: String,
+        detail: String,
     },
     /// The key already exists in the HSM.
-    #[error("the HSM already has a {what}")]
+    #[error("the HSM already has a {detail}")]
     KeyExists {
         /// Description of the key.
-        what: String,
+        detail: String,
     },
     /// The HSM does not support this kind of key.
-    #[error("the HSM does not support {what}")]
-    NotOffered {
+    #[error("the HSM does not support {detail}")]
+    Unsupported {
         /// Description of the kind of key.
-        what: String,
+        detail: String,
     },
     /// The module, HSM or PIN does not match the configuration. This needs an operator and is not retried.
-    #[error("{what}")]
+    #[error("{detail}")]
     Configuration {
         /// The problem and its remedy, without secrets.
-        what: String,
+        detail: String,
     },
     /// The HSM rejected the PIN. The adapter does not retry, because an HSM locks after a few failures.
     #[error("the HSM refused the PIN; check the PIN file and restart the node (it will not try again by itself)")]
@@ -289,10 +289,10 @@ pub enum HsmError {
     },
     /// The operation was not attempted, because the HSM has failed too often or too many calls are hung. The node
     /// probes the HSM in the background.
-    #[error("the HSM is down: {why}")]
+    #[error("the HSM is down: {detail}")]
     Down {
         /// A description of the problem.
-        why: String,
+        detail: String,
     },
     /// More operations are queued than allowed.
     #[error("the HSM's queue is full")]

@@ -31,15 +31,15 @@ pub use rows::*;
 pub use write::*;
 
 use super::Pending;
-use crate::claim::LineMemory;
+use crate::claim::BucketLedger;
 use crate::detached::ContentId;
 use crate::ids::{Incarnation, KeyName, NodeName, RequestId, Tenant};
-use crate::limit::LineId;
+use crate::limit::BucketId;
 
 /// The durable state of one node. A read sees every write batch whose future completed before the read began.
-pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
+pub trait Store: Approvals + Freezes + StateSyncStore + Bundles + Send + Sync {
     /// Commits a write batch. The future completes when the batch is on disk or rejected.
-    fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>>;
+    fn commit(&self, batch: WriteBatch) -> Pending<Result<Committed, StoreError>>;
 
     /// One request.
     ///
@@ -63,13 +63,13 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn line(&self, line: &LineId) -> Result<LineMemory, StoreError>;
+    fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError>;
 
     /// Returns up to `limit` limit buckets that have a name and recorded reservations.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn named_lines(&self, limit: u32) -> Result<Vec<NamedLine>, StoreError>;
+    fn named_buckets(&self, limit: u32) -> Result<Vec<NamedBucket>, StoreError>;
 
     /// One key.
     ///
@@ -105,7 +105,7 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError>;
+    fn key_retirements(&self) -> Result<Vec<RetirementRow>, StoreError>;
 
     /// All versions of one KEK, or of all of them, by name and number.
     ///
@@ -149,17 +149,17 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     /// [`StoreError`].
     fn peer_head(&self, node: &NodeName) -> Result<Option<PeerHead>, StoreError>;
 
-    /// Everything else that this node remembers of a peer; see [`Write::PeerKept`].
+    /// Everything else that this node remembers of a peer; see [`Write::PeerState`].
     ///
     /// # Errors
     /// [`StoreError`].
-    fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError>;
+    fn peer_state(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// The index of the first audit log entry that holds this detached content.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError>;
+    fn content_entry(&self, id: &ContentId) -> Result<Option<u64>, StoreError>;
 
     /// The number of audit log entries.
     ///
@@ -171,7 +171,7 @@ pub trait Store: Approvals + Freezes + HandOvers + Bundles + Send + Sync {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError>;
+    fn log_entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError>;
 
     /// Returns a Merkle frontier of the audit log at or shortly before `size` entries, or `None` if no checkpoint is
     /// that early.

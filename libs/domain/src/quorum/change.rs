@@ -1,6 +1,6 @@
 //! Roster changes: which are allowed, which nodes vote on them, and which nodes are a new machine's sync sources.
 //!
-//! At most [`Roster::most_spare`] nodes have missed a given quorum certificate, and at most f are malicious. Any set
+//! At most [`Roster::max_spare`] nodes have missed a given quorum certificate, and at most f are malicious. Any set
 //! larger than the sum includes an honest node that knows the certificate. Every rule here requires such a set
 //! (`docs/adr/0012`).
 
@@ -11,11 +11,11 @@ use std::collections::BTreeSet;
 
 /// How the nodes of two rosters differ. A node with a new identity key is in both `gone` and `come`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Change {
+pub struct RosterChange {
     /// Nodes whose machines leave.
-    pub gone: BTreeSet<NodeName>,
+    pub removed: BTreeSet<NodeName>,
     /// Nodes whose machines are new.
-    pub come: BTreeSet<NodeName>,
+    pub added: BTreeSet<NodeName>,
     /// Machines that stay with another role, address or TLS key.
     pub altered: BTreeSet<NodeName>,
     /// The new tolerance, unless it is the same as before or follows the number of nodes without lowering f.
@@ -24,7 +24,7 @@ pub struct Change {
 
 /// Why a roster may not follow another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum BadChange {
+pub enum BadRosterChange {
     /// Each of the remaining nodes could be malicious or have missed a quorum certificate.
     #[error("{stay} of the nodes would remain, but {needed} are needed to guarantee that every quorum certificate is known to an honest one")]
     TooFewStay {
@@ -64,19 +64,19 @@ pub enum BadChange {
     Order,
 }
 
-impl Change {
+impl RosterChange {
     /// The differences, whether or not they are allowed.
     pub fn between(before: &Roster, after: &Roster) -> Self {
         let only_in = |one: &Roster, other: &Roster| {
             one.nodes.iter().filter(|node| !other.has_machine(node)).map(|node| node.name.clone()).collect()
         };
         let altered = after.nodes.iter().filter(|node| before.has_machine(node) && !before.nodes.contains(node));
-        let is_usual = |r: &Roster| r.tolerance == Tolerance::usual(r.signers().count(), r.nodes.len());
+        let is_default = |r: &Roster| r.tolerance == Tolerance::default_for(r.signers().count(), r.nodes.len());
         let follows = before.tolerance == after.tolerance
-            || is_usual(before) && is_usual(after) && after.tolerance.faulty >= before.tolerance.faulty;
+            || is_default(before) && is_default(after) && after.tolerance.faulty >= before.tolerance.faulty;
         Self {
-            gone: only_in(before, after),
-            come: only_in(after, before),
+            removed: only_in(before, after),
+            added: only_in(after, before),
             altered: altered.map(|node| node.name.clone()).collect(),
             tolerance: (!follows).then_some(after.tolerance),
         }
@@ -91,81 +91,81 @@ impl Change {
 /// Checks that one roster may follow another.
 ///
 /// # Errors
-/// [`BadChange`].
-pub fn may_follow(before: &Roster, after: &Roster) -> Result<Change, BadChange> {
-    let change = Change::between(before, after);
+/// [`BadRosterChange`].
+pub fn check_successor(before: &Roster, after: &Roster) -> Result<RosterChange, BadRosterChange> {
+    let change = RosterChange::between(before, after);
     let same_voters = before.voters() == after.voters();
     match after.earlier.strip_prefix(before.earlier.as_slice()) {
         Some([]) if same_voters => {}
         Some([last]) if !same_voters && last.roster == before.voters() => check_counts(before, after)?,
-        _ => return Err(BadChange::History),
+        _ => return Err(BadRosterChange::History),
     }
     let order = |one: &Roster, other: &Roster| -> Vec<NodeName> {
         one.nodes.iter().filter(|node| other.has_machine(node)).map(|node| node.name.clone()).collect()
     };
     if order(before, after) != order(after, before) {
-        return Err(BadChange::Order);
+        return Err(BadRosterChange::Order);
     }
     after.nodes.iter().try_for_each(|node| check_keys(before, node))?;
     Ok(change)
 }
 
-fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadChange> {
+fn check_counts(before: &Roster, after: &Roster) -> Result<(), BadRosterChange> {
     let stay = before.nodes.iter().filter(|node| after.has_machine(node)).count();
-    let needed = one_knows(before.most_spare(), before);
+    let needed = min_honest_overlap(before.max_spare(), before);
     if stay < needed {
-        return Err(BadChange::TooFewStay { stay, needed });
+        return Err(BadRosterChange::TooFewStay { stay, needed });
     }
-    let (votes, needed) = (Quorum::of(after).votes(), one_knows(after.most_spare(), after));
-    if votes < needed { Err(BadChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
+    let (votes, needed) = (Quorum::of(after).votes(), min_honest_overlap(after.max_spare(), after));
+    if votes < needed { Err(BadRosterChange::QuorumTooSmall { votes, needed }) } else { Ok(()) }
 }
 
 /// The smallest size at which every set of nodes includes an honest one that knows a given quorum certificate.
-fn one_knows(most_spare: usize, roster: &Roster) -> usize {
-    most_spare + usize::from(roster.tolerance.faulty) + 1
+fn min_honest_overlap(max_spare: usize, roster: &Roster) -> usize {
+    max_spare + usize::from(roster.tolerance.faulty) + 1
 }
 
-fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadChange> {
+fn check_keys(before: &Roster, node: &RosterNode) -> Result<(), BadRosterChange> {
     let name = || node.name.clone();
     let shares_tls = |old: &RosterNode| node.tls_keys().any(|key| old.has_tls_key(key));
     if let Some(old) = before.node(&node.name).filter(|old| old.identity == node.identity) {
-        return if shares_tls(old) { Ok(()) } else { Err(BadChange::NoTlsKeyKept(name())) };
+        return if shares_tls(old) { Ok(()) } else { Err(BadRosterChange::NoTlsKeyKept(name())) };
     }
     if node.next_tls_spki_sha256.is_some() {
-        return Err(BadChange::TwoTlsKeys(name()));
+        return Err(BadRosterChange::TwoTlsKeys(name()));
     }
-    let ever = || before.history().flat_map(|roster| &roster.nodes);
+    let all_machines = || before.history().flat_map(|roster| &roster.nodes);
     // Peers identify a caller by TLS alone. With the old key, the new machine would be served before the change takes
     // effect.
-    if ever().any(|old| old.identity == node.identity) || before.nodes.iter().any(shares_tls) {
-        return Err(BadChange::KeyReused(name()));
+    if all_machines().any(|old| old.identity == node.identity) || before.nodes.iter().any(shares_tls) {
+        return Err(BadRosterChange::KeyReused(name()));
     }
-    if before.node(&node.name).is_none() && ever().any(|old| old.name == node.name) {
-        return Err(BadChange::NameReused(name()));
+    if before.node(&node.name).is_none() && all_machines().any(|old| old.name == node.name) {
+        return Err(BadRosterChange::NameReused(name()));
     }
     Ok(())
 }
 
-/// The quorum without the nodes in `gone`. It needs as many votes as before, or all remaining nodes if those are fewer.
+/// The quorum without the nodes in `removed`. It needs as many votes as before, or all remaining nodes if those are fewer.
 /// It can never be reached if too few remain.
-pub fn staying(before: &Roster, gone: &BTreeSet<NodeName>) -> Quorum {
+pub fn quorum_without(before: &Roster, removed: &BTreeSet<NodeName>) -> Quorum {
     let all = Quorum::of(before);
-    if gone.is_empty() {
+    if removed.is_empty() {
         return all;
     }
-    let voters = &all.voters - gone;
-    let votes = all.votes.min(voters.len()).max(one_knows(before.most_spare(), before));
+    let voters = &all.voters - removed;
+    let votes = all.votes.min(voters.len()).max(min_honest_overlap(before.max_spare(), before));
     Quorum { voters, votes }
 }
 
 /// The nodes that must all consent before any node votes for a change. Signers are needed when a machine joins, because
 /// it would wait indefinitely for a dead signer. A node that loses a TLS key is needed because only it knows which keys
 /// it can do without.
-pub fn indispensable(before: &Roster, after: &Roster) -> Quorum {
-    let one_comes = after.nodes.iter().any(|node| !before.has_machine(node));
+pub fn required_consenters(before: &Roster, after: &Roster) -> Quorum {
+    let adds_machine = after.nodes.iter().any(|node| !before.has_machine(node));
     let is_needed = |old: &&RosterNode| {
         after.node(&old.name).filter(|new| new.identity == old.identity).is_some_and(|new| {
-            one_comes && [old.role, new.role].contains(&NodeRole::Signer)
+            adds_machine && [old.role, new.role].contains(&NodeRole::Signer)
                 || !old.tls_keys().all(|key| new.has_tls_key(key))
         })
     };
@@ -178,14 +178,14 @@ pub fn indispensable(before: &Roster, after: &Roster) -> Quorum {
 ///
 /// Returns `None` for a founding node. That includes the founders of a rebuilt cluster: a roster change that no node
 /// would have voted for can appear only in a first bundle.
-pub fn tellers(roster: &Roster, me: &NodeName) -> Option<Quorum> {
+pub fn sync_sources(roster: &Roster, me: &NodeName) -> Option<Quorum> {
     let own = roster.node(me)?;
     let history: Vec<&Roster> = roster.history().collect();
-    let most_spare = |from: usize| history.iter().skip(from).filter_map(|r| Quorum::of(r).spare()).max().unwrap_or(0);
-    let at = history.iter().position(|then| !then.has_machine(own))?;
+    let max_spare = |from: usize| history.iter().skip(from).filter_map(|r| Quorum::of(r).spare()).max().unwrap_or(0);
+    let at = history.iter().position(|past| !past.has_machine(own))?;
     let (before, after) = (history.get(at)?, history.get(at.checked_sub(1)?)?);
     let stayed: Vec<_> = before.nodes.iter().filter(|node| after.has_machine(node)).collect();
-    if stayed.len() < one_knows(most_spare(at), before) {
+    if stayed.len() < min_honest_overlap(max_spare(at), before) {
         return None;
     }
     let voters = stayed.iter().filter(|node| roster.has_machine(node)).map(|node| node.name.clone()).collect();
@@ -194,5 +194,5 @@ pub fn tellers(roster: &Roster, me: &NodeName) -> Option<Quorum> {
 
 /// Whether a roster can lose one node and still replace it.
 pub fn survives_a_loss(roster: &Roster) -> bool {
-    roster.nodes.len() > one_knows(roster.most_spare(), roster)
+    roster.nodes.len() > min_honest_overlap(roster.max_spare(), roster)
 }

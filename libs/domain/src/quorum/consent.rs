@@ -1,7 +1,7 @@
 //! The manual confirmation that each voter's operator gives before the node votes for a membership change. The admins
 //! sign the bundle, so neither the admins nor the operators alone can add a machine.
 
-use super::{Change, Tolerance};
+use super::{RosterChange, Tolerance};
 use crate::dsse::VerifyingKey;
 use crate::ids::NodeName;
 use crate::roster::{NodeRole, Roster, RosterNode};
@@ -11,7 +11,7 @@ use std::str::FromStr;
 /// The assignment of a machine to a node name: `NODE=IDENTITY,TLS_KEY` for a signer, the same with `,witness` for a
 /// witness, or `NODE=none`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seat {
+pub struct NodeAssignment {
     /// The node's name.
     pub node: NodeName,
     /// The machine's identity key, the hash of its TLS key, and its role; `None` if the node leaves. The TLS key
@@ -19,9 +19,9 @@ pub struct Seat {
     pub machine: Option<(VerifyingKey, String, NodeRole)>,
 }
 
-/// The reason why a string is not a valid [`Seat`].
+/// The reason why a string is not a valid [`NodeAssignment`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadSeat {
+pub enum BadNodeAssignment {
     /// Parts are missing.
     #[error(
         "write NODE=IDENTITY,TLS_SPKI_SHA256 with the values from the node's enrolment file (append `,witness` for a witness), or NODE=none"
@@ -38,29 +38,29 @@ pub enum BadSeat {
     TlsKey,
 }
 
-impl FromStr for Seat {
-    type Err = BadSeat;
+impl FromStr for NodeAssignment {
+    type Err = BadNodeAssignment;
 
-    fn from_str(text: &str) -> Result<Self, BadSeat> {
-        let (node, machine) = text.split_once('=').ok_or(BadSeat::Form)?;
-        let node = NodeName::parse(node.trim()).map_err(|_| BadSeat::Name)?;
+    fn from_str(text: &str) -> Result<Self, BadNodeAssignment> {
+        let (node, machine) = text.split_once('=').ok_or(BadNodeAssignment::Form)?;
+        let node = NodeName::parse(node.trim()).map_err(|_| BadNodeAssignment::Name)?;
         // Keys that were read aloud may be typed in groups, and in upper or lower case.
         let machine = machine.split_whitespace().collect::<String>().to_ascii_lowercase();
         if machine == "none" {
             return Ok(Self { node, machine: None });
         }
-        let (identity, tls) = machine.split_once(',').ok_or(BadSeat::Form)?;
-        let identity = VerifyingKey::parse(identity).map_err(|_| BadSeat::Identity)?;
+        let (identity, tls) = machine.split_once(',').ok_or(BadNodeAssignment::Form)?;
+        let identity = VerifyingKey::parse(identity).map_err(|_| BadNodeAssignment::Identity)?;
         let (tls, role) = tls.split_once(',').unwrap_or((tls, NodeRole::Signer.as_str()));
-        let role = NodeRole::parse(role).ok_or(BadSeat::Form)?;
+        let role = NodeRole::parse(role).ok_or(BadNodeAssignment::Form)?;
         if tls.len() != 64 || !tls.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(BadSeat::TlsKey);
+            return Err(BadNodeAssignment::TlsKey);
         }
         Ok(Self { node, machine: Some((identity, tls.into(), role)) })
     }
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for NodeAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.machine {
             Some((identity, tls, NodeRole::Witness)) => write!(f, "{}={identity},{tls},witness", self.node),
@@ -70,9 +70,9 @@ impl fmt::Display for Seat {
     }
 }
 
-impl Seat {
+impl NodeAssignment {
     /// Whether this assignment replaces or removes the node's machine in `roster`.
-    pub fn unseats(&self, roster: &Roster) -> bool {
+    pub fn removes_machine(&self, roster: &Roster) -> bool {
         let identity = self.machine.as_ref().map(|(identity, ..)| identity);
         roster.node(&self.node).is_some_and(|node| identity != Some(&node.identity))
     }
@@ -82,7 +82,7 @@ impl Seat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Consent {
     /// The assignment of a machine to a node name.
-    Seat(Box<Seat>),
+    NodeAssignment(Box<NodeAssignment>),
     /// The fault tolerance of votes.
     Voting(Tolerance),
 }
@@ -90,7 +90,7 @@ pub enum Consent {
 impl fmt::Display for Consent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Seat(seat) => write!(f, "--accept-node {seat}"),
+            Self::NodeAssignment(assignment) => write!(f, "--accept-node {assignment}"),
             Self::Voting(Tolerance { faulty, restored }) => write!(f, "--accept-voting {faulty} {restored}"),
         }
     }
@@ -99,15 +99,15 @@ impl fmt::Display for Consent {
 /// Returns the operator confirmations that an [allowed](super::may_follow) change needs. Dropping a TLS key needs none.
 pub fn consents(before: &Roster, after: &Roster) -> Vec<Consent> {
     let left = before.nodes.iter().filter(|old| after.node(&old.name).is_none());
-    let left = left.map(|old| Seat { node: old.name.clone(), machine: None });
+    let left = left.map(|old| NodeAssignment { node: old.name.clone(), machine: None });
     let changed = |new: &RosterNode| {
         let old = before.node(&new.name);
         let moved =
             old.is_none_or(|old| (&old.identity, old.role, &old.address) != (&new.identity, new.role, &new.address));
         let new_key = new.tls_keys().find(|key| old.is_none_or(|old| !old.has_tls_key(key)));
         let key = new_key.or(moved.then_some(new.tls_spki_sha256.as_str()))?;
-        Some(Seat { node: new.name.clone(), machine: Some((new.identity.clone(), key.into(), new.role)) })
+        Some(NodeAssignment { node: new.name.clone(), machine: Some((new.identity.clone(), key.into(), new.role)) })
     };
-    let seats = left.chain(after.nodes.iter().filter_map(changed)).map(|seat| Consent::Seat(Box::new(seat)));
-    seats.chain(Change::between(before, after).tolerance.map(Consent::Voting)).collect()
+    let assignments = left.chain(after.nodes.iter().filter_map(changed)).map(|assignment| Consent::NodeAssignment(Box::new(assignment)));
+    assignments.chain(RosterChange::between(before, after).tolerance.map(Consent::Voting)).collect()
 }

@@ -9,12 +9,12 @@ use super::{Reason, Refusal};
 use std::collections::BTreeMap;
 
 /// Maximum length of an exact reason's code, which comes from the network and is printed on one line.
-const WORD_MAX_BYTES: usize = 64;
+const CODE_MAX_BYTES: usize = 64;
 
 /// A reason within a category. Each is a constant of this type, and is listed in [`ExactReason::ALL`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ExactReason {
-    word: &'static str,
+    code: &'static str,
     category: Reason,
     sentence: &'static str,
 }
@@ -31,7 +31,7 @@ impl ExactReason {
 
     /// The stable error code.
     pub fn as_str(self) -> &'static str {
-        self.word
+        self.code
     }
 
     /// The reason that decides the gRPC code, retries and the exit code.
@@ -46,21 +46,21 @@ impl ExactReason {
 
     /// The exact reason of an error, if it has one that this version knows.
     pub fn of(category: Reason, metadata: &BTreeMap<String, String>) -> Option<Self> {
-        let word = Self::word_in(metadata)?;
-        Self::ALL.iter().copied().find(|exact| exact.word == word && exact.category == category)
+        let code = Self::code_in(metadata)?;
+        Self::ALL.iter().copied().find(|exact| exact.code == code && exact.category == category)
     }
 
     /// The exact code in an error's metadata, whether or not this version knows it. Malformed text is ignored.
-    pub fn word_in(metadata: &BTreeMap<String, String>) -> Option<&str> {
-        let word = metadata.get(Self::METADATA_KEY)?.as_str();
-        let is_plain = word.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
-        (is_plain && (1..=WORD_MAX_BYTES).contains(&word.len())).then_some(word)
+    pub fn code_in(metadata: &BTreeMap<String, String>) -> Option<&str> {
+        let code = metadata.get(Self::METADATA_KEY)?.as_str();
+        let is_plain = code.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_');
+        (is_plain && (1..=CODE_MAX_BYTES).contains(&code.len())).then_some(code)
     }
 }
 
 impl From<ExactReason> for Refusal {
     fn from(exact: ExactReason) -> Self {
-        Self::new(exact.category).with(ExactReason::METADATA_KEY, exact.word)
+        Self::new(exact.category).with(ExactReason::METADATA_KEY, exact.code)
     }
 }
 
@@ -81,13 +81,13 @@ mod tests {
     use super::*;
 
     pub(super) const EXAMPLE: ExactReason =
-        ExactReason { word: "EXAMPLE", category: Reason::TokenExpired, sentence: "This is an example." };
+        ExactReason { code: "EXAMPLE", category: Reason::TokenExpired, sentence: "This is an example." };
 
     #[test]
     fn every_exact_reason_has_a_unique_code_and_round_trips() {
         for &exact in ExactReason::ALL {
             assert_eq!(Reason::parse(exact.as_str()), None, "{exact:?}");
-            assert_eq!(ExactReason::ALL.iter().filter(|other| other.word == exact.word).count(), 1, "{exact:?}");
+            assert_eq!(ExactReason::ALL.iter().filter(|other| other.code == exact.code).count(), 1, "{exact:?}");
             assert!(exact.sentence().ends_with('.'), "{exact:?}");
             let sent = Refusal::from(exact);
             let read = Refusal::from_metadata(sent.reason, sent.to_metadata());
@@ -97,18 +97,18 @@ mod tests {
 
     #[test]
     fn unknown_or_mismatched_code_falls_back_to_the_category() {
-        for (category, word) in [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, EXAMPLE.word)] {
-            let refusal = Refusal::new(category).with(ExactReason::METADATA_KEY, word);
+        for (category, code) in [(Reason::TokenExpired, "LATER"), (Reason::PolicyDenied, EXAMPLE.code)] {
+            let refusal = Refusal::new(category).with(ExactReason::METADATA_KEY, code);
             assert_eq!((refusal.exact(), refusal.sentence()), (None, category.sentence()));
-            assert_eq!(ExactReason::word_in(&refusal.metadata), Some(word));
+            assert_eq!(ExactReason::code_in(&refusal.metadata), Some(code));
         }
     }
 
     #[test]
     fn malformed_codes_are_ignored() {
-        for word in ["", "lower", "TWO WORDS", "LINE\n", &"A".repeat(WORD_MAX_BYTES + 1)] {
-            let refusal = Refusal::new(Reason::TokenExpired).with(ExactReason::METADATA_KEY, word);
-            assert_eq!(ExactReason::word_in(&refusal.metadata), None, "{word:?}");
+        for code in ["", "lower", "TWO WORDS", "LINE\n", &"A".repeat(CODE_MAX_BYTES + 1)] {
+            let refusal = Refusal::new(Reason::TokenExpired).with(ExactReason::METADATA_KEY, code);
+            assert_eq!(ExactReason::code_in(&refusal.metadata), None, "{code:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The error that a caller receives: a reason, a typed cause for programs, and human-readable details.
 
 use super::Reason;
-use crate::{FreezeName, LimitId, PersonName, Scope};
+use crate::{FreezeName, LimitId, ApproverName, Scope};
 use std::collections::BTreeMap;
 
 /// A denial or other error that is returned to the caller, with its details. It never contains secrets or the text of
@@ -26,7 +26,7 @@ pub enum Cause {
         /// The limit.
         id: LimitId,
         /// Seconds until the limit has enough budget for the request, if known.
-        room_in_s: Option<u64>,
+        available_in_s: Option<u64>,
     },
     /// `VOTERS`: a voter has answered, but cannot vote for this reason.
     Voter(Reason),
@@ -51,13 +51,13 @@ impl Refusal {
     }
 
     /// `VELOCITY_LIMIT`, with the limit and, if known, the seconds until it has enough budget.
-    pub fn over_limit(id: LimitId, room_in_s: Option<u64>) -> Self {
-        Self::new(Reason::VelocityLimit).because(Cause::Limit { id, room_in_s })
+    pub fn over_limit(id: LimitId, available_in_s: Option<u64>) -> Self {
+        Self::new(Reason::VelocityLimit).with_cause(Cause::Limit { id, available_in_s })
     }
 
     /// `REJECTED`, with the approver.
-    pub fn rejected_by(person: &PersonName) -> Self {
-        Self::new(Reason::Rejected).with("rejected_by", person.as_str())
+    pub fn rejected_by(approver: &ApproverName) -> Self {
+        Self::new(Reason::Rejected).with("rejected_by", approver.as_str())
     }
 
     /// `FROZEN`, with the freeze.
@@ -82,7 +82,7 @@ impl Refusal {
 
     /// Sets the cause.
     #[must_use]
-    pub fn because(self, cause: Cause) -> Self {
+    pub fn with_cause(self, cause: Cause) -> Self {
         Self { cause: Some(Box::new(cause)), ..self }
     }
 
@@ -92,8 +92,8 @@ impl Refusal {
     }
 
     /// Seconds until the exceeded limit has enough budget for the request.
-    pub fn room_in_s(&self) -> Option<u64> {
-        if let Cause::Limit { room_in_s, .. } = self.cause.as_deref()? { *room_in_s } else { None }
+    pub fn available_in_s(&self) -> Option<u64> {
+        if let Cause::Limit { available_in_s, .. } = self.cause.as_deref()? { *available_in_s } else { None }
     }
 
     /// Why a voter that has answered cannot vote.
@@ -107,9 +107,9 @@ impl Refusal {
         let mut add = |name: &str, value: &dyn ToString| drop(all.insert(name.into(), value.to_string()));
         match self.cause.as_deref() {
             None => {}
-            Some(Cause::Limit { id, room_in_s }) => {
+            Some(Cause::Limit { id, available_in_s }) => {
                 add("limit", id);
-                room_in_s.inspect(|seconds| add("room_in_s", seconds));
+                available_in_s.inspect(|seconds| add("room_in_s", seconds));
             }
             Some(Cause::Voter(reason)) => add("detail", &reason.as_str()),
             Some(Cause::TooFew { needed, available }) => {
@@ -123,8 +123,8 @@ impl Refusal {
     /// Decodes an error from the wire. Entries that do not parse produce no cause.
     pub fn from_metadata(reason: Reason, metadata: BTreeMap<String, String>) -> Self {
         let limit = || {
-            let room_in_s = metadata.get("room_in_s").and_then(|seconds| seconds.parse().ok());
-            Some(Cause::Limit { id: LimitId::parse(metadata.get("limit")?).ok()?, room_in_s })
+            let available_in_s = metadata.get("room_in_s").and_then(|seconds| seconds.parse().ok());
+            Some(Cause::Limit { id: LimitId::parse(metadata.get("limit")?).ok()?, available_in_s })
         };
         let count = |name: &str| metadata.get(name)?.parse().ok();
         let too_few = || Some(Cause::TooFew { needed: count("needed")?, available: count("available")? });
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn cause_round_trips_in_the_released_metadata_format() {
-        let limit = |room_in_s| Cause::Limit { id: LimitId::parse("hot-day").unwrap(), room_in_s };
+        let limit = |available_in_s| Cause::Limit { id: LimitId::parse("hot-day").unwrap(), available_in_s };
         let too_few = Cause::TooFew { needed: 3, available: 1 };
         for (reason, cause, wire) in [
             (Reason::VelocityLimit, limit(None), texts(&[("limit", "hot-day")])),
@@ -174,7 +174,7 @@ mod tests {
             (Reason::Voters, Cause::Voter(Reason::Overloaded), texts(&[("detail", "OVERLOADED")])),
             (Reason::Participants, too_few, texts(&[("needed", "3"), ("available", "1")])),
         ] {
-            assert_eq!(Refusal::new(reason).because(cause.clone()).to_metadata(), wire);
+            assert_eq!(Refusal::new(reason).with_cause(cause.clone()).to_metadata(), wire);
             let read = Refusal::from_metadata(reason, wire.clone());
             assert_eq!((read.cause.as_deref(), read.to_metadata()), (Some(&cause), wire));
         }

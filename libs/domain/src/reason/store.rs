@@ -25,9 +25,9 @@ impl From<Conflict> for Refusal {
             Conflict::NotRetired => Reason::KeyNotRetired.into(),
             Conflict::StaleEpoch => Reason::StaleEpoch.into(),
             Conflict::EpochTaken => Reason::KeyChanging.into(),
-            Conflict::Rejected(person) => Self::rejected_by(&person),
+            Conflict::Rejected(approver) => Self::rejected_by(&approver),
             Conflict::Cancelled => Reason::Cancelled.into(),
-            Conflict::Learning => Reason::Learning.into(),
+            Conflict::Syncing => Reason::Learning.into(),
             // The bundle changed between the decision and the write. A retry is decided under the new bundle.
             Conflict::OtherBundle => Reason::BundleMismatch.into(),
             Conflict::BundleForked => Reason::BundleForked.into(),
@@ -41,7 +41,7 @@ impl From<Conflict> for Refusal {
             | Conflict::Abandoned
             | Conflict::Completed
             | Conflict::KekState
-            | Conflict::Claim { .. } => Reason::Contention.into(),
+            | Conflict::Reservation { .. } => Reason::Contention.into(),
             Conflict::NoRequest | Conflict::NotVoted | Conflict::NoKey | Conflict::Backwards | Conflict::KekVersion => {
                 Reason::Bug.into()
             }

@@ -6,8 +6,8 @@
 //! which no threshold key allows. `nonce_binding` and `session` are hashes with tags that no session uses. A quorum
 //! certificate of one kind is therefore never accepted as the other.
 
-use super::{BadCertificate, Certificate, VoteBody};
-use crate::claim::Claims;
+use super::{BadCertificate, QuorumCertificate, VoteBody};
+use crate::claim::Reservations;
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};
 use crate::quorum::Quorum;
@@ -32,14 +32,14 @@ pub struct HomeTask {
     pub rule: String,
     /// As in [`VoteBody::approvals`].
     pub approvals: Vec<Digest>,
-    /// As in [`VoteBody::once`].
-    pub once: Option<Digest>,
+    /// As in [`VoteBody::exclusion_key`].
+    pub exclusion_key: Option<Digest>,
 }
 
 impl HomeTask {
     /// Builds the vote body for this task. The home node votes once per attempt, so it needs a new attempt to reserve
     /// different ranges or to reserve at a different time.
-    pub fn body(&self, attempt: Attempt, claims: Claims) -> VoteBody {
+    pub fn body(&self, attempt: Attempt, reservations: Reservations) -> VoteBody {
         let body = VoteBody {
             tenant: self.tenant.clone(),
             request_id: self.request_id,
@@ -51,11 +51,11 @@ impl HomeTask {
             session: Digest([0; 32]),
             bundle: self.bundle,
             rule: self.rule.clone(),
-            claims: Some(claims),
+            reservations: Some(reservations),
             approvals: self.approvals.clone(),
-            once: self.once,
+            exclusion_key: self.exclusion_key,
         };
-        let [nonce_binding, session] = marks(&body, &self.home);
+        let [nonce_binding, session] = placeholder_bindings(&body, &self.home);
         VoteBody { nonce_binding, session, ..body }
     }
 }
@@ -64,13 +64,13 @@ impl VoteBody {
     /// The node that does the task alone, if this is a vote on a [`HomeTask`].
     pub fn home(&self) -> Option<&NodeName> {
         let [home] = self.signers.as_slice() else { return None };
-        (marks(self, home) == [self.nonce_binding, self.session]).then_some(home)
+        (placeholder_bindings(self, home) == [self.nonce_binding, self.session]).then_some(home)
     }
 }
 
 /// Derives substitute values for `nonce_binding` and `session`, since there is no one-time material and no session.
 /// Both differ between attempts, as one-time material does.
-fn marks(body: &VoteBody, home: &NodeName) -> [Digest; 2] {
+fn placeholder_bindings(body: &VoteBody, home: &NodeName) -> [Digest; 2] {
     ["tally/v1/home-task", "tally/v1/home-session"].map(|tag| {
         TaggedHash::new(tag)
             .field(home.as_str().as_bytes())
@@ -83,8 +83,8 @@ fn marks(body: &VoteBody, home: &NodeName) -> [Digest; 2] {
     })
 }
 
-impl Certificate {
-    /// Like [`Certificate::open`], but for a [`HomeTask`]. Returns the votes' body and the home node.
+impl QuorumCertificate {
+    /// Like [`QuorumCertificate::open`], but for a [`HomeTask`]. Returns the votes' body and the home node.
     ///
     /// # Errors
     /// [`BadCertificate`].
@@ -92,10 +92,10 @@ impl Certificate {
         let (body, voters) = self.read(roster)?;
         let home = body.home().cloned().ok_or(BadCertificate::OtherKind)?;
         if !voters.contains(&home) {
-            return Err(BadCertificate::NotAllOfS);
+            return Err(BadCertificate::SignerSetMismatch);
         }
         // Other nodes vote on a task only where a limit applies.
-        if body.claims.is_none() || !Quorum::of(roster).reached(&voters) {
+        if body.reservations.is_none() || !Quorum::of(roster).reached(&voters) {
             return Err(BadCertificate::TooFew);
         }
         Ok((body, home))

@@ -4,7 +4,7 @@ use prost::Message as _;
 use tally_domain::activation::{
     BUNDLE_VETO_TYPE, BUNDLE_VOTE_TYPE, BundleCertificate, BundleName, BundleVeto, BundleVote, VetoSpec,
 };
-use tally_domain::boot::{self, BadStatement, Believed, BootCert, Statement};
+use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
@@ -33,7 +33,7 @@ fn cluster(witnesses: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
         (key, identity(i).seal(boot::PAYLOAD_TYPE, cert.to_bytes()))
     };
     let boots = (1..=n).map(boot).collect();
-    let tolerance = Tolerance::usual(3, n.into());
+    let tolerance = Tolerance::default_for(3, n.into());
     (
         Roster {
             cluster: cluster.clone(),
@@ -41,7 +41,7 @@ fn cluster(witnesses: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
             clients: vec![],
             tolerance,
             earlier: vec![],
-            boots: Believed::default(),
+            boot_cache: BootCertCache::default(),
         },
         boots,
     )
@@ -53,10 +53,10 @@ fn bundle(version: u64) -> BundleName {
 
 fn vote(version: u64) -> BundleVote {
     let cluster = ClusterId::parse("test").unwrap();
-    BundleVote { cluster, previous: bundle(1).digest, bundle: bundle(version), without: [].into() }
+    BundleVote { cluster, previous: bundle(1).digest, bundle: bundle(version), excluded: [].into() }
 }
 
-fn votes(boots: &[(SigningKey, Envelope)], which: &[usize], vote: &BundleVote) -> Vec<Statement> {
+fn votes(boots: &[(SigningKey, Envelope)], which: &[usize], vote: &BundleVote) -> Vec<SignedMessage> {
     which.iter().map(|i| vote.sign(&boots[*i].0, &boots[*i].1)).collect()
 }
 
@@ -64,34 +64,34 @@ fn votes(boots: &[(SigningKey, Envelope)], which: &[usize], vote: &BundleVote) -
 fn votes_and_vetoes_are_bound_to_their_node_and_have_one_encoding() {
     let (roster, boots) = cluster(0);
     let (key, cert) = &boots[1];
-    let statement = vote(2).sign(key, cert);
-    assert_eq!(BundleVote::open(&statement, &roster), Ok((name(2), vote(2))));
+    let signed_vote = vote(2).sign(key, cert);
+    assert_eq!(BundleVote::verify(&signed_vote, &roster), Ok((name(2), vote(2))));
     let veto = BundleVeto {
         cluster: roster.cluster.clone(),
         bundle: bundle(2),
         intent: Digest::of(b"intent"),
         time: UnixMillis(5),
     };
-    let said = veto.sign(key, cert);
-    assert_eq!(BundleVeto::open(&said, &roster), Ok((name(2), veto.clone())));
+    let message = veto.sign(key, cert);
+    assert_eq!(BundleVeto::verify(&message, &roster), Ok((name(2), veto.clone())));
     // A vote never verifies as a veto, or a veto as a vote.
-    assert!(BundleVeto::open(&statement, &roster).is_err());
-    assert!(BundleVote::open(&said, &roster).is_err());
+    assert!(BundleVeto::verify(&signed_vote, &roster).is_err());
+    assert!(BundleVote::verify(&message, &roster).is_err());
     let other = Roster { cluster: ClusterId::parse("other").unwrap(), ..roster.clone() };
-    assert!(BundleVote::open(&statement, &other).is_err());
+    assert!(BundleVote::verify(&signed_vote, &other).is_err());
     // Changing a signed byte breaks the signature. A signed message with unknown fields is malformed.
     let longer = [vote(2).to_bytes(), vec![0xf8, 1, 1]].concat();
-    let unknown = Statement::sign(BUNDLE_VOTE_TYPE, longer, key, cert);
-    assert_eq!(BundleVote::open(&unknown, &roster), Err(BadStatement::Malformed));
-    let short = Statement::sign(BUNDLE_VETO_TYPE, vec![8, 1], key, cert);
-    assert_eq!(BundleVeto::open(&short, &roster), Err(BadStatement::Malformed));
-    let bytes = statement.encode_to_vec();
+    let unknown = SignedMessage::sign(BUNDLE_VOTE_TYPE, longer, key, cert);
+    assert_eq!(BundleVote::verify(&unknown, &roster), Err(BadSignedMessage::Malformed));
+    let short = SignedMessage::sign(BUNDLE_VETO_TYPE, vec![8, 1], key, cert);
+    assert_eq!(BundleVeto::verify(&short, &roster), Err(BadSignedMessage::Malformed));
+    let bytes = signed_vote.encode_to_vec();
     for at in 0..bytes.len() {
         let mut flipped = bytes.clone();
         flipped[at] ^= 1;
-        let read = Statement::decode(flipped.as_slice()).ok();
-        let believed = read.and_then(|s| BundleVote::open(&s, &roster).ok());
-        assert!(believed.is_none_or(|said| said == (name(2), vote(2))), "byte {at}");
+        let read = SignedMessage::decode(flipped.as_slice()).ok();
+        let verified = read.and_then(|s| BundleVote::verify(&s, &roster).ok());
+        assert!(verified.is_none_or(|message| message == (name(2), vote(2))), "byte {at}");
     }
 }
 
@@ -100,15 +100,15 @@ fn s_2_3_certificate_requires_identical_votes_from_a_quorum() {
     for (witnesses, enough, few) in [(0, &[0, 1, 2][..], &[0, 1][..]), (2, &[0, 2, 3, 4], &[0, 1, 2])] {
         let (roster, boots) = cluster(witnesses);
         let certificate = |votes| BundleCertificate { votes };
-        assert_eq!(certificate(votes(&boots, enough, &vote(2))).open(&roster), Ok(vote(2)));
-        let refused = |votes| certificate(votes).open(&roster).unwrap_err();
-        assert_eq!(refused(votes(&boots, few, &vote(2))), BadStatement::Malformed);
-        assert_eq!(refused(Vec::new()), BadStatement::Malformed);
+        assert_eq!(certificate(votes(&boots, enough, &vote(2))).verify(&roster), Ok(vote(2)));
+        let refused = |votes| certificate(votes).verify(&roster).unwrap_err();
+        assert_eq!(refused(votes(&boots, few, &vote(2))), BadSignedMessage::Malformed);
+        assert_eq!(refused(Vec::new()), BadSignedMessage::Malformed);
         // A duplicate vote, and a vote for a different bundle.
         let twice = [votes(&boots, few, &vote(2)), votes(&boots, &[0], &vote(2))].concat();
-        assert_eq!(refused(twice), BadStatement::Malformed);
+        assert_eq!(refused(twice), BadSignedMessage::Malformed);
         let mixed = [votes(&boots, few, &vote(2)), votes(&boots, &enough[few.len()..], &vote(3))].concat();
-        assert_eq!(refused(mixed), BadStatement::Malformed);
+        assert_eq!(refused(mixed), BadSignedMessage::Malformed);
     }
 }
 
@@ -125,15 +125,15 @@ fn veto_spec_is_parsed_strictly() {
 #[test]
 fn remaining_nodes_certify_without_a_lost_node_and_a_replaced_machine_cannot_vote() {
     let (roster, boots) = cluster(0);
-    let without = |gone: &[u8]| BundleVote { without: gone.iter().map(|i| name(*i)).collect(), ..vote(2) };
+    let without = |gone: &[u8]| BundleVote { excluded: gone.iter().map(|i| name(*i)).collect(), ..vote(2) };
     let certificate = |which: &[usize], gone: &[u8]| BundleCertificate { votes: votes(&boots, which, &without(gone)) };
-    assert_eq!(certificate(&[0, 1], &[3]).open(&roster), Ok(without(&[3])));
+    assert_eq!(certificate(&[0, 1], &[3]).verify(&roster), Ok(without(&[3])));
     for (which, gone) in [(&[0, 1][..], &[][..]), (&[0, 2], &[3]), (&[0], &[2, 3]), (&[0, 1], &[9])] {
-        assert!(certificate(which, gone).open(&roster).is_err(), "{which:?} without {gone:?}");
+        assert!(certificate(which, gone).verify(&roster).is_err(), "{which:?} without {gone:?}");
     }
     let mut nodes = roster.nodes.clone();
     nodes[2].identity = SigningKey::ed25519(&[33; 32]).verifying_key();
     let (next, old) = (roster.followed_by(nodes, roster.tolerance), certificate(&[0, 1, 2], &[]));
-    assert_eq!(next.open_past(|then| old.open(then)), Ok(vote(2)));
-    assert_eq!(old.open(&next), Err(BadStatement::Signature));
+    assert_eq!(next.verify_with_history(|past| old.verify(past)), Ok(vote(2)));
+    assert_eq!(old.verify(&next), Err(BadSignedMessage::Signature));
 }

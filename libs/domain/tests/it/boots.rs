@@ -1,6 +1,6 @@
 //! Boot certificates: a cached verification applies only to the same bytes under the same identity key.
 
-use tally_domain::boot::{self, BadStatement, Believed, BootCert};
+use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterNode};
@@ -19,9 +19,9 @@ fn roster(cluster: &str, identity: &SigningKey) -> Roster {
         cluster: ClusterId::parse(cluster).unwrap(),
         nodes: vec![node],
         clients: vec![],
-        tolerance: Tolerance::usual(1, 1),
+        tolerance: Tolerance::default_for(1, 1),
         earlier: vec![],
-        boots: Believed::default(),
+        boot_cache: BootCertCache::default(),
     }
 }
 
@@ -42,17 +42,17 @@ fn boot_certificate_verifies_repeatedly_and_a_modified_one_fails() {
     let roster = roster("test", &identity);
     let (cert, envelope) = certificate(&identity, 2);
     for _ in 0..2 {
-        assert_eq!(BootCert::open(&envelope, &roster).unwrap(), cert);
+        assert_eq!(BootCert::verify(&envelope, &roster).unwrap(), cert);
     }
     let mut other = envelope.clone();
     other.signatures[0].signature[0] ^= 1;
-    assert_eq!(BootCert::open(&other, &roster), Err(BadStatement::Signature));
+    assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
     let mut other = envelope.clone();
     other.payload = certificate(&identity, 3).1.payload;
-    assert_eq!(BootCert::open(&other, &roster), Err(BadStatement::Signature));
+    assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
     let mut other = envelope;
     other.payload_type.push('x');
-    assert_eq!(BootCert::open(&other, &roster), Err(BadStatement::Signature));
+    assert_eq!(BootCert::verify(&other, &roster), Err(BadSignedMessage::Signature));
 }
 
 #[test]
@@ -60,13 +60,13 @@ fn cached_boot_certificate_fails_once_the_roster_drops_its_key() {
     let (old, new) = (SigningKey::ed25519(&[1; 32]), SigningKey::ed25519(&[4; 32]));
     let mut roster = roster("test", &old);
     let (_, envelope) = certificate(&old, 2);
-    BootCert::open(&envelope, &roster).unwrap();
+    BootCert::verify(&envelope, &roster).unwrap();
     roster.nodes[0].identity = new.verifying_key();
-    assert_eq!(BootCert::open(&envelope, &roster), Err(BadStatement::Signature));
+    assert_eq!(BootCert::verify(&envelope, &roster), Err(BadSignedMessage::Signature));
     roster.nodes[0].identity = old.verifying_key();
     roster.cluster = ClusterId::parse("other").unwrap();
-    assert_eq!(BootCert::open(&envelope, &roster), Err(BadStatement::UnknownNode));
+    assert_eq!(BootCert::verify(&envelope, &roster), Err(BadSignedMessage::UnknownNode));
     roster.cluster = ClusterId::parse("test").unwrap();
     roster.nodes.clear();
-    assert_eq!(BootCert::open(&envelope, &roster), Err(BadStatement::UnknownNode));
+    assert_eq!(BootCert::verify(&envelope, &roster), Err(BadSignedMessage::UnknownNode));
 }

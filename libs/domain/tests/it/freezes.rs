@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use std::collections::BTreeSet;
-use tally_domain::boot::{self, BadStatement, Believed, BootCert, Statement};
+use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::freeze::{
     FREEZE_TYPE, FreezeSpec, LIFTS_MAX, UNFREEZE_TYPE, Unfreeze, UnfreezeCertificate, UnfreezeSpec,
@@ -44,8 +44,8 @@ fn cluster(n: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
     });
     let boots = boots.collect();
     let nodes: Vec<_> = nodes.collect();
-    let tolerance = Tolerance::usual(nodes.len(), nodes.len());
-    (Roster { cluster, nodes, clients: vec![], tolerance, earlier: vec![], boots: Believed::default() }, boots)
+    let tolerance = Tolerance::default_for(nodes.len(), nodes.len());
+    (Roster { cluster, nodes, clients: vec![], tolerance, earlier: vec![], boot_cache: BootCertCache::default() }, boots)
 }
 
 fn freeze(scope: Scope) -> Freeze {
@@ -66,8 +66,8 @@ fn unfreeze(ids: &[u8]) -> Unfreeze {
     }
 }
 
-fn certificate(said: &Unfreeze, boots: &[(SigningKey, Envelope)]) -> UnfreezeCertificate {
-    UnfreezeCertificate { statements: boots.iter().map(|(key, cert)| said.sign(key, cert)).collect() }
+fn certificate(vote: &Unfreeze, boots: &[(SigningKey, Envelope)]) -> UnfreezeCertificate {
+    UnfreezeCertificate { votes: boots.iter().map(|(key, cert)| vote.sign(key, cert)).collect() }
 }
 
 #[test]
@@ -91,15 +91,15 @@ fn s_2_0_every_flipped_byte_of_a_freeze_is_refused() {
     for scope in [Scope::All, hot()] {
         let freeze = freeze(scope);
         let good = freeze.sign(&boots[1].0, &boots[1].1);
-        assert_eq!(Freeze::open(&good, &roster), Ok((name(2), freeze.clone())));
+        assert_eq!(Freeze::verify(&good, &roster), Ok((name(2), freeze.clone())));
         let bytes = good.encode_to_vec();
         for i in 0..bytes.len() {
             for bit in 0..8 {
                 let mut bad = bytes.clone();
                 bad[i] ^= 1 << bit;
-                let Ok(statement) = Statement::decode(bad.as_slice()) else { continue };
+                let Ok(message) = SignedMessage::decode(bad.as_slice()) else { continue };
                 // Key ids are unsigned hints. Changing one leaves the content and the signer the same.
-                if let Ok(read) = Freeze::open(&statement, &roster) {
+                if let Ok(read) = Freeze::verify(&message, &roster) {
                     assert_eq!(read, (name(2), freeze.clone()), "byte {i} bit {bit}");
                 }
             }
@@ -112,17 +112,17 @@ fn messages_from_unknown_nodes_or_other_clusters_or_of_other_types_are_rejected(
     let (roster, boots) = cluster(3);
     let (_, larger) = cluster(4);
     let by_stranger = freeze(Scope::All).sign(&larger[3].0, &larger[3].1);
-    assert_eq!(Freeze::open(&by_stranger, &roster), Err(BadStatement::UnknownNode));
+    assert_eq!(Freeze::verify(&by_stranger, &roster), Err(BadSignedMessage::UnknownNode));
     let borrowed = freeze(Scope::All).sign(&boots[0].0, &boots[1].1);
-    assert_eq!(Freeze::open(&borrowed, &roster), Err(BadStatement::Signature));
+    assert_eq!(Freeze::verify(&borrowed, &roster), Err(BadSignedMessage::Signature));
     let elsewhere = Freeze { cluster: ClusterId::parse("prod").unwrap(), ..freeze(Scope::All) };
-    assert_eq!(Freeze::open(&elsewhere.sign(&boots[0].0, &boots[0].1), &roster), Err(BadStatement::UnknownNode));
-    let wrong_type = Statement::sign(UNFREEZE_TYPE, freeze(Scope::All).to_bytes(), &boots[0].0, &boots[0].1);
-    assert!(Freeze::open(&wrong_type, &roster).is_err() && Unfreeze::open(&wrong_type, &roster).is_err());
+    assert_eq!(Freeze::verify(&elsewhere.sign(&boots[0].0, &boots[0].1), &roster), Err(BadSignedMessage::UnknownNode));
+    let wrong_type = SignedMessage::sign(UNFREEZE_TYPE, freeze(Scope::All).to_bytes(), &boots[0].0, &boots[0].1);
+    assert!(Freeze::verify(&wrong_type, &roster).is_err() && Unfreeze::verify(&wrong_type, &roster).is_err());
     let short = [freeze(hot()).to_bytes(), vec![0x98, 0x06, 1]].concat();
-    let unknown_field = Statement::sign(FREEZE_TYPE, short, &boots[0].0, &boots[0].1);
-    assert_eq!(Freeze::open(&unknown_field, &roster), Err(BadStatement::Malformed));
-    assert_eq!(Freeze::open(&Statement::default(), &roster), Err(BadStatement::Malformed));
+    let unknown_field = SignedMessage::sign(FREEZE_TYPE, short, &boots[0].0, &boots[0].1);
+    assert_eq!(Freeze::verify(&unknown_field, &roster), Err(BadSignedMessage::Malformed));
+    assert_eq!(Freeze::verify(&SignedMessage::default(), &roster), Err(BadSignedMessage::Malformed));
 }
 
 #[test]
@@ -130,11 +130,11 @@ fn unfreeze_requires_a_majority_of_all_nodes() {
     for (n, needed) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (16, 9)] {
         let (roster, boots) = cluster(n);
         assert_eq!(roster.majority(), needed);
-        let said = unfreeze(&[1, 2]);
+        let vote = unfreeze(&[1, 2]);
         for signers in 0..=boots.len() {
-            let certificate = certificate(&said, &boots[..signers]);
-            let expected = if signers >= needed { Ok(said.clone()) } else { Err(BadStatement::Malformed) };
-            assert_eq!(certificate.open(&roster), expected, "{signers} of {n}");
+            let certificate = certificate(&vote, &boots[..signers]);
+            let expected = if signers >= needed { Ok(vote.clone()) } else { Err(BadSignedMessage::Malformed) };
+            assert_eq!(certificate.verify(&roster), expected, "{signers} of {n}");
         }
     }
 }
@@ -142,16 +142,16 @@ fn unfreeze_requires_a_majority_of_all_nodes() {
 #[test]
 fn duplicate_or_differing_votes_do_not_form_a_majority() {
     let (roster, boots) = cluster(5);
-    let said = unfreeze(&[1]);
-    let mut twice = certificate(&said, &boots[..2]);
-    twice.statements.push(twice.statements[0].clone());
-    assert_eq!(twice.open(&roster), Err(BadStatement::Malformed));
-    let mut mixed = certificate(&said, &boots[..2]);
-    mixed.statements.push(unfreeze(&[1, 2]).sign(&boots[2].0, &boots[2].1));
-    assert_eq!(mixed.open(&roster), Err(BadStatement::Malformed));
-    let mut frozen = certificate(&said, &boots[..2]);
-    frozen.statements.push(freeze(hot()).sign(&boots[2].0, &boots[2].1));
-    assert_eq!(frozen.open(&roster), Err(BadStatement::Signature));
+    let vote = unfreeze(&[1]);
+    let mut twice = certificate(&vote, &boots[..2]);
+    twice.votes.push(twice.votes[0].clone());
+    assert_eq!(twice.verify(&roster), Err(BadSignedMessage::Malformed));
+    let mut mixed = certificate(&vote, &boots[..2]);
+    mixed.votes.push(unfreeze(&[1, 2]).sign(&boots[2].0, &boots[2].1));
+    assert_eq!(mixed.verify(&roster), Err(BadSignedMessage::Malformed));
+    let mut frozen = certificate(&vote, &boots[..2]);
+    frozen.votes.push(freeze(hot()).sign(&boots[2].0, &boots[2].1));
+    assert_eq!(frozen.verify(&roster), Err(BadSignedMessage::Signature));
 }
 
 #[test]
@@ -159,12 +159,12 @@ fn unfreeze_names_must_be_a_sorted_bounded_non_empty_set() {
     let (roster, boots) = cluster(1);
     let lifts: BTreeSet<FreezeName> =
         (0..=u8::try_from(LIFTS_MAX).unwrap()).map(|i| FreezeName { by: name(1), id: FreezeId([i; 16]) }).collect();
-    let open = |said: &Unfreeze| Unfreeze::open(&said.sign(&boots[0].0, &boots[0].1), &roster);
-    let mut said = Unfreeze { lifts, ..unfreeze(&[]) };
-    assert_eq!(open(&said), Err(BadStatement::Malformed));
-    said.lifts.pop_last();
-    assert_eq!(open(&said), Ok((name(1), said.clone())));
-    assert_eq!(open(&unfreeze(&[])), Err(BadStatement::Malformed));
+    let open = |vote: &Unfreeze| Unfreeze::verify(&vote.sign(&boots[0].0, &boots[0].1), &roster);
+    let mut vote = Unfreeze { lifts, ..unfreeze(&[]) };
+    assert_eq!(open(&vote), Err(BadSignedMessage::Malformed));
+    vote.lifts.pop_last();
+    assert_eq!(open(&vote), Ok((name(1), vote.clone())));
+    assert_eq!(open(&unfreeze(&[])), Err(BadSignedMessage::Malformed));
 
     // The same two names in reverse order are not a valid encoding.
     let (one, two) = (unfreeze(&[1]).to_bytes(), unfreeze(&[1, 2]).to_bytes());
@@ -172,8 +172,8 @@ fn unfreeze_names_must_be_a_sorted_bounded_non_empty_set() {
     let (first, second) = names.split_at(names.len() / 2);
     for order in [[first, second], [second, first], [first, first]] {
         let bytes = [head, order[0], order[1]].concat();
-        let opened = Unfreeze::open(&Statement::sign(UNFREEZE_TYPE, bytes.clone(), &boots[0].0, &boots[0].1), &roster);
-        assert_eq!(opened.is_ok(), bytes == two);
+        let verified = Unfreeze::verify(&SignedMessage::sign(UNFREEZE_TYPE, bytes.clone(), &boots[0].0, &boots[0].1), &roster);
+        assert_eq!(verified.is_ok(), bytes == two);
     }
 }
 

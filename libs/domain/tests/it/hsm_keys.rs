@@ -1,6 +1,6 @@
 //! Records of keys in an HSM, and the majority that gives them their name.
 
-use tally_domain::boot::{self, BadStatement, Believed, BootCert, Statement};
+use tally_domain::boot::{self, BadSignedMessage, BootCertCache, BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::intent::BadIntent;
@@ -41,9 +41,9 @@ fn cluster(n: u8) -> (Roster, Vec<(SigningKey, Envelope)>) {
             cluster,
             nodes: nodes.collect(),
             clients: vec![],
-            tolerance: Tolerance::usual(usize::from(n), usize::from(n)),
+            tolerance: Tolerance::default_for(usize::from(n), usize::from(n)),
             earlier: vec![],
-            boots: Believed::default(),
+            boot_cache: BootCertCache::default(),
         },
         boots,
     )
@@ -63,7 +63,7 @@ fn record(home: u8, seed: u8) -> HsmKeyRecord {
 }
 
 fn certificate(record: &HsmKeyRecord, boots: &[(SigningKey, Envelope)]) -> HsmKeyCertificate {
-    HsmKeyCertificate { statements: boots.iter().map(|(key, cert)| record.sign(key, cert)).collect() }
+    HsmKeyCertificate { signed_records: boots.iter().map(|(key, cert)| record.sign(key, cert)).collect() }
 }
 
 #[test]
@@ -98,12 +98,12 @@ fn kek_is_certified_like_a_signing_key_but_never_mistaken_for_one() {
         HsmKeyRecord { purpose: Purpose::Message, ..kek.clone() },
         HsmKeyRecord { purpose: Purpose::Wrap, ..signing.clone() },
     ] {
-        assert_eq!(HsmKeyRecord::from_bytes(&bad.to_bytes()), Err(BadStatement::Malformed));
+        assert_eq!(HsmKeyRecord::from_bytes(&bad.to_bytes()), Err(BadSignedMessage::Malformed));
     }
     let both = [signing.to_bytes(), kek.to_bytes()[kek.to_bytes().len() - 23..].to_vec()].concat();
-    assert_eq!(HsmKeyRecord::from_bytes(&both), Err(BadStatement::Malformed));
+    assert_eq!(HsmKeyRecord::from_bytes(&both), Err(BadSignedMessage::Malformed));
     let (roster, boots) = cluster(3);
-    assert_eq!(certificate(&kek, &boots).open(&roster), Ok(kek));
+    assert_eq!(certificate(&kek, &boots).verify(&roster), Ok(kek));
     // A client cannot request a KEK through a signing key's specification either.
     let spec = HsmKeySpec { scheme: HsmScheme::Ed25519, purpose: Purpose::Wrap, home: name(1) };
     assert_eq!(HsmKeySpec::from_bytes(&spec.to_bytes()), Err(BadIntent::Field { field: "purpose" }));
@@ -115,14 +115,14 @@ fn certificate_requires_a_majority_including_the_home_node() {
         let (roster, boots) = cluster(n);
         assert_eq!(roster.majority(), needed);
         let record = record(1, 7);
-        assert_eq!(certificate(&record, &boots[..needed]).open(&roster), Ok(record.clone()));
-        assert!(certificate(&record, &boots[..needed - 1]).open(&roster).is_err(), "{n} nodes");
+        assert_eq!(certificate(&record, &boots[..needed]).verify(&roster), Ok(record.clone()));
+        assert!(certificate(&record, &boots[..needed - 1]).verify(&roster).is_err(), "{n} nodes");
     }
     let (roster, boots) = cluster(3);
     let record = record(1, 7);
-    assert!(certificate(&record, &boots[1..]).open(&roster).is_err(), "without the home");
-    let twice = HsmKeyCertificate { statements: vec![record.sign(&boots[0].0, &boots[0].1); 2] };
-    assert!(twice.open(&roster).is_err(), "one node twice");
+    assert!(certificate(&record, &boots[1..]).verify(&roster).is_err(), "without the home");
+    let twice = HsmKeyCertificate { signed_records: vec![record.sign(&boots[0].0, &boots[0].1); 2] };
+    assert!(twice.verify(&roster).is_err(), "one node twice");
 }
 
 #[test]
@@ -130,15 +130,15 @@ fn votes_with_mismatched_record_cluster_or_type_do_not_form_a_certificate() {
     let (roster, boots) = cluster(3);
     let (one, other) = (record(1, 7), record(1, 8));
     let mixed = HsmKeyCertificate {
-        statements: vec![one.sign(&boots[0].0, &boots[0].1), other.sign(&boots[1].0, &boots[1].1)],
+        signed_records: vec![one.sign(&boots[0].0, &boots[0].1), other.sign(&boots[1].0, &boots[1].1)],
     };
-    assert!(mixed.open(&roster).is_err());
+    assert!(mixed.verify(&roster).is_err());
     let elsewhere = HsmKeyRecord { cluster: ClusterId::parse("prod").unwrap(), ..one.clone() };
-    assert!(certificate(&elsewhere, &boots).open(&roster).is_err());
+    assert!(certificate(&elsewhere, &boots).verify(&roster).is_err());
     let no_such_home = HsmKeyRecord { home: name(9), ..one.clone() };
-    assert!(certificate(&no_such_home, &boots).open(&roster).is_err());
-    let as_vote = Statement::sign(vote::VOTE_TYPE, one.to_bytes(), &boots[0].0, &boots[0].1);
-    assert_eq!(HsmKeyRecord::open(&as_vote, &roster), Err(BadStatement::Signature));
+    assert!(certificate(&no_such_home, &boots).verify(&roster).is_err());
+    let as_vote = SignedMessage::sign(vote::VOTE_TYPE, one.to_bytes(), &boots[0].0, &boots[0].1);
+    assert_eq!(HsmKeyRecord::verify(&as_vote, &roster), Err(BadSignedMessage::Signature));
     let by_another = one.sign(&boots[0].0, &boots[1].1);
-    assert!(HsmKeyRecord::open(&by_another, &roster).is_err());
+    assert!(HsmKeyRecord::verify(&by_another, &roster).is_err());
 }

@@ -16,7 +16,7 @@ fn rows() -> Vec<[&'static str; 3]> {
 #[test]
 fn every_reason_has_a_row_and_every_row_a_reason() {
     let named = rows().into_iter().flat_map(|row| row[0].split(", ").collect::<Vec<_>>());
-    let named: Vec<_> = named.map(|word| word.trim_matches('`')).collect();
+    let named: Vec<_> = named.map(|code| code.trim_matches('`')).collect();
     let exact = ExactReason::ALL.iter().map(|reason| reason.as_str());
     let all: BTreeSet<_> = Reason::ALL.iter().map(|reason| reason.as_str()).chain(exact).collect();
     let rows: BTreeSet<_> = named.iter().copied().collect();

@@ -8,11 +8,11 @@ use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::passkey::*;
 use tally_domain::{Digest, intent};
 
-const PAGES: [&str; 2] = ["https://example.org", "https://two.example.org"];
+const CONSOLES: [&str; 2] = ["https://example.org", "https://two.example.org"];
 
 fn enrolled(key: CredentialKey, synced: bool) -> Passkey {
-    let pages = ["node-1", "node-2"].into_iter().zip(PAGES).map(|(node, page)| (node.parse().unwrap(), page.into()));
-    let party = Arc::new(RelyingParty { id: "example.org".into(), pages: pages.collect(), pages_needed: 2 });
+    let consoles = ["node-1", "node-2"].into_iter().zip(CONSOLES).map(|(node, console)| (node.parse().unwrap(), console.into()));
+    let party = Arc::new(RelyingParty { id: "example.org".into(), consoles: consoles.collect(), consoles_needed: 2 });
     Passkey { id: vec![1], key, synced, party }
 }
 
@@ -38,8 +38,8 @@ fn key() -> SigningKey {
     SigningKey::p256(&[9; 32]).unwrap()
 }
 
-fn touch(page: &str, challenge: Digest) -> Assertion {
-    Assertion::simulated(&key(), "example.org", page, challenge.as_bytes())
+fn assertion_at(console: &str, challenge: Digest) -> Assertion {
+    Assertion::simulated(&key(), "example.org", console, challenge.as_bytes())
 }
 
 #[test]
@@ -47,13 +47,13 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
     use BadAssertion::*;
     let challenge = Digest([7; 32]);
     let check = |synced: bool, change: &dyn Fn(&mut Assertion)| {
-        let mut assertion = touch(PAGES[0], challenge);
+        let mut assertion = assertion_at(CONSOLES[0], challenge);
         change(&mut assertion);
         assertion.signature = key().sign(&assertion.signed());
         enrolled(key().verifying_key().into(), synced).check(challenge.as_bytes(), &assertion).err()
     };
     let long = format!("false,\"x\":\"{}\"}}", "a".repeat(1024));
-    for (from, to, wanted) in [
+    for (from, to, expected) in [
         ("false}", "false,\"more\":1}", None),
         (",\"crossOrigin\":false", "", None),
         ("webauthn.get", "webauthn.create", Some(Form)),
@@ -70,9 +70,9 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
         let change = |a: &mut Assertion| {
             a.client_data = String::from_utf8_lossy(&a.client_data).replacen(from, to, 1).into_bytes()
         };
-        assert_eq!(check(false, &change), wanted, "{to}");
+        assert_eq!(check(false, &change), expected, "{to}");
     }
-    for (synced, flags, extensions, wanted) in [
+    for (synced, flags, extensions, expected) in [
         (false, 0x04, 0, Some(Unverified)),
         (false, 0x01, 0, Some(Unverified)),
         (false, 0x0d, 0, Some(Backup)),
@@ -90,7 +90,7 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
             a.authenticator_data[32] = flags;
             a.authenticator_data.extend(vec![0; extensions]);
         };
-        assert_eq!(check(synced, &change), wanted, "{flags:#x} {extensions}");
+        assert_eq!(check(synced, &change), expected, "{flags:#x} {extensions}");
     }
     assert_eq!(check(false, &|a| a.authenticator_data[0] ^= 1), Some(Party));
     assert_eq!(check(false, &|a| a.authenticator_data.truncate(36)), Some(Form));
@@ -100,7 +100,7 @@ fn each_rule_can_reject_a_validly_signed_assertion() {
 #[test]
 fn signature_must_be_canonical_and_use_the_algorithm_of_its_key() {
     let (challenge, passkey) = (Digest([7; 32]), enrolled(key().verifying_key().into(), false));
-    let good = touch(PAGES[0], challenge);
+    let good = assertion_at(CONSOLES[0], challenge);
     let (r, s) = p256::ecdsa::Signature::from_slice(&good.signature).unwrap().split_scalars();
     let high = p256::ecdsa::Signature::from_scalars(r, -s).unwrap();
     let other = SigningKey::ed25519(&[9; 32]).sign(&good.signed());
@@ -122,42 +122,42 @@ fn unsigned(payload_type: &str, byte: u8) -> Envelope {
 #[test]
 fn each_console_counts_once_and_every_flipped_signature_bit_is_rejected() {
     let (envelope, passkey) = (unsigned(APPROVAL_TYPE, 1), enrolled(key().verifying_key().into(), false));
-    let at = |pages: &[&str]| {
-        let assertions = pages.iter().map(|page| touch(page, content_digest(&envelope))).collect();
-        PasskeySignature { assertions, list: Vec::new() }.encode_to_vec()
+    let at = |consoles: &[&str]| {
+        let assertions = consoles.iter().map(|console| assertion_at(console, content_digest(&envelope))).collect();
+        PasskeySignature { assertions, batch: Vec::new() }.encode_to_vec()
     };
-    let weigh = |pages| PersonKey::Passkey(passkey.clone()).weigh(&envelope, &at(pages));
-    assert_eq!([weigh(&PAGES), weigh(&PAGES[..1]), weigh(&[])], [Some(Weight::Full), Some(Weight::TooFewPages), None]);
-    assert_eq!(passkey.pages(&envelope, &at(&[PAGES[0]; 2])), Err(BadAssertion::Origin));
-    let good = at(&PAGES[..1]);
+    let verify = |consoles| ApproverKey::Passkey(passkey.clone()).verify(&envelope, &at(consoles));
+    assert_eq!([verify(&CONSOLES), verify(&CONSOLES[..1]), verify(&[])], [Some(SignatureWeight::Full), Some(SignatureWeight::TooFewConsoles), None]);
+    assert_eq!(passkey.verify(&envelope, &at(&[CONSOLES[0]; 2])), Err(BadAssertion::Origin));
+    let good = at(&CONSOLES[..1]);
     for bit in 0..good.len() * 8 {
         let mut bad = good.clone();
         bad[bit / 8] ^= 1 << (bit % 8);
-        assert!(passkey.pages(&envelope, &bad).is_err(), "{bit}");
+        assert!(passkey.verify(&envelope, &bad).is_err(), "{bit}");
     }
 }
 
 #[test]
 fn one_assertion_signs_only_the_listed_approvals() {
     let passkey = enrolled(key().verifying_key().into(), false);
-    let over = |all: &[Envelope]| {
+    let sign_batch = |all: &[Envelope]| {
         let mut digests: Vec<_> = all.iter().map(content_digest).collect();
         digests.sort();
-        let assertions = vec![touch(PAGES[0], list_challenge(&digests))];
-        PasskeySignature { assertions, list: digests.iter().map(|digest| digest.0.to_vec()).collect() }.encode_to_vec()
+        let assertions = vec![assertion_at(CONSOLES[0], batch_challenge(&digests))];
+        PasskeySignature { assertions, batch: digests.iter().map(|digest| digest.0.to_vec()).collect() }.encode_to_vec()
     };
     let all: Vec<_> = (0..51).map(|byte| unsigned(APPROVAL_TYPE, byte)).collect();
-    let signature = over(&all[..50]);
-    assert!(all[..50].iter().all(|one| passkey.pages(one, &signature) == Ok(1)));
-    assert_eq!(passkey.pages(&all[50], &signature), Err(BadAssertion::Challenge));
-    assert_eq!(passkey.pages(&all[0], &over(&all)), Err(BadAssertion::Form));
+    let signature = sign_batch(&all[..50]);
+    assert!(all[..50].iter().all(|one| passkey.verify(one, &signature) == Ok(1)));
+    assert_eq!(passkey.verify(&all[50], &signature), Err(BadAssertion::Challenge));
+    assert_eq!(passkey.verify(&all[0], &sign_batch(&all)), Err(BadAssertion::Form));
     let hidden = [all[0].clone(), unsigned(intent::PAYLOAD_TYPE, 0)];
-    assert_eq!(passkey.pages(&hidden[1], &over(&hidden)), Err(BadAssertion::Form));
+    assert_eq!(passkey.verify(&hidden[1], &sign_batch(&hidden)), Err(BadAssertion::Form));
 }
 
 /// The first words of BIP-39's vectors for these bytes.
 #[test]
 fn words_match_bip_39() {
-    assert_eq!(words(&Digest([0x7f; 32])), "legal winner thank year wave sausage");
-    assert_eq!(words(&Digest([0x80; 32])), "letter advice cage absurd amount doctor");
+    assert_eq!(mnemonic(&Digest([0x7f; 32])), "legal winner thank year wave sausage");
+    assert_eq!(mnemonic(&Digest([0x80; 32])), "letter advice cage absurd amount doctor");
 }

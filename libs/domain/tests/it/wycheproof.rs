@@ -15,7 +15,7 @@ struct Verdicts {
 
 impl Verdicts {
     /// Whether the vector is valid.
-    fn says(&mut self, result: TestResult) -> bool {
+    fn record(&mut self, result: TestResult) -> bool {
         assert_ne!(result, TestResult::Acceptable, "these sets leave nothing open");
         let valid = result == TestResult::Valid;
         if valid {
@@ -38,7 +38,7 @@ fn ecdsa_verdicts(scheme: HsmScheme, name: TestName) {
         let key = PublicKey::from_key(scheme, &group.key.key).unwrap();
         for test in group.tests {
             let digest = Digest::of(&test.msg).0;
-            let valid = verdicts.says(test.result);
+            let valid = verdicts.record(test.result);
             let low = low_s(scheme, &test.sig).ok();
             let is_low = low.as_deref() == Some(&test.sig[..]);
             assert_eq!(key.verify(&digest, &test.sig).is_ok(), valid && is_low, "{}", test.tc_id);
@@ -65,7 +65,7 @@ fn keys_of_clients_on_p256_give_wycheproofs_verdicts() {
         let (x, y) = group.key.key[1..].split_at(32);
         let key = VerifyingKey::parse(&format!("p256:{:02x}{}", 2 + (y[31] & 1), hex::encode(x))).unwrap();
         for test in group.tests {
-            let valid = verdicts.says(test.result);
+            let valid = verdicts.record(test.result);
             let is_low = low_s(HsmScheme::EcdsaP256, &test.sig).is_ok_and(|low| low == *test.sig);
             assert_eq!(key.verify(&test.msg, &test.sig).is_ok(), valid && is_low, "{}", test.tc_id);
         }
@@ -77,12 +77,12 @@ fn keys_of_clients_on_p256_give_wycheproofs_verdicts() {
 fn ed25519_gives_wycheproofs_verdicts() {
     let mut verdicts = Verdicts::default();
     for group in eddsa::TestSet::load(eddsa::TestName::Ed25519).unwrap().test_groups {
-        let of_token = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap();
-        let of_client = VerifyingKey::ed25519(&group.key.pk).unwrap();
+        let hsm_key = PublicKey::from_key(HsmScheme::Ed25519, &group.key.pk).unwrap();
+        let client_key = VerifyingKey::ed25519(&group.key.pk).unwrap();
         for test in group.tests {
-            let valid = verdicts.says(test.result);
-            assert_eq!(of_token.verify(&test.msg, &test.sig).is_ok(), valid, "{}", test.tc_id);
-            assert_eq!(of_client.verify(&test.msg, &test.sig).is_ok(), valid, "{}", test.tc_id);
+            let valid = verdicts.record(test.result);
+            assert_eq!(hsm_key.verify(&test.msg, &test.sig).is_ok(), valid, "{}", test.tc_id);
+            assert_eq!(client_key.verify(&test.msg, &test.sig).is_ok(), valid, "{}", test.tc_id);
         }
     }
     verdicts.finish();
@@ -98,7 +98,7 @@ fn rsa_pss_gives_wycheproofs_verdicts() {
         let key = PublicKey::from_key(HsmScheme::Rsa3072, modulus).unwrap();
         for test in group.tests {
             let digest = Digest::of(&test.msg).0;
-            assert_eq!(key.verify(&digest, &test.sig).is_ok(), verdicts.says(test.result), "{}", test.tc_id);
+            assert_eq!(key.verify(&digest, &test.sig).is_ok(), verdicts.record(test.result), "{}", test.tc_id);
         }
     }
     verdicts.finish();

@@ -1,13 +1,13 @@
 //! The fields common to all events of a request: the client, the action and the payments. They are read from the
 //! intent, which may have been logged a day earlier.
 
-use crate::event::{Audience, Told, members};
+use crate::event::{Audience, EventDraft, members};
 use crate::kind::Kind;
-use crate::reader::{Log, read};
+use crate::reader::{Log, parse_entry};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tally_audit::event::{Origin, What};
+use tally_audit::event::{Origin, EventBody};
 use tally_domain::facts::Facts;
 use tally_domain::{Action, ContentKind, Digest, Intent, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::{Bundle, Payout, payouts, summary};
@@ -18,16 +18,16 @@ use tally_tokenization::scrub::scrub;
 const MOVEMENTS_MAX: usize = 100;
 
 /// Maximum number of requests that a reader caches. A request's log entries are usually close together.
-const KNOWN_MAX: usize = 256;
+const CACHE_MAX: usize = 256;
 
 /// `STEP_LEAVES` is the number of a write batch's log entries to search for the intent and its decision.
 /// `INTENT_BEFORE` is the distance from an intent to its `waiting` entry.
-const STEP_LEAVES: u32 = 4;
+const BATCH_ENTRIES: u32 = 4;
 const INTENT_BEFORE: u64 = 2;
 
 /// The audit log entry that an event reports.
 #[derive(Clone, Copy)]
-pub(super) struct Leaf {
+pub(super) struct EntryPosition {
     pub(super) index: u64,
     pub(super) time: UnixMillis,
 }
@@ -47,10 +47,10 @@ impl Request {
 }
 
 /// The common event data of one request.
-pub(super) struct About {
+pub(super) struct RequestContext {
     request: Request,
     /// Index of the first log entry that holds the intent.
-    intent_leaf: Option<u64>,
+    intent_entry: Option<u64>,
     /// Whether the request is a KEK or card call.
     pub(super) is_bulk: bool,
     data: Arc<Map<String, Value>>,
@@ -58,7 +58,7 @@ pub(super) struct About {
 
 /// The request details that events omit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Particulars {
+pub struct RequestDetails {
     /// The client's note.
     pub note: String,
     /// A description of the content to sign; empty for other kinds of request.
@@ -69,7 +69,7 @@ pub struct Particulars {
 
 /// A cache of recently reported requests.
 #[derive(Default)]
-pub(crate) struct Known(HashMap<Request, Arc<About>>);
+pub(crate) struct ContextCache(HashMap<Request, Arc<RequestContext>>);
 
 /// An intent in the log.
 struct Received {
@@ -81,23 +81,23 @@ struct Received {
     bundle: Option<Digest>,
 }
 
-impl Known {
-    pub(super) fn about(&mut self, log: &mut impl Log, at: Leaf, request: &Request) -> Result<Arc<About>, Refusal> {
-        if let Some(known) = self.0.get(request) {
-            return Ok(known.clone());
+impl ContextCache {
+    pub(super) fn context(&mut self, log: &mut impl Log, at: EntryPosition, request: &Request) -> Result<Arc<RequestContext>, Refusal> {
+        if let Some(cached) = self.0.get(request) {
+            return Ok(cached.clone());
         }
         let origin = log.origin(&request.tenant, request.id)?.filter(|origin| origin.intent_digest == request.intent);
         // A request from before store schema 23 has no recorded first log entry. Its intent can be found only next to a
         // decision.
-        let first_leaf = origin.as_ref().and_then(|origin| origin.first_leaf).filter(|first| *first <= at.index);
-        let received = find(log, first_leaf.unwrap_or(at.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
+        let first_entry = origin.as_ref().and_then(|origin| origin.first_entry).filter(|first| *first <= at.index);
+        let received = find(log, first_entry.unwrap_or(at.index.saturating_sub(INTENT_BEFORE)), request.intent)?;
         let received = received.filter(|received| received.index <= at.index);
         let mut data = members(json!({
             "tenant": request.tenant, "request": request.id.to_string(), "intent": request.intent.to_string(),
         }));
         let of_intent = received.as_ref().map(|Received { intent, .. }| (&intent.client, intent.action, &intent.key));
-        let asks = of_intent.or(origin.as_ref().map(|origin| (&origin.client, origin.action, &origin.key)));
-        if let Some((client, action, key)) = asks {
+        let requested = of_intent.or(origin.as_ref().map(|origin| (&origin.client, origin.action, &origin.key)));
+        if let Some((client, action, key)) = requested {
             data.extend(members(json!({ "client": client, "action": action.as_str(), "key": key })));
         }
         if let Some(received) = &received {
@@ -105,66 +105,66 @@ impl Known {
             data.insert("origin".into(), origin.into());
             data.extend(members(content(log, received)?));
         }
-        let order = asks.and_then(|(_, action, _)| action.order_kind());
-        let about = Arc::new(About {
+        let params_kind = requested.and_then(|(_, action, _)| action.order_kind());
+        let context = Arc::new(RequestContext {
             request: request.clone(),
-            intent_leaf: received.map(|received| received.index),
-            is_bulk: matches!(order, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
+            intent_entry: received.map(|received| received.index),
+            is_bulk: matches!(params_kind, Some(ContentKind::WrapSpec | ContentKind::TokenCall)),
             data: Arc::new(data),
         });
         // Without a recorded first entry, the result depends on the entry being read, so it is not cached.
-        if first_leaf.is_some() {
-            if self.0.len() >= KNOWN_MAX {
+        if first_entry.is_some() {
+            if self.0.len() >= CACHE_MAX {
                 self.0.clear();
             }
-            self.0.insert(request.clone(), about.clone());
+            self.0.insert(request.clone(), context.clone());
         }
-        Ok(about)
+        Ok(context)
     }
 }
 
-impl About {
-    pub(super) fn told(&self, kind: Kind) -> Told {
+impl RequestContext {
+    pub(super) fn draft(&self, kind: Kind) -> EventDraft {
         let Request { tenant, id, .. } = &self.request;
-        let told = Told::new(kind, Audience::Tenant(tenant.clone()), format_args!("{tenant}/{id}"));
-        Told { request: Some(self.data.clone()), ..told }
+        let draft = EventDraft::new(kind, Audience::Tenant(tenant.clone()), format_args!("{tenant}/{id}"));
+        EventDraft { request: Some(self.data.clone()), ..draft }
     }
 
-    pub(super) fn is_first_decided_at(&self, leaf: Leaf) -> bool {
-        self.intent_leaf.is_some_and(|intent| intent + 1 == leaf.index)
+    pub(super) fn is_first_decided_at(&self, entry: EntryPosition) -> bool {
+        self.intent_entry.is_some_and(|intent| intent + 1 == entry.index)
     }
 
-    pub(super) fn particulars(&self, log: &mut impl Log) -> Result<Option<Particulars>, Refusal> {
-        let Some(index) = self.intent_leaf else { return Ok(None) };
+    pub(super) fn details(&self, log: &mut impl Log) -> Result<Option<RequestDetails>, Refusal> {
+        let Some(index) = self.intent_entry else { return Ok(None) };
         let Some(received) = find(log, index, self.request.intent)? else { return Ok(None) };
-        let mut particulars = Particulars { note: received.intent.note.clone(), ..Particulars::default() };
+        let mut details = RequestDetails { note: received.intent.note.clone(), ..RequestDetails::default() };
         if let Some((bundle, facts)) = decoded(log, &received)? {
-            particulars.summary = masked(&summary(&bundle, &facts));
-            particulars.payouts = payouts(&bundle, &facts);
-            particulars.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
+            details.summary = masked(&summary(&bundle, &facts));
+            details.payouts = payouts(&bundle, &facts);
+            details.payouts.iter_mut().for_each(|payout| payout.to = account(&payout.to));
         }
-        Ok(Some(particulars))
+        Ok(Some(details))
     }
 
     pub(super) fn intent(&self, log: &impl Log) -> Result<Option<Intent>, Refusal> {
-        let Some(index) = self.intent_leaf else { return Ok(None) };
+        let Some(index) = self.intent_entry else { return Ok(None) };
         Ok(find(log, index, self.request.intent)?.map(|received| received.intent))
     }
 }
 
 /// Finds the intent with this digest in the write batch whose log entries start at `from`.
 fn find(log: &impl Log, from: u64, digest: Digest) -> Result<Option<Received>, Refusal> {
-    let leaves = log.leaves(from, STEP_LEAVES)?;
-    let mut leaves = (from..).zip(&leaves);
-    while let Some((index, bytes)) = leaves.next() {
-        let leaf = read(bytes)?;
-        let What::IntentReceived { envelope, from, digest: named } = leaf.what else { continue };
-        let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| named == digest) else { continue };
-        let bundle = match leaves.next().map(|(_, bytes)| read(bytes)).transpose()?.map(|next| next.what) {
-            Some(What::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
+    let entries = log.entries(from, BATCH_ENTRIES)?;
+    let mut entries = (from..).zip(&entries);
+    while let Some((index, bytes)) = entries.next() {
+        let entry = parse_entry(bytes)?;
+        let EventBody::IntentReceived { envelope, from, digest: logged_digest } = entry.body else { continue };
+        let Some(intent) = Intent::read_unverified(&envelope).ok().filter(|_| logged_digest == digest) else { continue };
+        let bundle = match entries.next().map(|(_, bytes)| parse_entry(bytes)).transpose()?.map(|next| next.body) {
+            Some(EventBody::Decided { intent_digest, bundle, .. }) if intent_digest == digest => Some(bundle),
             _ => None,
         };
-        return Ok(Some(Received { index, time: leaf.time, intent, from, bundle }));
+        return Ok(Some(Received { index, time: entry.time, intent, from, bundle }));
     }
     Ok(None)
 }
@@ -183,7 +183,7 @@ fn content(log: &mut impl Log, received: &Received) -> Result<Value, Refusal> {
     let all = payouts(&bundle, &facts);
     let movements: Vec<_> = all.iter().take(MOVEMENTS_MAX).map(movement).collect();
     let chain = Some(facts.chain()).filter(|chain| !chain.is_empty());
-    Ok(json!({ "content": sort(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
+    Ok(json!({ "content": content_kind(&facts), "chain": chain, "movement_count": all.len(), "movements": movements }))
 }
 
 /// Masks card numbers in an account. Payment files are signed unchanged, and an account without an IBAN may be a card
@@ -205,7 +205,7 @@ fn movement(payout: &Payout) -> Value {
     })))
 }
 
-fn sort(facts: &Facts) -> &'static str {
+fn content_kind(facts: &Facts) -> &'static str {
     match facts {
         Facts::Transaction(tx) if !tx.allowances.is_empty() => "allowance",
         Facts::TypedData(typed) if !typed.allowances.is_empty() => "allowance",

@@ -31,11 +31,11 @@ impl Relay {
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
-                let deaf = Arc::new(AtomicBool::new(false));
-                for (from, to, asks) in [(&client, &server, true), (&server, &client, false)] {
-                    let (from, to, state, deaf) =
-                        (from.try_clone().unwrap(), to.try_clone().unwrap(), shared.clone(), deaf.clone());
-                    std::thread::spawn(move || pass(from, to, asks, &state, &deaf));
+                let drop_response = Arc::new(AtomicBool::new(false));
+                for (from, to, is_upstream) in [(&client, &server, true), (&server, &client, false)] {
+                    let (from, to, state, drop_response) =
+                        (from.try_clone().unwrap(), to.try_clone().unwrap(), shared.clone(), drop_response.clone());
+                    std::thread::spawn(move || forward(from, to, is_upstream, &state, &drop_response));
                 }
             }
         });
@@ -47,10 +47,10 @@ impl Relay {
         self.state.cut_off.store(cut_off, SeqCst);
     }
 
-    /// Breaks the connection during the next append. `dice` selects the point: within its bytes, right after them, or
+    /// Breaks the connection during the next append. `seed` selects the point: within its bytes, right after them, or
     /// when its response arrives.
-    pub fn break_next_append(&self, dice: u32) {
-        self.state.armed.store(u64::from(dice) + 1, SeqCst);
+    pub fn break_next_append(&self, seed: u32) {
+        self.state.armed.store(u64::from(seed) + 1, SeqCst);
     }
 
     /// How many appends it has broken.
@@ -59,24 +59,24 @@ impl Relay {
     }
 }
 
-fn pass(mut from: TcpStream, mut to: TcpStream, asks: bool, state: &State, deaf: &AtomicBool) {
+fn forward(mut from: TcpStream, mut to: TcpStream, is_upstream: bool, state: &State, drop_response: &AtomicBool) {
     let mut buffer = vec![0; 64 * 1024];
     let _closed = to.set_nodelay(true);
     while let Ok(read @ 1..) = from.read(&mut buffer) {
         if state.cut_off.load(SeqCst) {
             continue;
         }
-        let dice = if asks && read >= Relay::APPEND_BYTES { state.armed.swap(0, SeqCst) as usize } else { 0 };
-        state.broken.fetch_add((dice != 0).into(), SeqCst);
-        let (sent, ends) = match (dice, dice % 3) {
-            (0, _) if !asks && deaf.load(SeqCst) => (0, true),
+        let seed = if is_upstream && read >= Relay::APPEND_BYTES { state.armed.swap(0, SeqCst) as usize } else { 0 };
+        state.broken.fetch_add((seed != 0).into(), SeqCst);
+        let (sent, closes) = match (seed, seed % 3) {
+            (0, _) if !is_upstream && drop_response.load(SeqCst) => (0, true),
             (0, _) => (read, false),
-            (_, way) => {
-                deaf.store(true, SeqCst);
-                (if way == 0 { dice / 3 % read } else { read }, way != 2)
+            (_, mode) => {
+                drop_response.store(true, SeqCst);
+                (if mode == 0 { seed / 3 % read } else { read }, mode != 2)
             }
         };
-        if to.write_all(buffer.split_at(sent).0).is_err() || ends {
+        if to.write_all(buffer.split_at(sent).0).is_err() || closes {
             break;
         }
     }

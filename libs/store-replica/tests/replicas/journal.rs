@@ -3,60 +3,60 @@
 use crate::*;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tally_replica::testing::Relay;
-use tally_replica::{Loss, move_out};
-use tally_store::replica::{Entry, Journal, Position, SCHEMA, Standing, Term};
+use tally_replica::{LeaseLoss, move_out};
+use tally_store::replica::{Entry, Journal, Position, SCHEMA, ReplicationStatus, Term};
 
 #[test]
 fn repeated_disconnects_during_append_lose_and_duplicate_nothing() {
     let server = Postgres::start(free_port());
     let relay = Relay::to(server.port);
     let (a, b) = (Machine::first(&[relay.port]), Machine::new("b", &[server.port]));
-    let (owner, mut dice) = (a.own(), StdRng::seed_from_u64(21));
+    let (owner, mut rng) = (a.become_owner(), StdRng::seed_from_u64(21));
     for n in 0..1_000 {
-        relay.break_next_append(dice.random());
+        relay.break_next_append(rng.random());
         append(&owner, n..n + 1);
     }
     assert_eq!((relay.broken(), owner.appends()), (1_000, 1_000));
     assert_eq!(server.sql(DB, "SELECT count(*), max(seq) FROM tally_journal"), "1000|1000");
     let follower = b.open();
-    assert!(matches!(following(&follower), Following::Level(holder) if holder.address == "a"));
-    assert_has(&follower, 1_000);
+    assert!(matches!(follower_state(&follower), FollowerState::CaughtUp(holder) if holder.address == "a"));
+    assert_log_entries(&follower, 1_000);
 }
 
 #[test]
 fn an_owner_that_was_replaced_writes_nothing_and_confirms_nothing() {
     let server = Postgres::start(free_port());
     let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (old, follower) = (a.own(), b.open());
-    old.serves();
+    let (old, follower) = (a.become_owner(), b.open());
+    old.end_startup();
     append(&old, 0..3);
-    assert!(commit(&follower.store, vec![leaf(3)]).is_err(), "a follower accepts no write batch");
-    let new = take(&server, &follower);
-    new.serves();
-    assert!(commit(&old.replica().store, vec![leaf(99)]).is_err());
-    assert!(matches!(fault(old.check()), ReplicaError::Lost(Loss::Replaced)));
-    assert_has(old.replica(), 3);
+    assert!(commit(&follower.store, vec![log_entry(3)]).is_err(), "a follower accepts no write batch");
+    let new = take_over(&server, &follower);
+    new.end_startup();
+    assert!(commit(&old.replica().store, vec![log_entry(99)]).is_err());
+    assert!(matches!(expect_error(old.check()), ReplicaError::LeaseLost(LeaseLoss::Replaced)));
+    assert_log_entries(old.replica(), 3);
     append(&new, 3..5);
     drop(old);
     new.check().unwrap();
 
     // An empty write batch must fail too. The freeze check before a secret is returned again uses one.
-    let third = take(&server, &a.open());
+    let third = take_over(&server, &a.open());
     assert!(commit(&new.replica().store, Vec::new()).is_err());
-    assert_has(third.replica(), 5);
+    assert_log_entries(third.replica(), 5);
     drop((third, new, follower));
-    assert!(matches!(follow(&b.open()), Ok(Turn::Owns(_))), "a released lease is free immediately");
+    assert!(matches!(follow(&b.open()), Ok(PollOutcome::Owns(_))), "a released lease is free immediately");
 }
 
 #[test]
 fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
     let server = Postgres::start(free_port());
     let a = Machine { snapshot_after: 1, ..Machine::first(&[server.port]) };
-    let (owner, late) = (a.own(), Machine::new("b", &[server.port]));
-    owner.serves();
+    let (owner, late) = (a.become_owner(), Machine::new("b", &[server.port]));
+    owner.end_startup();
     append(&owner, 0..2);
     let behind = late.open();
-    following(&behind);
+    follower_state(&behind);
     let mut count = 2;
     eventually("old entries go", || {
         append(&owner, count..count + 20);
@@ -67,7 +67,7 @@ fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
     for replica in [behind, empty.open()] {
         // A snapshot may be replaced while it is read.
         eventually("it follows", || follow(&replica).ok());
-        assert_has(&replica, count);
+        assert_log_entries(&replica, count);
     }
     assert_eq!(server.sql(DB, "SELECT count(*) FROM tally_snapshot"), "1");
     let plain =
@@ -80,10 +80,10 @@ fn snapshots_allow_pruning_and_bring_any_copy_up_to_date() {
 fn tampering_by_the_database_administrator_is_rejected() {
     let server = Postgres::start(free_port());
     let a = Machine::first(&[server.port]);
-    let owner = a.own();
+    let owner = a.become_owner();
     append(&owner, 0..3);
     server.sql(DB, "CREATE TABLE journal AS TABLE tally_journal; CREATE TABLE piece AS TABLE tally_piece");
-    for (change, what) in [
+    for (change, expected) in [
         ("UPDATE tally_journal SET sealed = set_byte(sealed, 9, get_byte(sealed, 9) # 1) WHERE seq = 2", "entry 2"),
         ("UPDATE tally_journal SET sealed = (SELECT sealed FROM journal WHERE seq = 1) WHERE seq = 2", "entry 2"),
         ("UPDATE tally_journal SET sealed = '' WHERE seq = 3", "entry 3"),
@@ -92,21 +92,21 @@ fn tampering_by_the_database_administrator_is_rejected() {
     ] {
         server.sql(DB, change);
         let b = Machine::new("b", &[server.port]);
-        assert!(matches!(fault(follow(&b.open())), ReplicaError::Damaged { what: lacks } if lacks == what), "{change}");
+        assert!(matches!(expect_error(follow(&b.open())), ReplicaError::Damaged { what: missing } if missing == expected), "{change}");
         let undo = "TRUNCATE tally_journal, tally_piece; INSERT INTO tally_journal TABLE journal; INSERT INTO tally_piece TABLE piece";
         server.sql(DB, undo);
     }
     let b = Machine::new("b", &[server.port]);
     server.sql(DB, "UPDATE tally_owner SET listeners = 'elsewhere'");
-    assert_eq!(following(&b.open()), Following::Vacant);
+    assert_eq!(follower_state(&b.open()), FollowerState::Vacant);
 }
 
 /// Captures the journal entries of an owner of a later release, so that the test can forward them.
-struct Kept(std::sync::mpsc::SyncSender<Entry>);
+struct CapturingJournal(std::sync::mpsc::SyncSender<Entry>);
 
-impl Journal for Kept {
+impl Journal for CapturingJournal {
     fn append(&mut self, entry: &Entry) -> Result<(), StoreError> {
-        self.0.send(entry.clone()).map_err(|_| StoreError::Unavailable { what: String::new() })
+        self.0.send(entry.clone()).map_err(|_| StoreError::Unavailable { detail: String::new() })
     }
 
     fn confirm(&mut self, _: Position) -> Result<(), StoreError> {
@@ -118,20 +118,20 @@ impl Journal for Kept {
 fn older_version_follows_a_migration_and_does_not_take_over() {
     let server = Postgres::start(free_port());
     let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
-    let (owner, older) = (a.own(), b.open());
+    let (owner, older) = (a.become_owner(), b.open());
     append(&owner, 0..2);
-    following(&older);
+    follower_state(&older);
     drop(owner);
-    let (newer, (kept, entries)) = (a.open(), std::sync::mpsc::sync_channel(9));
+    let (newer, (sender, entries)) = (a.open(), std::sync::mpsc::sync_channel(9));
     let script = "ALTER TABLE log ADD COLUMN later INTEGER NOT NULL DEFAULT 7";
-    newer.store.own_as_later_release(Term([9; 16]), Box::new(Kept(kept)), script).unwrap();
-    commit(&newer.store, vec![leaf(2)]).unwrap();
+    newer.store.own_as_later_release(Term([9; 16]), Box::new(CapturingJournal(sender)), script).unwrap();
+    commit(&newer.store, vec![log_entry(2)]).unwrap();
     let entries: Vec<_> = entries.try_iter().collect();
-    assert!(older.store.follow(&entries[1..]).is_err(), "entries come in order");
-    older.store.follow(&entries).unwrap();
+    assert!(older.store.apply_entries(&entries[1..]).is_err(), "entries come in order");
+    older.store.apply_entries(&entries).unwrap();
     assert_eq!((older.store.schema(), older.store.table_digests()), (Ok(SCHEMA + 1), newer.store.table_digests()));
     drop(older);
-    assert_eq!(following(&b.open()), Following::TooOld);
+    assert_eq!(follower_state(&b.open()), FollowerState::TooOld);
 }
 
 #[test]
@@ -139,32 +139,32 @@ fn a_store_moves_out_and_in_again_and_never_runs_in_two_places() {
     let server = Postgres::start(free_port());
     let (a, b) = (Machine::first(&[server.port]), Machine::new("b", &[server.port]));
     let size = |copy: &SqliteStore| Ok::<_, ReplicaError>(copy.log_size()?);
-    let alone = |machine: &Machine| SqliteStore::open(&machine.dir.path().join("tally.db"));
-    append(&a.own(), 0..4);
-    assert!(alone(&a).err().unwrap().to_string().contains("--store-to sqlite"));
-    assert!(matches!(fault(move_in(&a.open(), size)), ReplicaError::MovedIn));
+    let open_standalone = |machine: &Machine| SqliteStore::open(&machine.dir.path().join("tally.db"));
+    append(&a.become_owner(), 0..4);
+    assert!(open_standalone(&a).err().unwrap().to_string().contains("--store-to sqlite"));
+    assert!(matches!(expect_error(move_in(&a.open(), size)), ReplicaError::MovedIn));
     assert_eq!(move_out(&b.open(), true, size).unwrap().unwrap().checked, 4);
-    assert!(alone(&b).is_err(), "a dry run moves nothing");
+    assert!(open_standalone(&b).is_err(), "a dry run moves nothing");
 
     let proof = move_out(&b.open(), false, size).unwrap().unwrap();
-    assert_eq!((proof.checked, proof.tables), (4, alone(&b).unwrap().table_digests().unwrap()));
-    assert!(matches!(fault(follow(&a.open())), ReplicaError::MovedOut { to } if to == "b"));
-    assert!(matches!(fault(follow(&b.open())), ReplicaError::MovedHere));
+    assert_eq!((proof.checked, proof.tables), (4, open_standalone(&b).unwrap().table_digests().unwrap()));
+    assert!(matches!(expect_error(follow(&a.open())), ReplicaError::MovedOut { to } if to == "b"));
+    assert!(matches!(expect_error(follow(&b.open())), ReplicaError::MovedHere));
     assert!(
-        matches!(fault(move_in(&a.open(), size)), ReplicaError::MovedOut { .. }),
+        matches!(expect_error(move_in(&a.open(), size)), ReplicaError::MovedOut { .. }),
         "a copy that was left behind stays out"
     );
-    assert!(matches!(fault(move_out(&a.open(), false, size)), ReplicaError::MovedOut { .. }));
+    assert!(matches!(expect_error(move_out(&a.open(), false, size)), ReplicaError::MovedOut { .. }));
     assert_eq!(server.sql(DB, "SELECT (SELECT count(*) FROM tally_journal) + (SELECT count(*) FROM tally_piece)"), "0");
 
-    commit(&alone(&b).unwrap(), vec![leaf(4)]).unwrap();
+    commit(&open_standalone(&b).unwrap(), vec![log_entry(4)]).unwrap();
     assert!(move_in(&b.open(), |_| Err::<(), _>(ReplicaError::OtherKey)).is_err());
-    assert_eq!(alone(&b).unwrap().standing(), Ok(Standing::Alone), "a move that fails verification is undone");
-    assert!(matches!(fault(follow(&a.open())), ReplicaError::Moving { .. }));
+    assert_eq!(open_standalone(&b).unwrap().replication_status(), Ok(ReplicationStatus::Standalone), "a move that fails verification is undone");
+    assert!(matches!(expect_error(follow(&a.open())), ReplicaError::Moving { .. }));
     assert_eq!(move_in(&b.open(), size).unwrap().checked, 5);
-    assert_has(a.own().replica(), 5);
+    assert_log_entries(a.become_owner().replica(), 5);
 
     let c = Machine::new("c", &[server.port]);
-    commit(&alone(&c).unwrap(), vec![leaf(0)]).unwrap();
-    assert!(matches!(fault(follow(&c.open())), ReplicaError::OwnStore), "another store is not overwritten");
+    commit(&open_standalone(&c).unwrap(), vec![log_entry(0)]).unwrap();
+    assert!(matches!(expect_error(follow(&c.open())), ReplicaError::StandaloneStore), "another store is not overwritten");
 }

@@ -8,16 +8,16 @@ mod server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tally_domain::SecretBytes;
-use tally_domain::ports::store::{Step, Store as _, StoreError};
+use tally_domain::ports::store::{WriteBatch, Store as _, StoreError};
 use tally_replica::testing::free_port;
 use tally_replica::testing::{Postgres, url};
-use tally_replica::{Database, Durability, Follower, Following, JournalKey, Ownership, Replica, ReplicaError};
-use tally_replica::{SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, Turn, move_in};
+use tally_replica::{Database, Durability, Follower, FollowerState, JournalKey, Ownership, Replica, ReplicaError};
+use tally_replica::{SNAPSHOT_AFTER_BYTES, Settings, SynchronousCommit, PollOutcome, move_in};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
 const DB: &str = "postgres";
-const ALONE: Durability = Durability { commit: SynchronousCommit::On, standby: false };
+const NO_STANDBY: Durability = Durability { commit: SynchronousCommit::On, standby: false };
 
 /// A replica's machine.
 struct Machine {
@@ -43,7 +43,7 @@ impl Machine {
         let store =
             SqliteStore::open_with(&self.dir.path().join("tally.db"), &Options { replica: true, ..Options::default() });
         let settings = Settings {
-            database: Database::new(&self.url, None, ALONE).unwrap(),
+            database: Database::new(&self.url, None, NO_STANDBY).unwrap(),
             node: "test/node-1".into(),
             address: self.name.into(),
             dir: self.dir.path().into(),
@@ -53,25 +53,25 @@ impl Machine {
         Arc::new(Replica { settings, store: Arc::new(store.unwrap()), key: Arc::new(key) })
     }
 
-    fn own(&self) -> Ownership {
+    fn become_owner(&self) -> Ownership {
         Follower::new(self.open(), Vec::new()).take_over().unwrap()
     }
 }
 
 /// Follows the journal until the replica has nothing more to read.
-fn follow(replica: &Arc<Replica>) -> Result<Turn, ReplicaError> {
+fn follow(replica: &Arc<Replica>) -> Result<PollOutcome, ReplicaError> {
     let mut follower = Follower::new(replica.clone(), Vec::new());
     loop {
-        match follower.round()? {
-            Turn::Follows(Following::Behind(_)) => {}
-            turn => return Ok(turn),
+        match follower.poll()? {
+            PollOutcome::Follows(FollowerState::Behind(_)) => {}
+            outcome => return Ok(outcome),
         }
     }
 }
 
-fn following(replica: &Arc<Replica>) -> Following {
-    let Turn::Follows(following) = follow(replica).unwrap() else { panic!("it is the owner") };
-    following
+fn follower_state(replica: &Arc<Replica>) -> FollowerState {
+    let PollOutcome::Follows(follower_state) = follow(replica).unwrap() else { panic!("it is the owner") };
+    follower_state
 }
 
 /// Expires the lease now instead of waiting. The owner renews it only by committing write batches.
@@ -79,10 +79,10 @@ fn expire(server: &Postgres) {
     server.sql(DB, "UPDATE tally_owner SET until = clock_timestamp()");
 }
 
-fn take(server: &Postgres, replica: &Arc<Replica>) -> Ownership {
+fn take_over(server: &Postgres, replica: &Arc<Replica>) -> Ownership {
     eventually("a takeover", || {
         expire(server);
-        if let Turn::Owns(ownership) = follow(replica).unwrap() { Some(ownership) } else { None }
+        if let PollOutcome::Owns(ownership) = follow(replica).unwrap() { Some(ownership) } else { None }
     })
 }
 
@@ -98,24 +98,24 @@ fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Returns a log entry large enough for the relay to recognize its append.
-fn leaf(n: u64) -> Vec<u8> {
+fn log_entry(n: u64) -> Vec<u8> {
     format!("<plain leaf {n:08}>").repeat(150).into_bytes()
 }
 
-fn commit(store: &SqliteStore, leaves: Vec<Vec<u8>>) -> Result<u64, StoreError> {
-    let waiting = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    waiting.block_on(store.commit(Step { writes: Vec::new(), leaves })).map(|done| done.first_leaf)
+fn commit(store: &SqliteStore, entries: Vec<Vec<u8>>) -> Result<u64, StoreError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    runtime.block_on(store.commit(WriteBatch { writes: Vec::new(), log_entries: entries })).map(|committed| committed.first_entry)
 }
 
-fn append(owner: &Ownership, leaves: std::ops::Range<u64>) {
-    leaves.for_each(|n| assert_eq!(commit(&owner.replica().store, vec![leaf(n)]), Ok(n)));
+fn append(owner: &Ownership, entries: std::ops::Range<u64>) {
+    entries.for_each(|n| assert_eq!(commit(&owner.replica().store, vec![log_entry(n)]), Ok(n)));
 }
 
-fn assert_has(replica: &Replica, count: u64) {
+fn assert_log_entries(replica: &Replica, count: u64) {
     assert_eq!(replica.store.log_size(), Ok(count));
-    assert!(replica.store.leaves(0, u32::MAX).unwrap() == (0..count).map(leaf).collect::<Vec<_>>());
+    assert!(replica.store.log_entries(0, u32::MAX).unwrap() == (0..count).map(log_entry).collect::<Vec<_>>());
 }
 
-fn fault<T>(outcome: Result<T, ReplicaError>) -> ReplicaError {
+fn expect_error<T>(outcome: Result<T, ReplicaError>) -> ReplicaError {
     outcome.err().unwrap_or_else(|| panic!("this must fail"))
 }

@@ -1,30 +1,30 @@
 //! Tests which PostgreSQL server configurations are accepted.
 
 use crate::*;
-use tally_replica::Weakness;
+use tally_replica::DurabilityRisk;
 
 #[test]
 fn non_durable_server_is_rejected_and_later_loss_of_durability_is_reported() {
     let server = Postgres::start(free_port());
     let check = |durability| Database::new(&url(&[server.port], DB), None, durability).unwrap().check();
-    let weakness =
-        |durability| if let ReplicaError::Weak(weakness) = fault(check(durability)) { weakness } else { panic!() };
-    assert_eq!(weakness(Durability { standby: true, ..ALONE }), Weakness::NoStandby);
+    let risk =
+        |durability| if let ReplicaError::NotDurable(risk) = expect_error(check(durability)) { risk } else { panic!() };
+    assert_eq!(risk(Durability { standby: true, ..NO_STANDBY }), DurabilityRisk::NoStandby);
     let a = Machine::first(&[server.port]);
-    let owner = a.own();
+    let owner = a.become_owner();
     append(&owner, 0..1);
-    eventually("a status", || Some(owner.status()).filter(|status| status.head == 1 && status.weakness.is_none()));
-    let local = Weakness::Commit { is: SynchronousCommit::Local, wanted: SynchronousCommit::On };
+    eventually("a status", || Some(owner.status()).filter(|status| status.head == 1 && status.durability_risk.is_none()));
+    let local = DurabilityRisk::Commit { actual: SynchronousCommit::Local, required: SynchronousCommit::On };
     for (setting, value, expected) in [
-        ("fsync", "off", Weakness::Off("fsync")),
-        ("full_page_writes", "off", Weakness::Off("full_page_writes")),
+        ("fsync", "off", DurabilityRisk::Off("fsync")),
+        ("full_page_writes", "off", DurabilityRisk::Off("full_page_writes")),
         ("synchronous_commit", "local", local),
     ] {
         server.set(setting, value);
-        assert_eq!(weakness(ALONE), expected);
-        eventually("it is shown", || (owner.status().weakness == Some(expected.clone())).then_some(()));
+        assert_eq!(risk(NO_STANDBY), expected);
+        eventually("it is shown", || (owner.status().durability_risk == Some(expected.clone())).then_some(()));
         if setting == "synchronous_commit" {
-            check(Durability { commit: SynchronousCommit::Local, ..ALONE }).unwrap();
+            check(Durability { commit: SynchronousCommit::Local, ..NO_STANDBY }).unwrap();
         }
         server.set(setting, "on");
     }
@@ -40,9 +40,9 @@ fn remote_server_requires_tls_with_the_configured_ca() {
         roots.add(trusted.der().clone()).unwrap();
         let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let url = format!("postgresql://tally:{password}@127.0.0.1:{port}/{DB}?channel_binding=require");
-        Database::new(&url, Some(tls), ALONE).unwrap().check()
+        Database::new(&url, Some(tls), NO_STANDBY).unwrap().check()
     };
-    assert!(fault(connect("s%40cret", &own.cert, server.port)).to_string().contains("TLS"), "never without");
+    assert!(expect_error(connect("s%40cret", &own.cert, server.port)).to_string().contains("TLS"), "never without");
     server.sql(DB, "ALTER ROLE tally PASSWORD 's@cret'");
     server.kill();
     server.put("server.crt", &own.cert.pem());
@@ -51,16 +51,16 @@ fn remote_server_requires_tls_with_the_configured_ca() {
     server.configure("ssl = on");
     server.run();
     connect("s%40cret", &own.cert, server.port).unwrap();
-    let untrusted = fault(connect("s%40cret", &other.cert, server.port));
+    let untrusted = expect_error(connect("s%40cret", &other.cert, server.port));
     assert!(matches!(untrusted, ReplicaError::Refused { cause } if cause.contains("certificate")));
-    assert!(matches!(fault(connect("wrong", &own.cert, server.port)), ReplicaError::Refused { .. }));
+    assert!(matches!(expect_error(connect("wrong", &own.cert, server.port)), ReplicaError::Refused { .. }));
 
     // None of these connects.
     for url in ["postgresql://u:p@db.example/d", "host=localhost hostaddr=192.0.2.1", "host=localhost sslmode=require"]
     {
-        assert!(matches!(fault(Database::new(url, None, ALONE)), ReplicaError::NeedsTls), "{url}");
+        assert!(matches!(expect_error(Database::new(url, None, NO_STANDBY)), ReplicaError::NeedsTls), "{url}");
     }
     for url in ["", "mysql://u:secret@localhost/d", "postgresql://u:secret@localhost/d?sslmode=verify-full"] {
-        assert!(matches!(fault(Database::new(url, None, ALONE)), ReplicaError::Url), "{url}");
+        assert!(matches!(expect_error(Database::new(url, None, NO_STANDBY)), ReplicaError::Url), "{url}");
     }
 }

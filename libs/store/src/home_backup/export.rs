@@ -6,11 +6,11 @@ use rusqlite::{Connection, Row, params};
 use tally_domain::KeyName;
 use tally_domain::ports::store::home_backup::{
     BucketImage, CardImage, DataKeyImage, DomainImage, DomainKeyImage, FingerprintImage, ImportImage, KeyCopy,
-    KeyImage, PageImage, PageRef, RotationImage, Unsaved, VersionImage,
+    KeyImage, PageImage, PageRef, RotationImage, UnsavedChanges, VersionImage,
 };
 use tally_domain::ports::store::{Conflict, StoreError};
 
-pub fn unsaved(c: &Connection, name: &KeyName, pages_max: u32) -> Result<Unsaved, StoreError> {
+pub fn unsaved(c: &Connection, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError> {
     let sql = "SELECT changes, domain, older_kind IS NULL FROM backup_key WHERE name = ?1";
     let tracked = first(c, sql, [name.as_str()], |row| Ok((number(row, 0)?, column(row, 1)?, column(row, 2)?)))?;
     let (changes, domain, has_all_rows): (u64, Option<i64>, bool) = tracked.ok_or(Conflict::NoKey)?;
@@ -19,8 +19,8 @@ pub fn unsaved(c: &Connection, name: &KeyName, pages_max: u32) -> Result<Unsaved
     let pages = all(c, sql, params![domain, pages_max], |row| {
         Ok((column(row, 1)?, number(row, 2)?, page(c, column(row, 0)?, column(row, 1)?)?))
     })?;
-    let whole = has_all_rows && pages.len() < pages_max as usize;
-    Ok(Unsaved { pages, key: if whole { Some((changes, key(c, name, domain)?)) } else { None } })
+    let is_complete = has_all_rows && pages.len() < pages_max as usize;
+    Ok(UnsavedChanges { pages, key: if is_complete { Some((changes, key(c, name, domain)?)) } else { None } })
 }
 
 pub fn copy(c: &Connection, object: &[u8; 16]) -> Result<Option<(KeyCopy, bool)>, StoreError> {
@@ -38,7 +38,7 @@ pub fn copy(c: &Connection, object: &[u8; 16]) -> Result<Option<(KeyCopy, bool)>
 }
 
 pub fn key(c: &Connection, name: &KeyName, domain: Option<i64>) -> Result<KeyImage, StoreError> {
-    let named = read::hsm_key(c, name)?.ok_or(Conflict::NoKey)?;
+    let key_row = read::hsm_key(c, name)?.ok_or(Conflict::NoKey)?;
     let sql = "SELECT number, id, check_value, state, destroy_at, made_at, wraps FROM kek_version
                WHERE kek = ?1 ORDER BY number";
     let versions = all(c, sql, [name.as_str()], |row| {
@@ -48,17 +48,17 @@ pub fn key(c: &Connection, name: &KeyName, domain: Option<i64>) -> Result<KeyIma
             check_value: column(row, 2)?,
             state: column(row, 3)?,
             destroy_at: column(row, 4)?,
-            made_at: column(row, 5)?,
+            created_at: column(row, 5)?,
             wraps: column(row, 6)?,
         })
     })?;
     let sql = "SELECT page, file FROM backup_page WHERE domain = ?1 AND changes = saved ORDER BY page";
     let pages = all(c, sql, [domain], |row| Ok(PageRef { number: column(row, 0)?, digest: column(row, 1)? }))?;
-    let ended = crate::key_end::state(c, name)?.is_some();
+    let retired = crate::key_end::state(c, name)?.is_some();
     let sql = "SELECT record, reuse, state, made_at, id FROM token_domain WHERE id = ?1";
     let domain = first(c, sql, [domain], |row| token_domain(c, row))?;
-    let (record, intent, certificate) = (named.record, named.intent, named.certificate);
-    let mut image = KeyImage { record, intent, certificate, copies: Vec::new(), versions, domain, pages, ended };
+    let (record, intent, certificate) = (key_row.record, key_row.intent, key_row.certificate);
+    let mut image = KeyImage { record, intent, certificate, copies: Vec::new(), versions, domain, pages, retired };
     for (key, _) in image.live_keys().ok_or_else(|| damaged(format!("the rows of the key `{name}`")))? {
         image.copies.extend(copy(c, &key.object())?.map(|(copy, _)| copy));
     }
@@ -72,7 +72,7 @@ fn token_domain(c: &Connection, row: &Row<'_>) -> Result<DomainImage, StoreError
             number: column(row, 0)?,
             object: column(row, 1)?,
             state: column(row, 2)?,
-            made_at: column(row, 3)?,
+            created_at: column(row, 3)?,
             strict: column(row, 4)?,
         })
     };
@@ -89,14 +89,14 @@ fn token_domain(c: &Connection, row: &Row<'_>) -> Result<DomainImage, StoreError
             kek_version: column(row, 2)?,
             wrapped: column(row, 3)?,
             spent: column(row, 4)?,
-            made_at: column(row, 5)?,
+            created_at: column(row, 5)?,
         })
     })?;
     let sql =
         "SELECT what, target, state, after, done, shred, updated_at FROM rotation WHERE domain = ?1 ORDER BY what";
     let rotations = all(c, sql, [id], |row| {
         Ok(RotationImage {
-            what: column(row, 0)?,
+            kind: column(row, 0)?,
             target: column(row, 1)?,
             state: column(row, 2)?,
             after: column(row, 3)?,
@@ -109,7 +109,7 @@ fn token_domain(c: &Connection, row: &Row<'_>) -> Result<DomainImage, StoreError
         record: column(row, 0)?,
         reuse: column(row, 1)?,
         state: column(row, 2)?,
-        made_at: column(row, 3)?,
+        created_at: column(row, 3)?,
         keks,
         index_keys,
         data_keys,
@@ -125,7 +125,7 @@ fn page(c: &Connection, domain: i64, page: i64) -> Result<PageImage, StoreError>
     let cards = all(c, sql, [domain, page], |row| card(c, domain, row))?;
     let sql = "SELECT b.name, drawn FROM backup_row r INDEXED BY backup_row_by_page CROSS JOIN token_bucket b
                WHERE r.domain = ?1 AND r.page = ?2 AND r.kind = 2 AND b.domain = ?1 AND b.name = r.name";
-    let buckets = all(c, sql, [domain, page], |row| Ok(BucketImage { name: column(row, 0)?, drawn: column(row, 1)? }))?;
+    let buckets = all(c, sql, [domain, page], |row| Ok(BucketImage { name: column(row, 0)?, generated: column(row, 1)? }))?;
     let sql = "SELECT import, source, lines, rejected, updated_at
                FROM backup_row r INDEXED BY backup_row_by_page CROSS JOIN token_import i
                WHERE r.domain = ?1 AND r.page = ?2 AND r.kind = 3 AND i.domain = ?1 AND i.import = unhex(r.name)";
@@ -145,7 +145,7 @@ fn card(c: &Connection, domain: i64, row: &Row<'_>) -> Result<CardImage, StoreEr
     let token: String = column(row, 0)?;
     let sql = "SELECT index_key, fingerprint, draw FROM fingerprint WHERE domain = ?1 AND token = ?2";
     let fingerprints = all(c, sql, params![domain, token], |row| {
-        Ok(FingerprintImage { index_key: column(row, 0)?, fingerprint: column(row, 1)?, draw: column(row, 2)? })
+        Ok(FingerprintImage { index_key: column(row, 0)?, fingerprint: column(row, 1)?, sequence: column(row, 2)? })
     })?;
     Ok(CardImage {
         token,
@@ -160,7 +160,7 @@ fn card(c: &Connection, domain: i64, row: &Row<'_>) -> Result<CardImage, StoreEr
         subject: column(row, 9)?,
         expires_at: column(row, 10)?,
         uses_left: column(row, 11)?,
-        made_at: column(row, 12)?,
+        created_at: column(row, 12)?,
         fingerprints,
     })
 }

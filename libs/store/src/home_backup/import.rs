@@ -16,7 +16,7 @@ pub fn key(c: &Connection, image: &KeyImage, transfers: &[(KekId, Vec<u8>)]) -> 
                                             updated_at, wraps)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?8, ?9)";
         let kek = record.name.as_str();
-        let row = params![kek, v.number, v.object, v.check_value, transfer, v.state, v.destroy_at, v.made_at, v.wraps];
+        let row = params![kek, v.number, v.object, v.check_value, transfer, v.state, v.destroy_at, v.created_at, v.wraps];
         run(c, sql, row)?;
     }
     image.domain.as_ref().map_or(Ok(()), |image| domain(c, &record, image))
@@ -26,30 +26,30 @@ fn domain(c: &Connection, record: &HsmKeyRecord, image: &DomainImage) -> Result<
     let (tenant, name, home) = (record.tenant.as_str(), record.name.as_str(), record.home.as_str());
     let sql = "INSERT INTO token_domain (tenant, name, record, home, reuse, state, made_at, updated_at)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?7)";
-    run(c, sql, params![tenant, name, image.record, home, image.reuse, image.state, image.made_at])?;
+    run(c, sql, params![tenant, name, image.record, home, image.reuse, image.state, image.created_at])?;
     let id = c.last_insert_rowid();
     for key in &image.keks {
         let sql = "INSERT INTO domain_kek (domain, number, kind, object, state, made_at, updated_at)
                    VALUES (?1, ?2, iif(?3, 2, 1), ?4, ?5, ?6, ?6)";
-        run(c, sql, params![id, key.number, key.strict, key.object, key.state, key.made_at])?;
+        run(c, sql, params![id, key.number, key.strict, key.object, key.state, key.created_at])?;
     }
     for key in &image.index_keys {
         let sql = "INSERT INTO index_key (domain, number, object, state, made_at, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?5)";
-        run(c, sql, params![id, key.number, key.object, key.state, key.made_at])?;
+        run(c, sql, params![id, key.number, key.object, key.state, key.created_at])?;
     }
     for key in &image.data_keys {
         // Each restored card adds its own encryption to `sealed`, by trigger.
         let sql = "INSERT INTO data_key (domain, number, state, kek, kek_version, wrapped, sealed, made_at, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7 + iif(?3 = 2, ?8, 0), ?9, ?9)";
         let (kek, lost) = (key.kek_version.map(|_| name), SEALS_LOST_MAX.cast_signed());
-        let row = params![id, key.number, key.state, kek, key.kek_version, key.wrapped, key.spent, lost, key.made_at];
+        let row = params![id, key.number, key.state, kek, key.kek_version, key.wrapped, key.spent, lost, key.created_at];
         run(c, sql, row)?;
     }
     for r in &image.rotations {
         let sql = "INSERT INTO rotation (domain, what, target, state, after, done, shred, updated_at)
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)";
-        run(c, sql, params![id, r.what, r.target, r.state, r.after, r.done, r.shred, r.updated_at])?;
+        run(c, sql, params![id, r.kind, r.target, r.state, r.after, r.done, r.shred, r.updated_at])?;
     }
     Ok(())
 }
@@ -61,7 +61,7 @@ pub fn page(c: &Connection, name: &KeyName, page: &PageImage) -> Result<(), Stor
     page.cards.iter().try_for_each(|image| card(c, id, per_subject, image))?;
     for bucket in &page.buckets {
         let sql = "INSERT INTO token_bucket (domain, name, drawn) VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING";
-        run(c, sql, params![id, bucket.name, bucket.drawn])?;
+        run(c, sql, params![id, bucket.name, bucket.generated])?;
     }
     for import in &page.imports {
         let sql = "INSERT INTO token_import (domain, import, source, lines, rejected, updated_at)
@@ -98,14 +98,14 @@ fn card(c: &Connection, domain: i64, per_subject: bool, card: &CardImage) -> Res
             subject,
             card.expires_at,
             card.uses_left,
-            card.made_at
+            card.created_at
         ],
     )?;
     let scope = subject.filter(|_| per_subject).unwrap_or(0);
-    for print in &card.fingerprints {
+    for fingerprint in &card.fingerprints {
         let sql = "INSERT INTO fingerprint (domain, token, index_key, fingerprint, scope, draw)
                    SELECT ?1, ?2, ?3, ?4, ?5, ?6 FROM index_key WHERE domain = ?1 AND number = ?3 AND state <> 4";
-        run(c, sql, params![domain, card.token, print.index_key, print.fingerprint, scope, print.draw])?;
+        run(c, sql, params![domain, card.token, fingerprint.index_key, fingerprint.fingerprint, scope, fingerprint.sequence])?;
     }
     Ok(())
 }

@@ -5,9 +5,9 @@ use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
 use std::collections::BTreeSet;
 use tally_domain::ports::store::home_backup::PAGE_ROWS;
-use tally_domain::ports::store::tokens::{CursorWrite, DoomedKey, KeyWrite, VaultWrite};
-use tally_domain::ports::store::{KekWrite, KeyEndWrite, StoreError, Write};
-use tally_domain::token::{Token, TokenDomain};
+use tally_domain::ports::store::tokens::{CursorWrite, KeyToDestroy, KeyWrite, VaultWrite};
+use tally_domain::ports::store::{KekWrite, RetirementWrite, StoreError, Write};
+use tally_domain::token::{CardToken, TokenDomain};
 use tally_domain::{HsmKeyRecord, KekState, KeyName};
 
 /// The kinds of rows on a backup page. A card token's row stores its own page number. `backup_row` stores it for the
@@ -17,7 +17,7 @@ const BUCKET: u8 = 2;
 const IMPORT: u8 = 3;
 
 /// Notes a write that has just been stored.
-pub fn note(c: &Connection, write: &Write) -> Result<(), StoreError> {
+pub fn record_write(c: &Connection, write: &Write) -> Result<(), StoreError> {
     match write {
         Write::Vault(write) => vault(c, write),
         Write::Kek(KekWrite::Change { kek, number, to: KekState::Destroying | KekState::Destroyed, .. }) => {
@@ -25,14 +25,14 @@ pub fn note(c: &Connection, write: &Write) -> Result<(), StoreError> {
             run(c, sql, params![kek.as_str(), number.0])?;
             key_changed(c, kek.as_str())
         }
-        Write::KeyEnd(name, KeyEndWrite::EraseShare) => {
+        Write::Retirement(name, RetirementWrite::EraseShare) => {
             let record = read::hsm_key(c, name)?.and_then(|row| HsmKeyRecord::from_bytes(&row.record).ok());
-            record.map_or(Ok(()), |record| forget_copy(c, record.object().0))
+            record.map_or(Ok(()), |record| delete_copy(c, record.object().0))
         }
         Write::Kek(
             KekWrite::Put { kek: name, .. } | KekWrite::Change { kek: name, .. } | KekWrite::Use { kek: name, .. },
         )
-        | Write::KeyEnd(name, _)
+        | Write::Retirement(name, _)
         | Write::ActivateHsmKey { name, .. } => key_changed(c, name.as_str()),
         _ => Ok(()),
     }
@@ -42,8 +42,8 @@ fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     match write {
         // A use changes a row only if uses are counted, and then records the change itself.
         VaultWrite::PutDomain(_) | VaultWrite::Use { .. } | VaultWrite::Backup(_) => Ok(()),
-        VaultWrite::Gone(DoomedKey::Kek(kek)) => forget_copy(c, kek.object.0),
-        VaultWrite::Gone(DoomedKey::Index(id)) => forget_copy(c, id.0),
+        VaultWrite::KeyDestroyed(KeyToDestroy::Kek(kek)) => delete_copy(c, kek.object.0),
+        VaultWrite::KeyDestroyed(KeyToDestroy::Index(id)) => delete_copy(c, id.0),
         VaultWrite::PutTokens { domain, tokens, .. } => {
             // The card tokens have already been assigned to backup pages.
             let buckets =
@@ -92,11 +92,11 @@ fn vault(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
     }
 }
 
-fn token(token: &Token) -> (u8, &str) {
+fn token(token: &CardToken) -> (u8, &str) {
     (TOKEN, token.as_str())
 }
 
-fn forget_copy(c: &Connection, object: [u8; 16]) -> Result<(), StoreError> {
+fn delete_copy(c: &Connection, object: [u8; 16]) -> Result<(), StoreError> {
     run(c, "DELETE FROM key_copy WHERE object = ?1", params![object]).map(|_| ())
 }
 
@@ -105,7 +105,7 @@ pub(super) fn key_changed(c: &Connection, name: &str) -> Result<(), StoreError> 
 }
 
 /// Records a change to a card token that cannot be inferred from the write alone.
-pub fn token_changed(c: &Connection, domain: i64, changed: &Token) -> Result<(), StoreError> {
+pub fn token_changed(c: &Connection, domain: i64, changed: &CardToken) -> Result<(), StoreError> {
     move_to_last_page(c, domain, [token(changed)])
 }
 
@@ -121,11 +121,11 @@ fn rows_changed<'a>(
 
 /// Allocates backup slots for `count` new card tokens and returns the page of each. Returns nothing if the domain has
 /// no backup.
-pub fn pages_of_new(c: &Connection, domain: i64, count: usize) -> Result<Vec<i64>, StoreError> {
-    let Some(taken) = places_taken(c, domain)? else { return Ok(Vec::new()) };
-    let pages = Vec::from_iter((taken..).take(count).map(|place| place / i64::from(PAGE_ROWS)));
+pub fn allocate_pages(c: &Connection, domain: i64, count: usize) -> Result<Vec<i64>, StoreError> {
+    let Some(used) = slots_used(c, domain)? else { return Ok(Vec::new()) };
+    let pages = Vec::from_iter((used..).take(count).map(|slot| slot / i64::from(PAGE_ROWS)));
     BTreeSet::from_iter(&pages).into_iter().try_for_each(|page| page_changed(c, domain, *page))?;
-    set_places_taken(c, domain, taken.saturating_add_unsigned(count as u64)).map(|()| pages)
+    set_slots_used(c, domain, used.saturating_add_unsigned(count as u64)).map(|()| pages)
 }
 
 fn move_to_last_page<'a>(
@@ -133,11 +133,11 @@ fn move_to_last_page<'a>(
     domain: i64,
     rows: impl IntoIterator<Item = (u8, &'a str)>,
 ) -> Result<(), StoreError> {
-    let Some(mut places) = places_taken(c, domain)? else { return Ok(()) };
-    let mut noted = None;
+    let Some(mut slots) = slots_used(c, domain)? else { return Ok(()) };
+    let mut last_marked = None;
     for (kind, name) in rows {
-        let page = places / i64::from(PAGE_ROWS);
-        if noted.replace(page) != Some(page) {
+        let page = slots / i64::from(PAGE_ROWS);
+        if last_marked.replace(page) != Some(page) {
             page_changed(c, domain, page)?;
         }
         let (read, write) = match kind {
@@ -159,9 +159,9 @@ fn move_to_last_page<'a>(
             run(c, sql, params![domain, former])?;
         }
         run(c, write, params![domain, kind, name, page])?;
-        places = places.saturating_add(1);
+        slots = slots.saturating_add(1);
     }
-    set_places_taken(c, domain, places)
+    set_slots_used(c, domain, slots)
 }
 
 fn page_changed(c: &Connection, domain: i64, page: i64) -> Result<(), StoreError> {
@@ -169,16 +169,16 @@ fn page_changed(c: &Connection, domain: i64, page: i64) -> Result<(), StoreError
     run(c, sql, params![domain, page]).map(|_| ())
 }
 
-fn places_taken(c: &Connection, domain: i64) -> Result<Option<i64>, StoreError> {
+fn slots_used(c: &Connection, domain: i64) -> Result<Option<i64>, StoreError> {
     first(c, "SELECT places FROM backup_key WHERE domain = ?1", [domain], |row| column(row, 0))
 }
 
-fn set_places_taken(c: &Connection, domain: i64, places: i64) -> Result<(), StoreError> {
-    run(c, "UPDATE backup_key SET places = ?2, changes = changes + 1 WHERE domain = ?1", params![domain, places])
+fn set_slots_used(c: &Connection, domain: i64, slots: i64) -> Result<(), StoreError> {
+    run(c, "UPDATE backup_key SET places = ?2, changes = changes + 1 WHERE domain = ?1", params![domain, slots])
         .map(|_| ())
 }
 
-pub(super) fn tend(c: &Connection, name: &KeyName) -> Result<(), StoreError> {
+pub(super) fn maintain(c: &Connection, name: &KeyName) -> Result<(), StoreError> {
     let sql = "INSERT INTO backup_key (name, domain, older_kind)
                VALUES (?1, (SELECT id FROM token_domain WHERE name = ?1),
                            (SELECT 1 FROM token_domain WHERE name = ?1 AND state <> 3))
@@ -186,13 +186,13 @@ pub(super) fn tend(c: &Connection, name: &KeyName) -> Result<(), StoreError> {
     run(c, sql, params![name.as_str()])?;
     let sql = "SELECT domain, older_kind, older_after FROM backup_key WHERE name = ?1 AND domain IS NOT NULL";
     match first(c, sql, [name.as_str()], |row| Ok((column(row, 0)?, column(row, 1)?, column(row, 2)?)))? {
-        Some((domain, Some(kind), after)) => take_in_older(c, domain, kind, after),
-        Some((domain, None, _)) => empty_outdated(c, domain),
+        Some((domain, Some(kind), after)) => backfill(c, domain, kind, after),
+        Some((domain, None, _)) => compact_outdated(c, domain),
         None => Ok(()),
     }
 }
 
-fn take_in_older(c: &Connection, domain: i64, from: u8, mut after: String) -> Result<(), StoreError> {
+fn backfill(c: &Connection, domain: i64, from: u8, mut after: String) -> Result<(), StoreError> {
     let cursor = "UPDATE backup_key SET older_kind = ?2, older_after = ?3 WHERE domain = ?1";
     for kind in from..=IMPORT {
         let sql = match kind {
@@ -213,7 +213,7 @@ fn take_in_older(c: &Connection, domain: i64, from: u8, mut after: String) -> Re
 }
 
 /// Drops outdated pages from the lowest on, until a page's worth of rows has moved. A rotation leaves many empty ones.
-fn empty_outdated(c: &Connection, domain: i64) -> Result<(), StoreError> {
+fn compact_outdated(c: &Connection, domain: i64) -> Result<(), StoreError> {
     let sql = "SELECT page FROM backup_page WHERE domain = ?1 AND outdated = 1 ORDER BY page LIMIT ?2";
     let mut moved = 0;
     for page in all(c, sql, params![domain, PAGE_ROWS], |row| column::<i64>(row, 0))? {

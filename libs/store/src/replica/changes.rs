@@ -2,7 +2,7 @@
 //! advance, so one that runs an older release also stays up to date.
 
 use crate::migrate;
-use crate::sql::{damaged, engine};
+use crate::sql::{damaged, sqlite_error};
 use prost::Message;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, ToSql, params_from_iter};
@@ -15,13 +15,13 @@ pub struct Changes {
     #[prost(string, repeated, tag = "1")]
     statements: Vec<String>,
     #[prost(message, repeated, tag = "2")]
-    runs: Vec<Run>,
+    executions: Vec<Execution>,
     #[prost(message, optional, tag = "3")]
     migration: Option<Migration>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Run {
+struct Execution {
     #[prost(uint64, tag = "1")]
     statement: u64,
     #[prost(message, repeated, tag = "2")]
@@ -61,11 +61,11 @@ enum Kind {
 
 impl Value {
     fn of(value: &dyn ToSql) -> Result<Self, StoreError> {
-        let value = value.to_sql().map_err(engine)?;
+        let value = value.to_sql().map_err(sqlite_error)?;
         let value = match &value {
             ToSqlOutput::Borrowed(value) => *value,
             ToSqlOutput::Owned(value) => value.into(),
-            _ => return Err(StoreError::Unavailable { what: "the journal does not support the type of an SQL value".into() }),
+            _ => return Err(StoreError::Unavailable { detail: "the journal does not support the type of an SQL value".into() }),
         };
         let kind = match value {
             ValueRef::Null => None,
@@ -97,28 +97,28 @@ thread_local! {
 }
 
 /// Adds a statement that has just changed rows, if this thread records.
-pub fn note(sql: &str, values: &[&dyn ToSql], changed: usize) -> Result<(), StoreError> {
+pub fn record_statement(sql: &str, values: &[&dyn ToSql], changed: usize) -> Result<(), StoreError> {
     RECORDING.with_borrow_mut(|recording| {
-        let Some(Changes { statements, runs, .. }) = recording else { return Ok(()) };
-        let statement = statements.iter().position(|known| known == sql).unwrap_or(statements.len());
+        let Some(Changes { statements, executions, .. }) = recording else { return Ok(()) };
+        let statement = statements.iter().position(|existing| existing == sql).unwrap_or(statements.len());
         if statement == statements.len() {
             statements.push(sql.to_owned());
         }
         let values = values.iter().map(|value| Value::of(*value)).collect::<Result<_, _>>()?;
-        runs.push(Run { statement: statement as u64, values, changed: changed as u64 });
+        executions.push(Execution { statement: statement as u64, values, changed: changed as u64 });
         Ok(())
     })
 }
 
 impl Changes {
     /// Runs the closure and records its changes. If it fails, nothing is recorded and the caller rolls it back.
-    pub fn record<T>(&mut self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
-        let before = self.runs.len();
+    pub fn record<T>(&mut self, work: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        let before = self.executions.len();
         RECORDING.set(Some(std::mem::take(self)));
-        let outcome = step();
+        let outcome = work();
         *self = RECORDING.take().unwrap_or_default();
         if outcome.is_err() {
-            self.runs.truncate(before);
+            self.executions.truncate(before);
         }
         outcome
     }
@@ -128,7 +128,7 @@ impl Changes {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.runs.is_empty() && self.migration.is_none()
+        self.executions.is_empty() && self.migration.is_none()
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -144,13 +144,13 @@ impl Changes {
     /// Makes the changes, inside the caller's transaction.
     pub fn run(&self, c: &Connection) -> Result<(), StoreError> {
         if let Some(Migration { schema, script }) = &self.migration {
-            migrate::step(c, *schema, script)?;
+            migrate::run_migration(c, *schema, script)?;
         }
-        for run in &self.runs {
+        for run in &self.executions {
             let sql = usize::try_from(run.statement).ok().and_then(|at| self.statements.get(at));
             let sql = sql.ok_or_else(|| damaged("an entry of the journal lacks a statement"))?;
             let changed = c.prepare_cached(sql).and_then(|mut ready| ready.execute(params_from_iter(&run.values)));
-            if changed.map_err(engine)? as u64 != run.changed {
+            if changed.map_err(sqlite_error)? as u64 != run.changed {
                 return Err(damaged(format!("this copy differs from the owner's: `{sql}` changed a different number of rows")));
             }
         }

@@ -3,7 +3,7 @@
 use super::history;
 use crate::SqliteStore;
 use crate::open::{connect, create};
-use crate::sql::{all, column, engine};
+use crate::sql::{all, column, sqlite_error};
 use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::types::ValueRef;
@@ -30,8 +30,8 @@ impl SqliteStore {
     /// # Errors
     /// [`StoreError`].
     pub fn save_copy(&self, to: &Path) -> Result<(), StoreError> {
-        let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
-        let to = create(to).map_err(|e| crate::open::io(to, &e))?;
+        let _copying = self.copy_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let to = create(to).map_err(|e| crate::open::io_error(to, &e))?;
         copy(&connect(&self.path)?, &mut connect(&to)?)
     }
 
@@ -39,8 +39,8 @@ impl SqliteStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub fn take_copy(&self, from: &Path) -> Result<(), StoreError> {
-        let mut pen = self.writer.pen();
+    pub fn restore_copy(&self, from: &Path) -> Result<(), StoreError> {
+        let mut pen = self.writer.handle();
         copy(&connect(from)?, &mut pen.connection)?;
         pen.background.after_commit();
         Ok(())
@@ -52,7 +52,7 @@ impl SqliteStore {
     /// [`StoreError`].
     pub fn table_digests(&self) -> Result<Vec<TableDigest>, StoreError> {
         let mut connection = connect(&self.path)?;
-        let c = connection.transaction().map_err(engine)?;
+        let c = connection.transaction().map_err(sqlite_error)?;
         let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
         let tables = all(&c, sql, [], |row| column::<String>(row, 0))?;
         tables.into_iter().filter(|table| !history::TABLES.contains(&table.as_str())).map(|t| digest(&c, t)).collect()
@@ -62,9 +62,9 @@ impl SqliteStore {
 /// Copies page by page, because `VACUUM INTO` may change row IDs ("VACUUM" in SQLite's manual).
 fn copy(from: &Connection, to: &mut Connection) -> Result<(), StoreError> {
     // Copy all pages in one call, which is one read transaction. An incremental copy would restart after each commit.
-    match Backup::new(from, to).and_then(|backup| backup.step(-1)).map_err(engine)? {
+    match Backup::new(from, to).and_then(|backup| backup.step(-1)).map_err(sqlite_error)? {
         StepResult::Done => Ok(()),
-        _ => Err(StoreError::Unavailable { what: "the file is in use, and was not copied".into() }),
+        _ => Err(StoreError::Unavailable { detail: "the file is in use, and was not copied".into() }),
     }
 }
 
@@ -72,10 +72,10 @@ fn digest(c: &Connection, table: String) -> Result<TableDigest, StoreError> {
     let sql = "SELECT format('\"%w\"', name) FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk";
     let key = all(c, sql, [&table], |row| column::<String>(row, 0))?;
     let order = if key.is_empty() { "rowid".into() } else { key.join(", ") };
-    let mut statement = c.prepare(&format!("SELECT * FROM \"{table}\" ORDER BY {order}")).map_err(engine)?;
+    let mut statement = c.prepare(&format!("SELECT * FROM \"{table}\" ORDER BY {order}")).map_err(sqlite_error)?;
     let columns = statement.column_count();
-    let (mut found, mut hash, mut rows) = (statement.query([]).map_err(engine)?, Sha256::new(), 0);
-    while let Some(row) = found.next().map_err(engine)? {
+    let (mut found, mut hash, mut rows) = (statement.query([]).map_err(sqlite_error)?, Sha256::new(), 0);
+    while let Some(row) = found.next().map_err(sqlite_error)? {
         rows += 1;
         for at in 0..columns {
             let mut add = |kind: u8, bytes: &[u8]| {
@@ -83,7 +83,7 @@ fn digest(c: &Connection, table: String) -> Result<TableDigest, StoreError> {
                 hash.update((bytes.len() as u64).to_be_bytes());
                 hash.update(bytes);
             };
-            match row.get_ref(at).map_err(engine)? {
+            match row.get_ref(at).map_err(sqlite_error)? {
                 ValueRef::Null => add(0, &[]),
                 ValueRef::Integer(number) => add(1, &number.to_be_bytes()),
                 ValueRef::Real(number) => add(2, &number.to_be_bytes()),

@@ -1,32 +1,32 @@
 //! The tables `replica` and `term`: which entries of a journal a file has.
 
-use super::{Position, Standing, Term};
+use super::{Position, ReplicationStatus, Term};
 use crate::read::{log_size, number};
-use crate::sql::{column, damaged, engine, first, run};
+use crate::sql::{column, damaged, sqlite_error, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::home_backup::BackupWrite;
 use tally_domain::ports::store::tokens::VaultWrite;
-use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, Step, StoreError, Write};
+use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, WriteBatch, StoreError, Write};
 
 /// The two bookkeeping tables. They differ between a store and its copies while it is moved to another backend.
 pub const TABLES: [&str; 2] = ["replica", "term"];
 
 /// Whether the file is a replica's copy. It may be of a schema that has no such table.
 pub fn is_active(c: &Connection) -> Result<bool, StoreError> {
-    let has = |sql| first(c, sql, [], |_| Ok(())).map(|row| row.is_some());
-    Ok(has("SELECT 1 FROM sqlite_schema WHERE name = 'replica'")? && has("SELECT 1 FROM replica WHERE active")?)
+    let exists = |sql| first(c, sql, [], |_| Ok(())).map(|row| row.is_some());
+    Ok(exists("SELECT 1 FROM sqlite_schema WHERE name = 'replica'")? && exists("SELECT 1 FROM replica WHERE active")?)
 }
 
-pub fn standing(c: &Connection) -> Result<Standing, StoreError> {
+pub fn replication_status(c: &Connection) -> Result<ReplicationStatus, StoreError> {
     let sql = "SELECT last, id FROM term WHERE (SELECT active FROM replica) ORDER BY first DESC LIMIT 1";
     match first(c, sql, [], |row| Ok(Position { seq: number(row, 0)?, term: Term(column(row, 1)?) }))? {
-        Some(position) => Ok(Standing::Replica(position)),
-        None if log_size(c)? == 0 => Ok(Standing::Empty),
-        None => Ok(Standing::Alone),
+        Some(position) => Ok(ReplicationStatus::Replica(position)),
+        None if log_size(c)? == 0 => Ok(ReplicationStatus::Empty),
+        None => Ok(ReplicationStatus::Standalone),
     }
 }
 
-pub fn has(c: &Connection, Position { seq, term }: Position) -> Result<bool, StoreError> {
+pub fn has_reached(c: &Connection, Position { seq, term }: Position) -> Result<bool, StoreError> {
     let sql = "SELECT last >= ?1 AND id = ?2 FROM term WHERE first <= ?1 ORDER BY first DESC LIMIT 1";
     Ok(first(c, sql, params![seq.cast_signed(), term.0], |row| column(row, 0))?.unwrap_or(false))
 }
@@ -34,7 +34,7 @@ pub fn has(c: &Connection, Position { seq, term }: Position) -> Result<bool, Sto
 /// Records that the file has the next entry. Each replica does this itself, so it is not part of the entry.
 pub fn advance(c: &Connection, Position { seq, term }: Position) -> Result<(), StoreError> {
     let row = params![seq.cast_signed(), term.0];
-    let write = |sql| c.prepare_cached(sql).and_then(|mut statement| statement.execute(row)).map_err(engine);
+    let write = |sql| c.prepare_cached(sql).and_then(|mut statement| statement.execute(row)).map_err(sqlite_error);
     if write("UPDATE term SET last = ?1 WHERE first = (SELECT MAX(first) FROM term) AND id = ?2")? == 0 {
         write("INSERT INTO term (first, last, id) VALUES (?1, ?1, ?2)")?;
     }
@@ -42,7 +42,7 @@ pub fn advance(c: &Connection, Position { seq, term }: Position) -> Result<(), S
 }
 
 /// Earlier terms are kept, so that copies from an earlier journal are recognized as older states of this store.
-pub fn join(c: &Connection, term: Term) -> Result<Position, StoreError> {
+pub fn start_journal(c: &Connection, term: Term) -> Result<Position, StoreError> {
     let next = first(c, "SELECT COALESCE(MAX(last) + 1, 0) FROM term", [], |row| number(row, 0))?;
     let position = Position { seq: next.ok_or_else(|| damaged("table term"))?, term };
     run(
@@ -53,7 +53,7 @@ pub fn join(c: &Connection, term: Term) -> Result<Position, StoreError> {
     advance(c, position).map(|()| position)
 }
 
-pub fn leave(c: &Connection) -> Result<(), StoreError> {
+pub fn make_standalone(c: &Connection) -> Result<(), StoreError> {
     run(c, "UPDATE replica SET active = 0", params![]).map(drop)
 }
 
@@ -62,8 +62,8 @@ pub fn revision(c: &Connection) -> Result<u64, StoreError> {
 }
 
 /// Increments the revision if a write batch may have changed state that a node caches in memory.
-pub fn revise(c: &Connection, step: &Step) -> Result<(), StoreError> {
-    if step.writes.iter().all(is_routine) {
+pub fn bump_revision(c: &Connection, batch: &WriteBatch) -> Result<(), StoreError> {
+    if batch.writes.iter().all(is_routine) {
         return Ok(());
     }
     run(c, "UPDATE replica SET revision = revision + 1", params![]).map(drop)
@@ -75,12 +75,12 @@ fn is_routine(write: &Write) -> bool {
     matches!(
         write,
         Write::ReserveId(_)
-            | Write::Unclaim { .. }
+            | Write::FreeId { .. }
             | Write::Refuse { .. }
             | Write::Vote { .. }
-            | Write::Claim { .. }
-            | Write::Spend(_)
-            | Write::NameLine(_)
+            | Write::ReserveBudget { .. }
+            | Write::SpendPresignature(_)
+            | Write::NameBucket(_)
             | Write::IndexContent(_)
             | Write::Release { .. }
             | Write::Abandon { .. }
@@ -90,18 +90,18 @@ fn is_routine(write: &Write) -> bool {
             | Write::CheckDone { .. }
             | Write::PeerIncarnation { .. }
             | Write::PeerHead { .. }
-            | Write::PeerKept { .. }
+            | Write::PeerState { .. }
             | Write::Sink(_)
             | Write::Checkpoint { .. }
             | Write::Kek(KekWrite::Use { .. })
-            | Write::Freeze(FreezeWrite::Unfrozen { .. })
+            | Write::Freeze(FreezeWrite::NotFrozen { .. })
             | Write::Bundle(BundleWrite::StillActive { .. })
             | Write::Vault(
                 VaultWrite::PutTokens { .. }
                     | VaultWrite::Use { .. }
                     | VaultWrite::Suspend { .. }
                     | VaultWrite::Shred { .. }
-                    | VaultWrite::Backup(BackupWrite::Saved { .. } | BackupWrite::Generation(_) | BackupWrite::Tend(_))
+                    | VaultWrite::Backup(BackupWrite::Saved { .. } | BackupWrite::Generation(_) | BackupWrite::Maintain(_))
             )
     )
 }

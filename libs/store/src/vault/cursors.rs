@@ -1,25 +1,25 @@
 //! The progress of rotations and imports.
 
-use super::alive;
+use super::live_domain;
 use crate::sql::{column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault as rules;
-use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, Rotated, RotationState, VaultConflict};
+use tally_domain::ports::store::tokens::{CursorWrite, ImportRow, RotationKind, RotationState, VaultConflict};
 
 pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
     match write {
-        CursorWrite::Rotated { domain, what, after, tokens, at } => {
-            let id = alive(c, domain)?.id;
-            let cursor = super::read::rotation(c, domain, *what)?;
+        CursorWrite::Rotated { domain, kind, after, tokens, at } => {
+            let id = live_domain(c, domain)?.id;
+            let cursor = super::read::rotation(c, domain, *kind)?;
             rules::check_rotation_advances(cursor.map(|row| (row.state, row.after)), after)?;
             let sql = "UPDATE rotation SET after = ?3, done = done + ?4, updated_at = ?5
                        WHERE domain = ?1 AND what = ?2";
-            run(c, sql, params![id, what_number(*what), after.as_str(), tokens, at.0.cast_signed()]).map(|_| ())
+            run(c, sql, params![id, kind_number(*kind), after.as_str(), tokens, at.0.cast_signed()]).map(|_| ())
         }
-        CursorWrite::SetRotation { domain, what, state, at } => set_state(c, alive(c, domain)?.id, *what, *state, *at),
-        CursorWrite::Imported(row) => imported(c, row),
+        CursorWrite::SetRotation { domain, kind, state, at } => set_state(c, live_domain(c, domain)?.id, *kind, *state, *at),
+        CursorWrite::Imported(row) => put_import(c, row),
     }
 }
 
@@ -27,26 +27,26 @@ pub fn apply(c: &Connection, write: &CursorWrite) -> Result<(), StoreError> {
 pub fn start(
     c: &Connection,
     domain: i64,
-    what: Rotated,
+    kind: RotationKind,
     (target, shred): (u32, bool),
     at: UnixMillis,
 ) -> Result<(), StoreError> {
-    rules::check_rotation_begins(state(c, domain, what)?)?;
+    rules::check_rotation_begins(state(c, domain, kind)?)?;
     let sql = "INSERT OR REPLACE INTO rotation (domain, what, target, state, after, done, updated_at, shred)
                VALUES (?1, ?2, ?3, 1, NULL, 0, ?4, ?5)";
-    run(c, sql, params![domain, what_number(what), target, at.0.cast_signed(), shred]).map(|_| ())
+    run(c, sql, params![domain, kind_number(kind), target, at.0.cast_signed(), shred]).map(|_| ())
 }
 
 /// The state of the last rotation.
-pub fn state(c: &Connection, domain: i64, what: Rotated) -> Result<Option<RotationState>, StoreError> {
+pub fn state(c: &Connection, domain: i64, kind: RotationKind) -> Result<Option<RotationState>, StoreError> {
     let sql = "SELECT state FROM rotation WHERE domain = ?1 AND what = ?2";
-    first(c, sql, params![domain, what_number(what)], |row| state_of(column(row, 0)?))
+    first(c, sql, params![domain, kind_number(kind)], |row| state_of(column(row, 0)?))
 }
 
-pub fn what_number(what: Rotated) -> u8 {
-    match what {
-        Rotated::DataKey => 1,
-        Rotated::IndexKey => 2,
+pub fn kind_number(kind: RotationKind) -> u8 {
+    match kind {
+        RotationKind::DataKey => 1,
+        RotationKind::IndexKey => 2,
     }
 }
 
@@ -59,19 +59,19 @@ pub fn state_of(number: u8) -> Result<RotationState, StoreError> {
     }
 }
 
-fn set_state(c: &Connection, domain: i64, what: Rotated, to: RotationState, at: UnixMillis) -> Result<(), StoreError> {
-    rules::check_rotation_turns(state(c, domain, what)?, to)?;
+fn set_state(c: &Connection, domain: i64, kind: RotationKind, to: RotationState, at: UnixMillis) -> Result<(), StoreError> {
+    rules::check_rotation_transition(state(c, domain, kind)?, to)?;
     let to = match to {
         RotationState::Running => 1,
         RotationState::Paused => 2,
         RotationState::Finished => 3,
     };
     let sql = "UPDATE rotation SET state = ?3, updated_at = ?4 WHERE domain = ?1 AND what = ?2";
-    run(c, sql, params![domain, what_number(what), to, at.0.cast_signed()]).map(|_| ())
+    run(c, sql, params![domain, kind_number(kind), to, at.0.cast_signed()]).map(|_| ())
 }
 
-fn imported(c: &Connection, row: &ImportRow) -> Result<(), StoreError> {
-    let domain = alive(c, &row.domain)?.id;
+fn put_import(c: &Connection, row: &ImportRow) -> Result<(), StoreError> {
+    let domain = live_domain(c, &row.domain)?.id;
     let sql = "INSERT INTO token_import (domain, import, source, lines, rejected, updated_at)
                VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                ON CONFLICT DO UPDATE SET lines = ?4, rejected = ?5, updated_at = ?6

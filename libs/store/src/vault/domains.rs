@@ -1,18 +1,18 @@
 //! Making, suspending and deleting domains.
 
-use super::{alive, find, in_state};
+use super::{live_domain, find, in_state};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;
-use tally_domain::ports::store::rules::vault::{self as rules, Needs};
+use tally_domain::ports::store::rules::vault::{self as rules, RequiredDomainState};
 use tally_domain::ports::store::tokens::{NewDomain, VaultConflict};
 use tally_domain::token::{DomainState, TokenDomain};
 use tally_domain::{KekNumber, UnixMillis};
 
 pub fn put(c: &Connection, new: &NewDomain) -> Result<(), StoreError> {
-    let known = super::read::domain(c, &new.domain)?;
-    if let Some(known) = known {
-        return Ok(rules::check_same_domain(&known, new)?);
+    let existing = super::read::domain(c, &new.domain)?;
+    if let Some(existing) = existing {
+        return Ok(rules::check_same_domain(&existing, new)?);
     }
     let at = new.at.0.cast_signed();
     run(
@@ -43,7 +43,7 @@ pub fn set_state(c: &Connection, domain: &TokenDomain, state: DomainState, at: U
     match state {
         DomainState::Deleted => delete(c, domain, at),
         DomainState::Active | DomainState::Suspended => {
-            let id = alive(c, domain)?.id;
+            let id = live_domain(c, domain)?.id;
             let sql = "UPDATE token_domain SET state = ?2, updated_at = ?3 WHERE id = ?1";
             run(c, sql, params![id, state.number(), at.0.cast_signed()]).map(|_| ())
         }
@@ -55,7 +55,7 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
     if found.state == DomainState::Deleted {
         return Ok(());
     }
-    super::keks::doom_all(c, found.id, at)?;
+    super::keks::queue_all_for_destruction(c, found.id, at)?;
     for sql in [
         "UPDATE token_domain SET state = 3, updated_at = ?2 WHERE id = ?1",
         "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?2 WHERE domain = ?1",
@@ -70,7 +70,7 @@ pub fn delete(c: &Connection, domain: &TokenDomain, at: UnixMillis) -> Result<()
 /// Deletes card tokens first, so that any remaining ones show that there is more to purge. The other rows are deleted
 /// with the last card token.
 pub fn purge(c: &Connection, domain: &TokenDomain, tokens_max: u32) -> Result<(), StoreError> {
-    let id = in_state(c, domain, Needs::Deleted)?.id;
+    let id = in_state(c, domain, RequiredDomainState::Deleted)?.id;
     for sql in [
         "DELETE FROM fingerprint WHERE domain = ?1 AND token IN
          (SELECT token FROM token WHERE domain = ?1 ORDER BY token LIMIT ?2)",

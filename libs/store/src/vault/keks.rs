@@ -1,13 +1,13 @@
 //! KEKs of token domains, and the keys queued for destruction in the HSM.
 
-use super::word;
+use super::enum_column;
 use crate::read::number;
 use crate::sql::{all, column, damaged, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::hsm::{IndexKeyId, KekId};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault as rules;
-use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, DoomedKey, KekKind, VaultConflict};
+use tally_domain::ports::store::tokens::{DomainKek, DomainKekRow, KeyToDestroy, KekKind, VaultConflict};
 use tally_domain::token::{IndexKeyNumber, TokenDomain, VersionState};
 use tally_domain::{KekNumber, UnixMillis};
 
@@ -40,8 +40,8 @@ pub fn add(c: &Connection, domain: i64, kek: DomainKek, at: UnixMillis) -> Resul
 
 pub fn retire(c: &Connection, domain: i64, number: KekNumber, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT COUNT(*) FROM data_key WHERE domain = ?1 AND kek_version = ?2";
-    let under = first(c, sql, params![domain, number.0], |row| column::<i64>(row, 0))?.unwrap_or(0).cast_unsigned();
-    rules::check_unneeded(under)?;
+    let data_keys = first(c, sql, params![domain, number.0], |row| column::<i64>(row, 0))?.unwrap_or(0).cast_unsigned();
+    rules::check_no_dependents(data_keys)?;
     let sql = "INSERT OR IGNORE INTO doomed_key (object, kind, since)
                SELECT object, kind, ?3 FROM domain_kek WHERE domain = ?1 AND number = ?2 AND state = 3";
     let row = params![domain, number.0, at.0.cast_signed()];
@@ -50,14 +50,14 @@ pub fn retire(c: &Connection, domain: i64, number: KekNumber, at: UnixMillis) ->
     if run(c, sql, row)? == 1 { Ok(()) } else { Err(VaultConflict::Key.into()) }
 }
 
-pub fn doom_index_key(c: &Connection, domain: i64, number: IndexKeyNumber, at: UnixMillis) -> Result<(), StoreError> {
+pub fn queue_index_key_destruction(c: &Connection, domain: i64, number: IndexKeyNumber, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "INSERT OR IGNORE INTO doomed_key (object, kind, since)
                SELECT object, 3, ?3 FROM index_key WHERE domain = ?1 AND number = ?2";
     run(c, sql, params![domain, number.0, at.0.cast_signed()]).map(|_| ())
 }
 
 /// Marks every key of a domain for destruction that is not destroyed yet.
-pub fn doom_all(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), StoreError> {
+pub fn queue_all_for_destruction(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), StoreError> {
     for sql in [
         "INSERT OR IGNORE INTO doomed_key (object, kind, since)
          SELECT object, kind, ?2 FROM domain_kek WHERE domain = ?1 AND state <> 4",
@@ -69,20 +69,20 @@ pub fn doom_all(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), Store
     Ok(())
 }
 
-pub fn gone(c: &Connection, key: DoomedKey) -> Result<(), StoreError> {
+pub fn mark_destroyed(c: &Connection, key: KeyToDestroy) -> Result<(), StoreError> {
     let object = match key {
-        DoomedKey::Kek(kek) => kek.object.0,
-        DoomedKey::Index(id) => id.0,
+        KeyToDestroy::Kek(kek) => kek.object.0,
+        KeyToDestroy::Index(id) => id.0,
     };
     run(c, "DELETE FROM doomed_key WHERE object = ?1", params![object]).map(|_| ())
 }
 
-pub fn doomed(c: &Connection) -> Result<Vec<DoomedKey>, StoreError> {
+pub fn pending_destruction(c: &Connection) -> Result<Vec<KeyToDestroy>, StoreError> {
     all(c, "SELECT kind, object FROM doomed_key ORDER BY since, object", [], |row| {
         let (kind, object): (u8, [u8; 16]) = (column(row, 0)?, column(row, 1)?);
         match kind {
-            INDEX => Ok(DoomedKey::Index(IndexKeyId(object))),
-            kind => Ok(DoomedKey::Kek(DomainKek { object: KekId(object), kind: kind_of(kind)? })),
+            INDEX => Ok(KeyToDestroy::Index(IndexKeyId(object))),
+            kind => Ok(KeyToDestroy::Kek(DomainKek { object: KekId(object), kind: kind_of(kind)? })),
         }
     })
 }
@@ -96,9 +96,9 @@ pub fn all_of(c: &Connection, domain: &TokenDomain) -> Result<Vec<DomainKekRow>,
         Ok(DomainKekRow {
             number: KekNumber(column(row, 0)?),
             kek: DomainKek { object: KekId(column(row, 2)?), kind: kind_of(column(row, 1)?)? },
-            state: word(row, 3, VersionState::from_number, "domain_kek: state")?,
+            state: enum_column(row, 3, VersionState::from_number, "domain_kek: state")?,
             data_keys: number(row, 5)?,
-            made_at: UnixMillis(number(row, 4)?),
+            created_at: UnixMillis(number(row, 4)?),
         })
     })
 }

@@ -1,29 +1,29 @@
 //! A token domain's keys: adding versions, moving rows to them, and retiring old ones.
 
-use super::{alive, cursors};
+use super::{live_domain, cursors};
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, CurrentDataKey};
-use tally_domain::ports::store::tokens::{KeyWrite, Resealed, Rotated, VaultConflict, WrappedKey};
-use tally_domain::token::{DataKeyNumber, Fingerprint, IndexKeyNumber, Token};
+use tally_domain::ports::store::tokens::{KeyWrite, ResealedCard, RotationKind, VaultConflict, WrappedKey};
+use tally_domain::token::{DataKeyNumber, Fingerprint, IndexKeyNumber, CardToken};
 
 pub fn apply(c: &Connection, write: &KeyWrite) -> Result<(), StoreError> {
     match write {
-        KeyWrite::AddKek { domain, kek, at } => super::keks::add(c, alive(c, domain)?.id, *kek, *at),
-        KeyWrite::RetireKek { domain, number, at } => super::keks::retire(c, alive(c, domain)?.id, *number, *at),
-        KeyWrite::AddDataKey { domain, key, shred, at } => add_data_key(c, alive(c, domain)?.id, key, *shred, *at),
-        KeyWrite::Rewrap { domain, number, from, to } => rewrap(c, alive(c, domain)?.id, *number, from, to),
-        KeyWrite::Reseal { domain, rows } => reseal(c, alive(c, domain)?.id, rows),
-        KeyWrite::RetireDataKey { domain, number, at } => retire_data_key(c, alive(c, domain)?.id, *number, *at),
+        KeyWrite::AddKek { domain, kek, at } => super::keks::add(c, live_domain(c, domain)?.id, *kek, *at),
+        KeyWrite::RetireKek { domain, number, at } => super::keks::retire(c, live_domain(c, domain)?.id, *number, *at),
+        KeyWrite::AddDataKey { domain, key, shred, at } => add_data_key(c, live_domain(c, domain)?.id, key, *shred, *at),
+        KeyWrite::Rewrap { domain, number, from, to } => rewrap(c, live_domain(c, domain)?.id, *number, from, to),
+        KeyWrite::Reseal { domain, rows } => reseal(c, live_domain(c, domain)?.id, rows),
+        KeyWrite::RetireDataKey { domain, number, at } => retire_data_key(c, live_domain(c, domain)?.id, *number, *at),
         KeyWrite::AddIndexKey { domain, object, shred, at } => {
-            add_index_key(c, alive(c, domain)?.id, object, *shred, *at)
+            add_index_key(c, live_domain(c, domain)?.id, object, *shred, *at)
         }
-        KeyWrite::PutFingerprints { domain, rows } => put_fingerprints(c, alive(c, domain)?.id, rows),
-        KeyWrite::SwitchIndexKey { domain, at } => switch_index_key(c, alive(c, domain)?.id, *at),
+        KeyWrite::PutFingerprints { domain, rows } => put_fingerprints(c, live_domain(c, domain)?.id, rows),
+        KeyWrite::SwitchIndexKey { domain, at } => switch_index_key(c, live_domain(c, domain)?.id, *at),
         KeyWrite::RetireIndexKey { domain, number, fingerprints_max, at } => {
-            retire_index_key(c, alive(c, domain)?.id, *number, *fingerprints_max, *at)
+            retire_index_key(c, live_domain(c, domain)?.id, *number, *fingerprints_max, *at)
         }
     }
 }
@@ -45,7 +45,7 @@ pub fn insert_data_key(
 fn add_data_key(c: &Connection, domain: i64, key: &WrappedKey, shred: bool, at: UnixMillis) -> Result<(), StoreError> {
     let Some(last) = last_number(c, "data_key", domain)? else { return Err(VaultConflict::Key.into()) };
     let next = last.saturating_add(1);
-    cursors::start(c, domain, Rotated::DataKey, (next, shred), at)?;
+    cursors::start(c, domain, RotationKind::DataKey, (next, shred), at)?;
     let sql = "UPDATE data_key SET state = 3, updated_at = ?2 WHERE domain = ?1 AND state = 2";
     run(c, sql, params![domain, at.0.cast_signed()])?;
     insert_data_key(c, domain, next, key, at)
@@ -70,16 +70,16 @@ fn rewrap(
         to.kek_version.0,
         to.wrapped,
     ];
-    one(run(c, sql, row)?)
+    expect_one_row(run(c, sql, row)?)
 }
 
 pub fn current_data_key(c: &Connection, domain: i64) -> Result<Option<CurrentDataKey>, StoreError> {
     first(c, "SELECT number, sealed FROM data_key WHERE domain = ?1 AND state = 2", [domain], |row| {
-        Ok(CurrentDataKey { number: DataKeyNumber(column(row, 0)?), sealed: crate::read::number(row, 1)? })
+        Ok(CurrentDataKey { number: DataKeyNumber(column(row, 0)?), seal_count: crate::read::number(row, 1)? })
     })
 }
 
-fn reseal(c: &Connection, domain: i64, rows: &[Resealed]) -> Result<(), StoreError> {
+fn reseal(c: &Connection, domain: i64, rows: &[ResealedCard]) -> Result<(), StoreError> {
     rules::check_reseal(current_data_key(c, domain)?, rows)?;
     for row in rows {
         let sql = "UPDATE token SET data_key = ?5, iv = ?6, sealed = ?7
@@ -93,7 +93,7 @@ fn reseal(c: &Connection, domain: i64, rows: &[Resealed]) -> Result<(), StoreErr
 fn retire_data_key(c: &Connection, domain: i64, number: DataKeyNumber, at: UnixMillis) -> Result<(), StoreError> {
     let sql = "SELECT tokens FROM data_key WHERE domain = ?1 AND number = ?2 AND state = 3";
     let tokens = first(c, sql, params![domain, number.0], |row| crate::read::number(row, 0))?;
-    rules::check_unneeded(tokens.ok_or(VaultConflict::Key)?)?;
+    rules::check_no_dependents(tokens.ok_or(VaultConflict::Key)?)?;
     let sql = "UPDATE data_key SET state = 4, kek = NULL, kek_version = NULL, wrapped = NULL, updated_at = ?3
                WHERE domain = ?1 AND number = ?2";
     run(c, sql, params![domain, number.0, at.0.cast_signed()]).map(|_| ())
@@ -116,7 +116,7 @@ fn add_index_key(
         return Err(VaultConflict::Key.into());
     };
     let next = last.saturating_add(1);
-    cursors::start(c, domain, Rotated::IndexKey, (next, shred), at)?;
+    cursors::start(c, domain, RotationKind::IndexKey, (next, shred), at)?;
     let sql =
         "INSERT INTO index_key (domain, number, state, object, made_at, updated_at) VALUES (?1, ?2, 1, ?3, ?4, ?4)";
     run(c, sql, params![domain, next, object, at.0.cast_signed()]).map(|_| ())
@@ -124,7 +124,7 @@ fn add_index_key(
 
 /// Scope and draw are copied from the fingerprint under the current key, so a unique fingerprint stays unique. A token
 /// without a fingerprint there gets none here: it was shredded, or has expired and lost its fingerprints.
-fn put_fingerprints(c: &Connection, domain: i64, rows: &[(Token, Fingerprint)]) -> Result<(), StoreError> {
+fn put_fingerprints(c: &Connection, domain: i64, rows: &[(CardToken, Fingerprint)]) -> Result<(), StoreError> {
     let (Some(current), Some(filling)) = (index_key(c, domain, 2)?, index_key(c, domain, 1)?) else {
         return Err(VaultConflict::Key.into());
     };
@@ -142,9 +142,9 @@ fn switch_index_key(c: &Connection, domain: i64, at: UnixMillis) -> Result<(), S
     let (Some(current), Some(filling)) = (index_key(c, domain, 2)?, index_key(c, domain, 1)?) else {
         return Err(VaultConflict::Key.into());
     };
-    rules::check_rotation_finished(cursors::state(c, domain, Rotated::IndexKey)?)?;
-    let (old, new) = (fingerprints(c, domain, current)?, fingerprints(c, domain, filling)?);
-    rules::check_unneeded(old.saturating_sub(new))?;
+    rules::check_rotation_finished(cursors::state(c, domain, RotationKind::IndexKey)?)?;
+    let (old, new) = (fingerprint_count(c, domain, current)?, fingerprint_count(c, domain, filling)?);
+    rules::check_no_dependents(old.saturating_sub(new))?;
     let sql = "UPDATE index_key SET state = ?3, updated_at = ?4 WHERE domain = ?1 AND number = ?2";
     for (number, state) in [(current, 3), (filling, 2)] {
         run(c, sql, params![domain, number, state, at.0.cast_signed()])?;
@@ -171,12 +171,12 @@ fn retire_index_key(
     if first(c, sql, params![domain, number.0], |_| Ok(()))?.is_none() {
         let sql = "UPDATE index_key SET state = 4, updated_at = ?3 WHERE domain = ?1 AND number = ?2";
         run(c, sql, params![domain, number.0, at.0.cast_signed()])?;
-        super::keks::doom_index_key(c, domain, number, at)?;
+        super::keks::queue_index_key_destruction(c, domain, number, at)?;
     }
     Ok(())
 }
 
-fn fingerprints(c: &Connection, domain: i64, index_key: u32) -> Result<u64, StoreError> {
+fn fingerprint_count(c: &Connection, domain: i64, index_key: u32) -> Result<u64, StoreError> {
     let sql = "SELECT COUNT(*) FROM fingerprint WHERE domain = ?1 AND index_key = ?2";
     let count = first(c, sql, params![domain, index_key], |row| column::<i64>(row, 0))?;
     Ok(count.unwrap_or(0).cast_unsigned())
@@ -193,6 +193,6 @@ fn last_number(c: &Connection, table: &str, domain: i64) -> Result<Option<u32>, 
     Ok(last.flatten())
 }
 
-fn one(changed: usize) -> Result<(), StoreError> {
+fn expect_one_row(changed: usize) -> Result<(), StoreError> {
     if changed == 1 { Ok(()) } else { Err(VaultConflict::Key.into()) }
 }

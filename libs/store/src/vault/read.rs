@@ -1,15 +1,15 @@
 //! Reads of the vault. The tokens of a deleted domain are not shown.
 
-use super::{cursors, word};
+use super::{cursors, enum_column};
 use crate::read::{name, number};
 use crate::sql::{all, column, damaged, first};
 use rusqlite::{Connection, Row, params};
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::tokens::{
-    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, Rotated, RotationRow, Sealed, TokenRow, WrappedKey,
+    CardFacts, DataKeyRow, DomainRow, ImportRow, IndexKeyRow, RotationKind, RotationRow, SealedCard, TokenRow, WrappedKey,
 };
 use tally_domain::token::{
-    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, StoredState, Token, TokenDomain,
+    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, StoredState, CardToken, TokenDomain,
     VersionState,
 };
 use tally_domain::{KekNumber, RequestId, Subject, UnixMillis};
@@ -52,9 +52,9 @@ pub fn index_keys(c: &Connection, domain: &TokenDomain) -> Result<Vec<IndexKeyRo
     all(c, sql, params![domain.tenant.as_str(), domain.name.as_str()], |row| {
         Ok(IndexKeyRow {
             number: IndexKeyNumber(column(row, 0)?),
-            state: word(row, 1, VersionState::from_number, "index_key: state")?,
+            state: enum_column(row, 1, VersionState::from_number, "index_key: state")?,
             object: column(row, 2)?,
-            made_at: UnixMillis(number(row, 3)?),
+            created_at: UnixMillis(number(row, 3)?),
         })
     })
 }
@@ -65,7 +65,7 @@ pub fn has_rows(c: &Connection, domain: &TokenDomain) -> Result<bool, StoreError
     Ok(first(c, sql, params![domain.tenant.as_str(), domain.name.as_str()], |_| Ok(()))?.is_some())
 }
 
-pub fn token(c: &Connection, domain: &TokenDomain, token: &Token) -> Result<Option<TokenRow>, StoreError> {
+pub fn token(c: &Connection, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError> {
     let row = params![domain.tenant.as_str(), domain.name.as_str(), token.as_str()];
     first(c, &format!("{TOKEN} AND t.token = ?3"), row, token_row)
 }
@@ -73,10 +73,10 @@ pub fn token(c: &Connection, domain: &TokenDomain, token: &Token) -> Result<Opti
 pub fn tokens(
     c: &Connection,
     domain: &TokenDomain,
-    after: Option<&Token>,
+    after: Option<&CardToken>,
     limit: u32,
 ) -> Result<Vec<TokenRow>, StoreError> {
-    let after = after.map_or("", Token::as_str);
+    let after = after.map_or("", CardToken::as_str);
     let row = params![domain.tenant.as_str(), domain.name.as_str(), after, limit];
     all(c, &format!("{TOKEN} AND t.token > ?3 ORDER BY t.token LIMIT ?4"), row, token_row)
 }
@@ -85,14 +85,14 @@ pub fn tokens_of_subject(
     c: &Connection,
     domain: &TokenDomain,
     subject: &Subject,
-    after: Option<&Token>,
+    after: Option<&CardToken>,
     limit: u32,
-) -> Result<Vec<Token>, StoreError> {
+) -> Result<Vec<CardToken>, StoreError> {
     let sql = "SELECT t.token FROM token_domain d JOIN token_subject s ON s.domain = d.id
                JOIN token t ON t.domain = d.id AND t.subject = s.id
                WHERE d.tenant = ?1 AND d.name = ?2 AND d.state <> 3 AND s.name = ?3 AND t.token > ?4
                ORDER BY t.token LIMIT ?5";
-    let after = after.map_or("", Token::as_str);
+    let after = after.map_or("", CardToken::as_str);
     let row = params![domain.tenant.as_str(), domain.name.as_str(), subject.as_str(), after, limit];
     all(c, sql, row, |row| name(row, 0))
 }
@@ -103,24 +103,24 @@ pub fn tokens_of_card(
     (key, fingerprint): (IndexKeyNumber, Fingerprint),
     subject: Option<&Subject>,
     limit: u32,
-) -> Result<Vec<Token>, StoreError> {
+) -> Result<Vec<CardToken>, StoreError> {
     let subject = subject.map(Subject::as_str);
     let row = params![domain.tenant.as_str(), domain.name.as_str(), key.0, fingerprint.0, subject, limit];
     all(c, TOKENS_OF_CARD, row, |row| name(row, 0))
 }
 
-pub fn rotation(c: &Connection, domain: &TokenDomain, what: Rotated) -> Result<Option<RotationRow>, StoreError> {
+pub fn rotation(c: &Connection, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError> {
     let sql =
         "SELECT r.target, r.state, r.after, r.done, r.updated_at, r.shred FROM rotation r JOIN token_domain d ON d.id = r.domain
                WHERE d.tenant = ?1 AND d.name = ?2 AND r.what = ?3";
-    let row = params![domain.tenant.as_str(), domain.name.as_str(), cursors::what_number(what)];
+    let row = params![domain.tenant.as_str(), domain.name.as_str(), cursors::kind_number(kind)];
     first(c, sql, row, |row| {
         let after: Option<String> = column(row, 2)?;
         Ok(RotationRow {
-            what,
+            kind,
             to: column(row, 0)?,
             state: cursors::state_of(column(row, 1)?)?,
-            after: after.map(|text| parsed(&text, Token::parse(&text).ok())).transpose()?,
+            after: after.map(|text| parsed(&text, CardToken::parse(&text).ok())).transpose()?,
             done: number(row, 3)?,
             updated_at: UnixMillis(number(row, 4)?),
             shred: column(row, 5)?,
@@ -149,9 +149,9 @@ fn domain_row(row: &Row<'_>) -> Result<DomainRow, StoreError> {
         domain: TokenDomain { tenant: name(row, 0)?, name: name(row, 1)? },
         record: column(row, 2)?,
         home: name(row, 3)?,
-        reuse: word(row, 4, Reuse::from_number, "token_domain: reuse")?,
-        state: word(row, 5, DomainState::from_number, "token_domain: state")?,
-        made_at: UnixMillis(number(row, 6)?),
+        reuse: enum_column(row, 4, Reuse::from_number, "token_domain: reuse")?,
+        state: enum_column(row, 5, DomainState::from_number, "token_domain: state")?,
+        created_at: UnixMillis(number(row, 6)?),
     })
 }
 
@@ -164,11 +164,11 @@ fn data_key_row(row: &Row<'_>) -> Result<DataKeyRow, StoreError> {
     };
     Ok(DataKeyRow {
         number: DataKeyNumber(column(row, 0)?),
-        state: word(row, 1, VersionState::from_number, "data_key: state")?,
+        state: enum_column(row, 1, VersionState::from_number, "data_key: state")?,
         wrapped,
-        sealed: number(row, 5)?,
+        seal_count: number(row, 5)?,
         tokens: number(row, 6)?,
-        made_at: UnixMillis(number(row, 7)?),
+        created_at: UnixMillis(number(row, 7)?),
     })
 }
 
@@ -176,29 +176,29 @@ fn token_row(row: &Row<'_>) -> Result<TokenRow, StoreError> {
     let subject: Option<String> = column(row, 9)?;
     Ok(TokenRow {
         token: name(row, 0)?,
-        state: word(row, 1, StoredState::from_number, "token: state")?,
+        state: enum_column(row, 1, StoredState::from_number, "token: state")?,
         sealed: sealed(row)?,
-        about: about(row)?,
+        facts: card_facts(row)?,
         subject: subject.map(|text| parsed(&text, Subject::parse(&text).ok())).transpose()?,
         expires_at: column::<Option<i64>>(row, 10)?.map(|at| UnixMillis(at.cast_unsigned())),
         uses_left: column(row, 11)?,
-        made_at: UnixMillis(number(row, 12)?),
+        created_at: UnixMillis(number(row, 12)?),
     })
 }
 
-fn sealed(row: &Row<'_>) -> Result<Option<Sealed>, StoreError> {
+fn sealed(row: &Row<'_>) -> Result<Option<SealedCard>, StoreError> {
     match (column::<Option<u32>>(row, 2)?, column::<Option<[u8; 12]>>(row, 3)?, column::<Option<Vec<u8>>>(row, 4)?) {
-        (Some(key), Some(iv), Some(ciphertext)) => Ok(Some(Sealed { key: DataKeyNumber(key), iv, ciphertext })),
+        (Some(key), Some(iv), Some(ciphertext)) => Ok(Some(SealedCard { key: DataKeyNumber(key), iv, ciphertext })),
         (None, None, None) => Ok(None),
         _ => Err(damaged("table token: incomplete ciphertext columns")),
     }
 }
 
-fn about(row: &Row<'_>) -> Result<Option<CardFacts>, StoreError> {
+fn card_facts(row: &Row<'_>) -> Result<Option<CardFacts>, StoreError> {
     let Some(bin) = column::<Option<String>>(row, 6)? else { return Ok(None) };
     let last4: String = column(row, 7)?;
     Ok(Some(CardFacts {
-        brand: word(row, 5, Brand::from_number, "token: brand")?,
+        brand: enum_column(row, 5, Brand::from_number, "token: brand")?,
         bin: parsed(&bin, Bin::parse(&bin))?,
         last4: parsed(&last4, Last4::parse(&last4))?,
         digits: column(row, 8)?,

@@ -1,6 +1,6 @@
 //! Using, suspending and shredding card tokens.
 
-use super::{active, alive};
+use super::{active_domain, live_domain};
 use crate::home_backup::track;
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
@@ -8,31 +8,31 @@ use tally_domain::UnixMillis;
 use tally_domain::ports::store::StoreError;
 use tally_domain::ports::store::rules::vault::{self as rules, TokenState};
 use tally_domain::ports::store::tokens::{TokenConflict, VaultConflict};
-use tally_domain::token::{StoredState, Token, TokenDomain};
+use tally_domain::token::{StoredState, CardToken, TokenDomain};
 
-pub fn spend(c: &Connection, domain: &TokenDomain, token: &Token, at: UnixMillis) -> Result<(), StoreError> {
-    let id = active(c, domain)?.id;
-    let (known, _) = token_state(c, id, token)?;
-    let Some(left) = rules::spend(known, at).map_err(VaultConflict::Token)? else { return Ok(()) };
+pub fn spend(c: &Connection, domain: &TokenDomain, token: &CardToken, at: UnixMillis) -> Result<(), StoreError> {
+    let id = active_domain(c, domain)?.id;
+    let (current, _) = token_state(c, id, token)?;
+    let Some(left) = rules::spend(current, at).map_err(VaultConflict::Token)? else { return Ok(()) };
     let sql = "UPDATE token SET uses_left = ?3 WHERE domain = ?1 AND token = ?2";
     run(c, sql, params![id, token.as_str(), left])?;
     track::token_changed(c, id, token)
 }
 
-pub fn suspend(c: &Connection, domain: &TokenDomain, token: &Token, suspended: bool) -> Result<(), StoreError> {
-    let id = alive(c, domain)?.id;
-    let (known, _) = token_state(c, id, token)?;
-    rules::check_not_shredded(known).map_err(VaultConflict::Token)?;
+pub fn suspend(c: &Connection, domain: &TokenDomain, token: &CardToken, suspended: bool) -> Result<(), StoreError> {
+    let id = live_domain(c, domain)?.id;
+    let (current, _) = token_state(c, id, token)?;
+    rules::check_not_shredded(current).map_err(VaultConflict::Token)?;
     let state = if suspended { StoredState::Suspended } else { StoredState::Active };
     let sql = "UPDATE token SET state = ?3 WHERE domain = ?1 AND token = ?2";
     run(c, sql, params![id, token.as_str(), state.number()]).map(|_| ())
 }
 
-pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[Token]) -> Result<(), StoreError> {
-    let id = alive(c, domain)?.id;
+pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[CardToken]) -> Result<(), StoreError> {
+    let id = live_domain(c, domain)?.id;
     for token in tokens {
-        let (known, subject) = token_state(c, id, token)?;
-        if known.state == StoredState::Shredded {
+        let (current, subject) = token_state(c, id, token)?;
+        if current.state == StoredState::Shredded {
             continue;
         }
         run(
@@ -55,11 +55,11 @@ pub fn shred(c: &Connection, domain: &TokenDomain, tokens: &[Token]) -> Result<(
 }
 
 /// The state of a token that must exist, and its subject's number.
-fn token_state(c: &Connection, domain: i64, token: &Token) -> Result<(TokenState, Option<i64>), StoreError> {
+fn token_state(c: &Connection, domain: i64, token: &CardToken) -> Result<(TokenState, Option<i64>), StoreError> {
     let sql = "SELECT state, expires_at, uses_left, subject FROM token WHERE domain = ?1 AND token = ?2";
     let found = first(c, sql, params![domain, token.as_str()], |row| {
         let state = TokenState {
-            state: super::word(row, 0, StoredState::from_number, "token: state")?,
+            state: super::enum_column(row, 0, StoredState::from_number, "token: state")?,
             expires_at: column::<Option<i64>>(row, 1)?.map(|at| UnixMillis(at.cast_unsigned())),
             uses_left: column(row, 2)?,
         };

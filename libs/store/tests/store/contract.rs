@@ -12,7 +12,7 @@ mod key_ends;
 mod random_steps;
 mod writes;
 
-use crate::helpers::replay::{self, Replayed};
+use crate::helpers::replay::{self, ReplayedDir};
 use std::path::PathBuf;
 use tally_domain::ports::store::Store;
 use tally_sim::journal::JournalStore;
@@ -21,7 +21,7 @@ struct Engine {
     /// None only during a restart.
     store: Option<Box<dyn Store>>,
     /// None for the simulator's journal.
-    dir: Option<Replayed>,
+    dir: Option<ReplayedDir>,
 }
 
 /// Empty stores: SQLite, and the simulator's journal.

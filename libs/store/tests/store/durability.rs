@@ -9,19 +9,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tally_domain::Incarnation;
-use tally_domain::ports::store::{AttemptState, Committed, Conflict, Step, Store, StoreError, Write};
+use tally_domain::ports::store::{AttemptState, Committed, Conflict, WriteBatch, Store, StoreError, Write};
 use tally_store::{Options, SqliteStore};
 
-fn leaf(n: u64, part: u8) -> Vec<u8> {
+fn log_entry(n: u64, part: u8) -> Vec<u8> {
     format!("{n}/{part}").into_bytes()
 }
 
 /// A write batch with a row in each of two tables and two audit log entries.
-fn step(n: u64) -> Step {
-    Step { writes: vec![claim(n), vote(n, b"yes")], leaves: vec![leaf(n, 0), leaf(n, 1)] }
+fn batch(n: u64) -> WriteBatch {
+    WriteBatch { writes: vec![reserve_id(n), vote(n, b"yes")], log_entries: vec![log_entry(n, 0), log_entry(n, 1)] }
 }
 
-fn assert_whole(s: &SqliteStore, n: u64) {
+fn assert_stored(s: &SqliteStore, n: u64) {
     assert!(s.request(&tenant(), &request(n)).unwrap().is_some(), "request {n}");
     let attempts = s.attempts(&tenant(), &request(n)).unwrap();
     assert_eq!(attempts[0].state, AttemptState::Voted(b"yes".to_vec()), "attempt {n}");
@@ -29,7 +29,7 @@ fn assert_whole(s: &SqliteStore, n: u64) {
 
 fn unavailable(result: Result<SqliteStore, StoreError>) -> String {
     match result.err() {
-        Some(StoreError::Unavailable { what }) => what,
+        Some(StoreError::Unavailable { detail: message }) => message,
         other => panic!("{other:?}"),
     }
 }
@@ -49,9 +49,9 @@ fn concurrent_writers_get_distinct_adjacent_log_entries() {
             let s = &s;
             scope.spawn(move || {
                 for n in (0..40).map(|i| thread * 1_000 + i) {
-                    let Committed { first_leaf } = wait(s.commit(step(n))).unwrap();
-                    assert_eq!(s.leaves(first_leaf, 2).unwrap(), [leaf(n, 0), leaf(n, 1)]);
-                    assert_whole(s, n);
+                    let Committed { first_entry } = wait(s.commit(batch(n))).unwrap();
+                    assert_eq!(s.log_entries(first_entry, 2).unwrap(), [log_entry(n, 0), log_entry(n, 1)]);
+                    assert_stored(s, n);
                 }
             });
         }
@@ -68,17 +68,17 @@ fn one_conflicting_batch_commits_and_the_others_roll_back() {
         for thread in 0..32_u8 {
             let (s, wins) = (&s, &wins);
             scope.spawn(move || {
-                let clashing = Step { writes: vec![vote(1, &[thread])], leaves: vec![vec![thread]] };
+                let clashing = WriteBatch { writes: vec![vote(1, &[thread])], log_entries: vec![vec![thread]] };
                 match wait(s.commit(clashing)) {
                     Ok(_) => assert_eq!(wins.fetch_add(1, Ordering::SeqCst), 0),
                     Err(e) => assert_eq!(e, StoreError::Conflict(Conflict::Voted)),
                 }
-                wait(s.commit(step(100 + u64::from(thread)))).unwrap();
+                wait(s.commit(batch(100 + u64::from(thread)))).unwrap();
             });
         }
     });
     let AttemptState::Voted(winner) = s.attempts(&tenant(), &request(1)).unwrap().remove(0).state else { panic!() };
-    let single: Vec<_> = s.leaves(0, 1_000).unwrap().into_iter().filter(|l| l.len() == 1).collect();
+    let single: Vec<_> = s.log_entries(0, 1_000).unwrap().into_iter().filter(|l| l.len() == 1).collect();
     assert_eq!((wins.into_inner(), single), (1, vec![winner]));
     assert_eq!(s.log_size().unwrap(), 1 + 32 * 2);
 }
@@ -87,19 +87,19 @@ fn one_conflicting_batch_commits_and_the_others_roll_back() {
 fn failed_batches_roll_back_and_neighbouring_batches_commit_once() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
-    fits(&s, vote(0, b"first"));
+    assert_commits(&s, vote(0, b"first"));
     let fails = |n: u64| n % 7 == 3;
     let queue = |n| {
-        let mut step = step(n);
-        step.writes.extend(fails(n).then(|| vote(0, b"second")));
-        s.commit(step)
+        let mut batch = batch(n);
+        batch.writes.extend(fails(n).then(|| vote(0, b"second")));
+        s.commit(batch)
     };
     // All at once, so that they share transactions.
     let outcomes: Vec<_> = Vec::from_iter((1..200).map(queue)).into_iter().map(wait).collect();
     for (n, outcome) in (1..).zip(outcomes) {
         assert_eq!((outcome.is_err(), s.request(&tenant(), &request(n)).unwrap().is_none()), (fails(n), fails(n)));
         if let Ok(committed) = outcome {
-            assert_eq!(s.leaves(committed.first_leaf, 2).unwrap(), [leaf(n, 0), leaf(n, 1)]);
+            assert_eq!(s.log_entries(committed.first_entry, 2).unwrap(), [log_entry(n, 0), log_entry(n, 1)]);
         }
     }
     assert_eq!(s.log_size().unwrap(), 2 * (1..200).filter(|n| !fails(*n)).count() as u64);
@@ -109,12 +109,12 @@ fn failed_batches_roll_back_and_neighbouring_batches_commit_once() {
 fn dropping_the_store_flushes_queued_writes() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
-    let pending: Vec<_> = (0..500).map(|n| s.commit(step(n))).collect();
+    let pending: Vec<_> = (0..500).map(|n| s.commit(batch(n))).collect();
     drop(s);
     let s = SqliteStore::open(&path).unwrap();
-    for (n, answer) in (0..).zip(pending) {
-        wait(answer).unwrap();
-        assert_whole(&s, n);
+    for (n, reply) in (0..).zip(pending) {
+        wait(reply).unwrap();
+        assert_stored(&s, n);
     }
     assert_eq!(s.log_size().unwrap(), 1_000);
 }
@@ -123,12 +123,12 @@ fn dropping_the_store_flushes_queued_writes() {
 fn full_queue_rejects_writes_instead_of_blocking() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
-    let large = || Step { writes: vec![], leaves: vec![vec![7; 4_096]; 8] };
-    let answers: Vec<_> = (0..20_000).map(|_| s.commit(large())).collect();
-    let results: Vec<_> = answers.into_iter().map(wait).collect();
-    let kept = results.iter().filter(|r| r.is_ok()).count() as u64;
-    assert!(kept >= 1_024 && results.iter().any(|r| matches!(r, Err(StoreError::Unavailable { .. }))), "{kept}");
-    assert_eq!(s.log_size().unwrap(), kept * 8);
+    let large = || WriteBatch { writes: vec![], log_entries: vec![vec![7; 4_096]; 8] };
+    let replies: Vec<_> = (0..20_000).map(|_| s.commit(large())).collect();
+    let results: Vec<_> = replies.into_iter().map(wait).collect();
+    let stored = results.iter().filter(|r| r.is_ok()).count() as u64;
+    assert!(stored >= 1_024 && results.iter().any(|r| matches!(r, Err(StoreError::Unavailable { .. }))), "{stored}");
+    assert_eq!(s.log_size().unwrap(), stored * 8);
 }
 
 #[test]
@@ -137,9 +137,9 @@ fn reopening_preserves_all_data_and_continues_the_log() {
     for round in 0..3 {
         let s = SqliteStore::open(&path).unwrap();
         assert_eq!(s.incarnation().unwrap(), Incarnation(round));
-        fits(&s, Write::Incarnation(Incarnation(round + 1)));
-        assert_eq!(wait(s.commit(step(round))).unwrap().first_leaf, round * 2);
-        (0..=round).for_each(|n| assert_whole(&s, n));
+        assert_commits(&s, Write::Incarnation(Incarnation(round + 1)));
+        assert_eq!(wait(s.commit(batch(round))).unwrap().first_entry, round * 2);
+        (0..=round).for_each(|n| assert_stored(&s, n));
     }
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 }
@@ -156,7 +156,7 @@ fn write_until_killed(path: &Path) -> ! {
             scope.spawn(|| {
                 loop {
                     let n = next.fetch_add(1, Ordering::Relaxed);
-                    wait(s.commit(step(n))).unwrap();
+                    wait(s.commit(batch(n))).unwrap();
                     println!("\nack {n}");
                 }
             });
@@ -197,16 +197,16 @@ fn acknowledged_batches_survive_a_process_kill() {
     for (round, after_acks) in (0..).zip([50, 400, 1_500]) {
         acknowledged.extend(run_and_kill(&path, round * 1_000_000, after_acks));
         let s = SqliteStore::open(&path).unwrap();
-        acknowledged.iter().for_each(|n| assert_whole(&s, *n));
+        acknowledged.iter().for_each(|n| assert_stored(&s, *n));
 
         // Unacknowledged write batches may be present, but only in full.
         let requests = s.requests(&tenant(), None, u32::MAX).unwrap();
-        let leaves = s.leaves(0, u32::MAX).unwrap();
-        assert_eq!(leaves.len(), requests.len() * 2);
-        for (pair, r) in leaves.chunks(2).zip(requests.iter().rev()) {
-            let n = u64::from_be_bytes(r.claim.request.0[..8].try_into().unwrap());
-            assert_eq!(pair, [leaf(n, 0), leaf(n, 1)]);
-            assert_whole(&s, n);
+        let entries = s.log_entries(0, u32::MAX).unwrap();
+        assert_eq!(entries.len(), requests.len() * 2);
+        for (pair, r) in entries.chunks(2).zip(requests.iter().rev()) {
+            let n = u64::from_be_bytes(r.reserved_id.request.0[..8].try_into().unwrap());
+            assert_eq!(pair, [log_entry(n, 0), log_entry(n, 1)]);
+            assert_stored(&s, n);
         }
     }
     assert!(acknowledged.len() >= 1_950);
@@ -216,9 +216,9 @@ fn acknowledged_batches_survive_a_process_kill() {
 fn a_presignature_serves_one_vote_also_after_a_restart() {
     let (_dir, path) = database();
     let spending = |n| {
-        let mut step = step(n);
-        step.writes.push(Write::Spend(tally_domain::Digest([7; 32])));
-        step
+        let mut batch = batch(n);
+        batch.writes.push(Write::SpendPresignature(tally_domain::Digest([7; 32])));
+        batch
     };
     wait(SqliteStore::open(&path).unwrap().commit(spending(1))).unwrap();
     let s = SqliteStore::open(&path).unwrap();
@@ -228,37 +228,37 @@ fn a_presignature_serves_one_vote_also_after_a_restart() {
 
 #[test]
 fn wal_stays_short_under_continuous_writes() {
-    const LEAF_BYTES: usize = 256 * 1024;
-    const STEPS: u64 = 600;
+    const ENTRY_BYTES: usize = 256 * 1024;
+    const BATCHES: u64 = 600;
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
-    let large = |n: u64| vec![n.to_be_bytes()[7]; LEAF_BYTES];
-    for n in 0..STEPS {
-        wait(s.commit(Step { writes: vec![claim(n)], leaves: vec![large(n)] })).unwrap();
+    let large = |n: u64| vec![n.to_be_bytes()[7]; ENTRY_BYTES];
+    for n in 0..BATCHES {
+        wait(s.commit(WriteBatch { writes: vec![reserve_id(n)], log_entries: vec![large(n)] })).unwrap();
     }
     // The file is never truncated, so its size is its high-water mark.
     let longest = PathBuf::from(format!("{}-wal", path.display())).metadata().unwrap().len();
-    assert!(longest < STEPS * LEAF_BYTES as u64 / 2, "{longest}");
+    assert!(longest < BATCHES * ENTRY_BYTES as u64 / 2, "{longest}");
     drop(s);
     let s = SqliteStore::open(&path).unwrap();
-    (0..STEPS).for_each(|n| assert!(s.leaves(n, 1).unwrap() == [large(n)], "leaf {n}"));
+    (0..BATCHES).for_each(|n| assert!(s.log_entries(n, 1).unwrap() == [large(n)], "leaf {n}"));
 }
 
 #[test]
 fn full_disk_fails_the_batch_and_the_store_remains_usable() {
     let (_dir, path) = database();
     let s = SqliteStore::open_with(&path, &Options { max_pages: Some(64), ..Options::default() }).unwrap();
-    wait(s.commit(step(1))).unwrap();
-    let too_large = || Step { writes: vec![claim(2)], leaves: vec![vec![7; 1_000_000]] };
+    wait(s.commit(batch(1))).unwrap();
+    let too_large = || WriteBatch { writes: vec![reserve_id(2)], log_entries: vec![vec![7; 1_000_000]] };
     for _ in 0..3 {
-        let Err(StoreError::Unavailable { what }) = wait(s.commit(too_large())) else { panic!() };
-        assert!(what.starts_with("full"), "{what}");
+        let Err(StoreError::Unavailable { detail: message }) = wait(s.commit(too_large())) else { panic!() };
+        assert!(message.starts_with("full"), "{message}");
         assert_eq!((s.log_size().unwrap(), s.request(&tenant(), &request(2)).unwrap()), (2, None));
     }
-    assert_eq!(wait(s.commit(step(3))).unwrap().first_leaf, 2);
+    assert_eq!(wait(s.commit(batch(3))).unwrap().first_entry, 2);
 
     let mut n = 10;
-    while wait(s.commit(step(n))).is_ok() {
+    while wait(s.commit(batch(n))).is_ok() {
         n += 1;
         assert!(n < 10_000, "the quota was never reached");
     }
@@ -267,14 +267,14 @@ fn full_disk_fails_the_batch_and_the_store_remains_usable() {
     drop(s);
 
     let s = SqliteStore::open(&path).unwrap();
-    assert_eq!(wait(s.commit(too_large())).unwrap().first_leaf, size);
-    (10..n).chain([1, 3]).for_each(|n| assert_whole(&s, n));
+    assert_eq!(wait(s.commit(too_large())).unwrap().first_entry, size);
+    (10..n).chain([1, 3]).for_each(|n| assert_stored(&s, n));
 }
 
 #[test]
 fn audit_log_is_append_only_for_every_writer() {
     let (_dir, path) = database();
-    wait(SqliteStore::open(&path).unwrap().commit(step(1))).unwrap();
+    wait(SqliteStore::open(&path).unwrap().commit(batch(1))).unwrap();
     let c = Connection::open(&path).unwrap();
     for sql in [
         "UPDATE log SET leaf = x'00' WHERE idx = 0",
@@ -291,13 +291,13 @@ fn audit_log_is_append_only_for_every_writer() {
 #[test]
 fn invalid_rows_are_reported_as_damaged() {
     let (_dir, path) = database();
-    wait(SqliteStore::open(&path).unwrap().commit(step(1))).unwrap();
+    wait(SqliteStore::open(&path).unwrap().commit(batch(1))).unwrap();
     let c = Connection::open(&path).unwrap();
     c.execute_batch("DROP TRIGGER log_is_never_cut; DELETE FROM log WHERE idx = 0; UPDATE request SET client = 'a b'")
         .unwrap();
     drop(c);
     let s = SqliteStore::open(&path).unwrap();
-    assert!(matches!(s.leaves(0, 10), Err(StoreError::Damaged { .. })));
+    assert!(matches!(s.log_entries(0, 10), Err(StoreError::Damaged { .. })));
     assert!(matches!(s.request(&tenant(), &request(1)), Err(StoreError::Damaged { .. })));
 }
 
@@ -310,9 +310,9 @@ fn a_second_opener_is_refused_until_the_first_has_closed() {
     for name in [&path, &link] {
         assert!(unavailable(SqliteStore::open(name)).contains("is open in another node"));
     }
-    wait(first.commit(step(1))).unwrap();
+    wait(first.commit(batch(1))).unwrap();
     drop(first);
-    assert_whole(&SqliteStore::open(&link).unwrap(), 1);
+    assert_stored(&SqliteStore::open(&link).unwrap(), 1);
 }
 
 #[test]
@@ -320,8 +320,8 @@ fn newer_or_foreign_database_files_are_rejected_and_left_unmodified() {
     let (_dir, path) = database();
     drop(SqliteStore::open(&path).unwrap());
     Connection::open(&path).unwrap().pragma_update(None, "user_version", 99).unwrap();
-    let what = unavailable(SqliteStore::open(&path));
-    assert!(what.contains("has schema 99 and this program knows up to "), "{what}");
+    let message = unavailable(SqliteStore::open(&path));
+    assert!(message.contains("has schema 99 and this program knows up to "), "{message}");
 
     let (_dir, path) = database();
     Connection::open(&path).unwrap().execute_batch("CREATE TABLE theirs (x)").unwrap();
@@ -335,7 +335,7 @@ fn newer_or_foreign_database_files_are_rejected_and_left_unmodified() {
 }
 
 /// Copies a store's files in the state that a killed process would leave them.
-fn left_behind(path: &Path) -> (tempfile::TempDir, PathBuf) {
+fn copy_as_crashed(path: &Path) -> (tempfile::TempDir, PathBuf) {
     let (dir, copy) = database();
     for end in ["", "-wal"] {
         let of = |path: &Path| PathBuf::from(format!("{}{end}", path.display()));
@@ -349,21 +349,21 @@ fn wal_of_a_killed_process_is_checkpointed_before_further_use() {
     let (_dir, path) = database();
     let s = SqliteStore::open(&path).unwrap();
     for n in 0..5 {
-        wait(s.commit(step(n))).unwrap();
+        wait(s.commit(batch(n))).unwrap();
     }
-    let (_left, copy) = left_behind(&path);
+    let (_left, copy) = copy_as_crashed(&path);
     let log = PathBuf::from(format!("{}-wal", copy.display()));
     assert!(log.metadata().unwrap().len() > 0);
     let again = SqliteStore::open(&copy).unwrap();
     assert_eq!(log.metadata().unwrap().len(), 0);
-    (0..5).for_each(|n| assert_whole(&again, n));
+    (0..5).for_each(|n| assert_stored(&again, n));
 
     // While another program reads the write-ahead log, durability cannot be confirmed, so the store does not open.
-    let (_left, copy) = left_behind(&path);
+    let (_left, copy) = copy_as_crashed(&path);
     let reader = Connection::open(&copy).unwrap();
     reader.execute_batch("BEGIN; SELECT COUNT(*) FROM request").unwrap();
-    let what = unavailable(SqliteStore::open(&copy));
-    assert!(what.contains("stop other programs that read this file"), "{what}");
+    let message = unavailable(SqliteStore::open(&copy));
+    assert!(message.contains("stop other programs that read this file"), "{message}");
     drop(reader);
     SqliteStore::open(&copy).unwrap();
 }
@@ -374,11 +374,11 @@ fn merkle_frontiers_are_stored_at_intervals_along_the_log() {
     let s = SqliteStore::open(&path).unwrap();
     let sizes = [3, 9, 16_383, 16_385, 20_000, 70_000, 70_001];
     for size in sizes {
-        fits(&s, Write::Checkpoint { size, note: "note".into(), frontier: size.to_be_bytes().to_vec() });
+        assert_commits(&s, Write::Checkpoint { size, note: "note".into(), frontier: size.to_be_bytes().to_vec() });
     }
     let at = |size: u64| s.old_frontier(size).unwrap().map(|f| u64::from_be_bytes(f.try_into().unwrap()));
-    for (size, kept) in [(2, None), (3, Some(3)), (16_384, Some(3)), (16_385, Some(16_385)), (69_999, Some(16_385))] {
-        assert_eq!(at(size), kept, "{size}");
+    for (size, stored) in [(2, None), (3, Some(3)), (16_384, Some(3)), (16_385, Some(16_385)), (69_999, Some(16_385))] {
+        assert_eq!(at(size), stored, "{size}");
     }
     assert_eq!(at(u64::MAX), Some(70_000));
 }

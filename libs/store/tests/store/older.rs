@@ -6,7 +6,7 @@ use tally_domain::Incarnation;
 use tally_domain::approval::Verdict;
 use tally_domain::claim::Claimant;
 use tally_domain::ports::store::{Approvals as _, AttemptState, Conflict, Store as _, Write};
-use tally_domain::{Digest, Interval, LineId, UnixMillis};
+use tally_domain::{Digest, Interval, BucketId, UnixMillis};
 use tally_store::SqliteStore;
 
 /// The migrations that make up schema 12.
@@ -38,7 +38,7 @@ const ROWS: &str = "
     INSERT INTO checkpoint VALUES (0, 20000, 'note', x'0e');";
 
 /// Rows in the schema from before reservations had claimants.
-const CLAIMS: &str = "
+const RESERVATIONS: &str = "
     INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at)
         VALUES ('acme', ?1, zeroblob(32), 'payouts', 'hot', 1, 1, 1);
     INSERT INTO request (tenant, request, intent_digest, client, key, action, claimed_at, updated_at)
@@ -56,23 +56,23 @@ fn migrated_reservations_conflict_with_all_requests_and_their_ids_stay_bound() {
     SCHEMA.iter().for_each(|script| file.execute_batch(script).unwrap());
     file.execute_batch(include_str!("../../migrations/0013_rows_in_order.sql")).unwrap();
     file.execute_batch("PRAGMA application_id = 0x746c6c79; PRAGMA user_version = 13").unwrap();
-    insert(&file, CLAIMS);
+    insert(&file, RESERVATIONS);
     drop(file);
 
     let s = SqliteStore::open(&path).unwrap();
-    let memory = s.line(&LineId(Digest([0; 32]))).unwrap();
+    let memory = s.bucket(&BucketId(Digest([0; 32]))).unwrap();
     let same = Claimant::of_intent(&tenant(), request(1), &Digest([0; 32]));
     let at = UnixMillis(1_000_000);
-    assert_eq!((memory.len(), memory.held(&same, at, 60_000)), (3, 8), "each request counts with its largest reservation");
-    assert_eq!(memory.others(Interval::new(0, 10).unwrap(), &same, at, 60_000).count(), 3);
+    assert_eq!((memory.len(), memory.reserved_by_others(&same, at, 60_000)), (3, 8), "each request counts with its largest reservation");
+    assert_eq!(memory.conflicts(Interval::new(0, 10).unwrap(), &same, at, 60_000).count(), 3);
     for n in [1, 2] {
-        fits(&s, Write::Unclaim { tenant: tenant(), request: request(n) });
+        assert_commits(&s, Write::FreeId { tenant: tenant(), request: request(n) });
         assert!(
             s.request(&tenant(), &request(n)).unwrap().is_some(),
             "a migrated request may have been voted for"
         );
-        fits(&s, refuse(n, "VALIDITY_TOO_LONG"));
-        clashes(&s, Write::ReserveId(claim_of(n, b"shorter")), Conflict::RequestDigest);
+        assert_commits(&s, refuse(n, "VALIDITY_TOO_LONG"));
+        assert_conflicts(&s, Write::ReserveId(id_reservation(n, b"shorter")), Conflict::RequestDigest);
     }
 }
 
@@ -107,14 +107,14 @@ fn votes_and_signed_messages_survive_migration() {
     assert_eq!(attempts(1), [(1, Some(vec![2]), AttemptState::Abandoned(vec![3])), (2, Some(vec![5]), released)]);
     let (voted, abandoned) = (AttemptState::Voted(vec![8]), AttemptState::Abandoned(vec![10]));
     assert_eq!(attempts(2), [(1, Some(vec![9]), voted), (2, None, abandoned)]);
-    let said = s.approvals(&tenant(), &request(1)).unwrap();
-    let said: Vec<_> = said.iter().map(|a| (a.person.as_str(), a.verdict, a.envelope.as_slice(), a.at.0)).collect();
-    assert_eq!(said, [("alice", Verdict::Reject, &[12_u8][..], 7), ("bob", Verdict::Approve, &[11], 5)]);
+    let verdicts = s.approvals(&tenant(), &request(1)).unwrap();
+    let verdicts: Vec<_> = verdicts.iter().map(|a| (a.approver.as_str(), a.verdict, a.envelope.as_slice(), a.at.0)).collect();
+    assert_eq!(verdicts, [("alice", Verdict::Reject, &[12_u8][..], 7), ("bob", Verdict::Approve, &[11], 5)]);
     assert_eq!(s.cancellation(&tenant(), &request(2)).unwrap().map(|c| (c.envelope, c.at.0)), Some((vec![13], 9)));
     // Peer log heads and fences are preserved, and a frontier is available right after the migration.
     let head = s.peer_head(&node("n2")).unwrap().unwrap();
     assert_eq!((head.size, head.fenced, s.peer_incarnation(&node("n2")).unwrap()), (40, true, Some(Incarnation(7))));
-    assert_eq!((s.peer_kept(&node("n2")).unwrap(), s.old_frontier(20_000).unwrap()), (None, Some(vec![14])));
+    assert_eq!((s.peer_state(&node("n2")).unwrap(), s.old_frontier(20_000).unwrap()), (None, Some(vec![14])));
     drop(s);
 
     // The schema itself enforces uniqueness, for any writer.
@@ -130,5 +130,5 @@ fn votes_and_signed_messages_survive_migration() {
     }
     drop(file);
     let s = SqliteStore::open(&path).unwrap();
-    clashes(&s, release(2, b"partial"), Conflict::Cancelled);
+    assert_conflicts(&s, release(2, b"partial"), Conflict::Cancelled);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::Thread;
 use tally_domain::ports::Pending;
-use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, Step, Store, StoreError, Write};
+use tally_domain::ports::store::{AttemptId, Committed, Conflict, ReserveId, WriteBatch, Store, StoreError, Write};
 use tally_domain::{Action, Attempt, ClientId, Digest, KeyName, NodeName, RequestId, Tenant, UnixMillis};
 
 struct Unpark(Thread);
@@ -30,16 +30,16 @@ pub fn wait<T>(mut future: Pending<T>) -> T {
 
 /// Commits writes without audit log entries.
 pub fn commit(s: &dyn Store, writes: Vec<Write>) -> Result<Committed, StoreError> {
-    wait(s.commit(Step { writes, leaves: vec![] }))
+    wait(s.commit(WriteBatch { writes, log_entries: vec![] }))
 }
 
 /// Commits one write and demands success.
-pub fn fits(s: &dyn Store, write: Write) {
+pub fn assert_commits(s: &dyn Store, write: Write) {
     commit(s, vec![write]).unwrap();
 }
 
 /// Commits one write and demands a conflict.
-pub fn clashes(s: &dyn Store, write: Write, conflict: Conflict) {
+pub fn assert_conflicts(s: &dyn Store, write: Write, conflict: Conflict) {
     assert_eq!(commit(s, vec![write]), Err(StoreError::Conflict(conflict)));
 }
 
@@ -66,7 +66,7 @@ pub fn attempt(n: u64) -> AttemptId {
     AttemptId { tenant: tenant(), request: request(n), attempt: Attempt(1) }
 }
 
-pub fn claim_of(n: u64, digest: &[u8]) -> ReserveId {
+pub fn id_reservation(n: u64, digest: &[u8]) -> ReserveId {
     ReserveId {
         tenant: tenant(),
         request: request(n),
@@ -78,12 +78,12 @@ pub fn claim_of(n: u64, digest: &[u8]) -> ReserveId {
     }
 }
 
-pub fn claim(n: u64) -> Write {
-    Write::ReserveId(claim_of(n, b"intent"))
+pub fn reserve_id(n: u64) -> Write {
+    Write::ReserveId(id_reservation(n, b"intent"))
 }
 
 pub fn vote(n: u64, statement: &[u8]) -> Write {
-    Write::Vote { attempt: attempt(n), statement: statement.to_vec(), body: b"body".to_vec() }
+    Write::Vote { attempt: attempt(n), message: statement.to_vec(), body: b"body".to_vec() }
 }
 
 pub fn release(n: u64, partial: &[u8]) -> Write {
@@ -91,7 +91,7 @@ pub fn release(n: u64, partial: &[u8]) -> Write {
 }
 
 pub fn abandon(n: u64, statement: &[u8]) -> Write {
-    Write::Abandon { attempt: attempt(n), statement: statement.to_vec() }
+    Write::Abandon { attempt: attempt(n), message: statement.to_vec() }
 }
 
 pub fn refuse(n: u64, reason: &str) -> Write {

@@ -4,13 +4,13 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tally_domain::ports::store::StoreError;
-use tally_store::replica::{Entry, Journal, Position, Standing, Term};
+use tally_store::replica::{Entry, Journal, Position, ReplicationStatus, Term};
 use tally_store::{Options, SqliteStore};
 use tempfile::TempDir;
 
 /// The directory of a store in `node.db`. At the end of the test, a follower replays everything that the store has
 /// written, and must end up with the same rows.
-pub struct Replayed {
+pub struct ReplayedDir {
     dir: TempDir,
     entries: Entries,
 }
@@ -29,7 +29,7 @@ impl Journal for Entries {
     }
 }
 
-impl Replayed {
+impl ReplayedDir {
     pub fn new() -> Self {
         Self { dir: TempDir::new().unwrap(), entries: Entries::default() }
     }
@@ -41,15 +41,15 @@ impl Replayed {
     /// Opens the store, for a new term.
     pub fn open(&self) -> SqliteStore {
         let store = self.replica("node.db");
-        store.own(Term(rand::random()), Box::new(self.entries.clone())).unwrap();
+        store.become_owner(Term(rand::random()), Box::new(self.entries.clone())).unwrap();
         store
     }
 
     fn replica(&self, file: &str) -> SqliteStore {
         let options = Options { replica: true, ..Options::default() };
         let store = SqliteStore::open_with(&self.path().join(file), &options).unwrap();
-        if store.standing().unwrap() == Standing::Empty {
-            store.join(Term([0; 16])).unwrap();
+        if store.replication_status().unwrap() == ReplicationStatus::Empty {
+            store.start_journal(Term([0; 16])).unwrap();
         }
         store
     }
@@ -57,21 +57,21 @@ impl Replayed {
     fn replay(&self) {
         let follower = self.replica("follower.db");
         follower.with_writer(|c| {
-            c.authorizer(Some(repeatable)).unwrap();
+            c.authorizer(Some(allow_deterministic)).unwrap();
             // This makes a LIMIT without an ORDER BY select different rows.
             c.pragma_update(None, "reverse_unordered_selects", true).unwrap();
         });
-        follower.follow(&self.entries.0.lock().unwrap()).unwrap();
+        follower.apply_entries(&self.entries.0.lock().unwrap()).unwrap();
         // The test may still have the store open.
         let written = rusqlite::Connection::open(self.path().join("node.db")).unwrap();
         written.backup("main", self.path().join("copy.db"), None::<fn(_)>).unwrap();
         let owner = self.replica("copy.db");
         assert_eq!(follower.table_digests().unwrap(), owner.table_digests().unwrap());
-        assert_eq!((follower.standing(), follower.revision()), (owner.standing(), owner.revision()));
+        assert_eq!((follower.replication_status(), follower.revision()), (owner.replication_status(), owner.revision()));
     }
 }
 
-impl Drop for Replayed {
+impl Drop for ReplayedDir {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             self.replay();
@@ -79,14 +79,14 @@ impl Drop for Replayed {
     }
 }
 
-pub fn store() -> (Replayed, SqliteStore) {
-    let dir = Replayed::new();
+pub fn store() -> (ReplayedDir, SqliteStore) {
+    let dir = ReplayedDir::new();
     let store = dir.open();
     (dir, store)
 }
 
 /// Nondeterministic SQL functions.
-const UNREPEATABLE: [&str; 14] = [
+const NONDETERMINISTIC: [&str; 14] = [
     "changes",
     "current_date",
     "current_time",
@@ -103,9 +103,9 @@ const UNREPEATABLE: [&str; 14] = [
     "unixepoch",
 ];
 
-fn repeatable(context: AuthContext<'_>) -> Authorization {
+fn allow_deterministic(context: AuthContext<'_>) -> Authorization {
     match context.action {
-        AuthAction::Function { function_name } if UNREPEATABLE.contains(&function_name) => Authorization::Deny,
+        AuthAction::Function { function_name } if NONDETERMINISTIC.contains(&function_name) => Authorization::Deny,
         _ => Authorization::Allow,
     }
 }

@@ -1,16 +1,16 @@
 //! Helpers for the vault's tests.
 
-use super::helpers::replay::{Replayed, store};
+use super::helpers::replay::{ReplayedDir, store};
 use super::helpers::wait;
 use std::path::PathBuf;
 use tally_domain::digest::TaggedHash;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::tokens::{
-    CardFacts, CursorWrite, DomainKek, KekKind, KeyWrite, NewDomain, NewToken, Sealed, TokenConflict, Vault as _,
+    CardFacts, CursorWrite, DomainKek, KekKind, KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, Vault as _,
     VaultConflict, VaultWrite, WrappedKey,
 };
-use tally_domain::ports::store::{Committed, Step, Store as _, StoreError, Write};
-use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, Token, TokenDomain};
+use tally_domain::ports::store::{Committed, WriteBatch, Store as _, StoreError, Write};
+use tally_domain::token::{Bin, Brand, DataKeyNumber, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain};
 use tally_domain::{DomainName, KekNumber, KeyName, NodeName, Subject, Tenant, UnixMillis};
 use tally_store::SqliteStore;
 
@@ -63,24 +63,24 @@ pub fn new_domain(domain: TokenDomain, reuse: Reuse) -> NewDomain {
     }
 }
 
-pub fn token(n: u64) -> Token {
+pub fn token(n: u64) -> CardToken {
     let text = hash("token", n).iter().map(|b| char::from(b'a' + b % 26)).collect::<String>();
-    Token::parse(&format!("tok_{text}")).unwrap()
+    CardToken::parse(&format!("tok_{text}")).unwrap()
 }
 
 /// Thirty-two bytes that are found in a file only if they were written there.
-pub fn hash(what: &str, n: u64) -> [u8; 32] {
-    TaggedHash::new(what).number(n).finish().0
+pub fn hash(tag: &str, n: u64) -> [u8; 32] {
+    TaggedHash::new(tag).number(n).finish().0
 }
 
 pub fn fingerprint(card: u64) -> Fingerprint {
     Fingerprint(hash("fingerprint", card))
 }
 
-pub fn sealed(n: u64, key: u32) -> Sealed {
+pub fn sealed(n: u64, key: u32) -> SealedCard {
     let mut iv = [0; 12];
     iv.copy_from_slice(&hash("iv", n)[..12]);
-    Sealed { key: DataKeyNumber(key), iv, ciphertext: hash("ciphertext", n).to_vec() }
+    SealedCard { key: DataKeyNumber(key), iv, ciphertext: hash("ciphertext", n).to_vec() }
 }
 
 /// Token `n` for a card, under the first keys.
@@ -89,7 +89,7 @@ pub fn new_token(n: u64, card: u64) -> NewToken {
         token: token(n),
         sealed: Some(sealed(n, 1)),
         fingerprints: vec![(IndexKeyNumber(1), fingerprint(card))],
-        about: CardFacts {
+        facts: CardFacts {
             brand: Brand::Visa,
             bin: Bin::parse("41111111").unwrap(),
             last4: Last4::parse("1111").unwrap(),
@@ -107,20 +107,20 @@ pub fn subject(name: &str) -> Subject {
 }
 
 pub fn commit(s: &SqliteStore, writes: Vec<VaultWrite>) -> Result<Committed, StoreError> {
-    wait(s.commit(Step { writes: writes.into_iter().map(Write::Vault).collect(), leaves: vec![] }))
+    wait(s.commit(WriteBatch { writes: writes.into_iter().map(Write::Vault).collect(), log_entries: vec![] }))
 }
 
 /// Commits one write and demands success.
-pub fn fits(s: &SqliteStore, write: VaultWrite) {
+pub fn assert_commits(s: &SqliteStore, write: VaultWrite) {
     commit(s, vec![write]).unwrap();
 }
 
 /// Commits one write and demands a conflict.
-pub fn clashes(s: &SqliteStore, write: VaultWrite, conflict: VaultConflict) {
+pub fn assert_conflicts(s: &SqliteStore, write: VaultWrite, conflict: VaultConflict) {
     assert_eq!(commit(s, vec![write]), Err(StoreError::Vault(conflict)));
 }
 
-pub fn unfit(conflict: TokenConflict) -> VaultConflict {
+pub fn token_conflict(conflict: TokenConflict) -> VaultConflict {
     VaultConflict::Token(conflict)
 }
 
@@ -149,7 +149,7 @@ pub fn cursor(write: CursorWrite) -> VaultWrite {
 }
 
 /// A store with [`random`] and [`reusing`] in it.
-pub fn with_domains() -> (Replayed, SqliteStore) {
+pub fn with_domains() -> (ReplayedDir, SqliteStore) {
     let (dir, s) = store();
     put_domains(&s);
     (dir, s)
@@ -164,10 +164,10 @@ pub fn file_with_domains() -> (tempfile::TempDir, SqliteStore) {
 }
 
 fn put_domains(s: &SqliteStore) {
-    fits(s, VaultWrite::PutDomain(new_domain(random(), Reuse::Random)));
-    fits(s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));
+    assert_commits(s, VaultWrite::PutDomain(new_domain(random(), Reuse::Random)));
+    assert_commits(s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerDomain)));
 }
 
-pub fn of_card(s: &SqliteStore, domain: &TokenDomain, index_key: u32, card: u64) -> Vec<Token> {
+pub fn of_card(s: &SqliteStore, domain: &TokenDomain, index_key: u32, card: u64) -> Vec<CardToken> {
     s.tokens_of_card(domain, (IndexKeyNumber(index_key), fingerprint(card)), None, 100).unwrap()
 }

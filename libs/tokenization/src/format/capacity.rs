@@ -23,7 +23,7 @@ const COUNTED_BELOW: u128 = 1_000_000_000;
 pub struct Capacity {
     base: u128,
     places: u32,
-    less: Option<(u128, u32)>,
+    excluded: Option<(u128, u32)>,
 }
 
 /// A bucket: the tokens that share their kept digits and length.
@@ -48,29 +48,29 @@ pub enum Load {
 
 impl Capacity {
     pub(super) fn all(base: u128, places: u32) -> Self {
-        Self { base, places, less: None }
+        Self { base, places, excluded: None }
     }
 
     /// The number of digit strings that fail the Luhn check. Whatever the other digits are, one in ten values of these
     /// `places` digits passes, because each of a digit's ten values adds a different amount to the sum.
     pub(super) fn luhn_invalid(places: u32) -> Self {
-        Self { base: 10, places, less: Some((10, places.saturating_sub(1))) }
+        Self { base: 10, places, excluded: Some((10, places.saturating_sub(1))) }
     }
 
     /// Letters and digits, with at least one letter.
     pub(super) fn with_a_letter(places: u32) -> Self {
-        Self { base: 36, places, less: Some((10, places)) }
+        Self { base: 36, places, excluded: Some((10, places)) }
     }
 
     /// The number of tokens; at most `u128::MAX`.
     pub fn tokens(self) -> u128 {
-        let less = self.less.map_or(0, |(base, places)| base.saturating_pow(places));
-        self.base.saturating_pow(self.places).saturating_sub(less)
+        let excluded = self.excluded.map_or(0, |(base, places)| base.saturating_pow(places));
+        self.base.saturating_pow(self.places).saturating_sub(excluded)
     }
 
-    /// Returns a bucket's load after `drawn` card tokens have been issued.
-    pub fn load(self, drawn: u64) -> Load {
-        let percent = u128::from(drawn).saturating_mul(100) / self.tokens().max(1);
+    /// Returns a bucket's load after `issued` card tokens have been issued.
+    pub fn load(self, issued: u64) -> Load {
+        let percent = u128::from(issued).saturating_mul(100) / self.tokens().max(1);
         match percent {
             FULL_PERCENT.. => Load::Full,
             HEAVY_PERCENT.. => Load::Heavy,
@@ -82,7 +82,7 @@ impl Capacity {
 impl fmt::Display for Capacity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}^{}", self.base, self.places)?;
-        if let Some((base, places)) = self.less {
+        if let Some((base, places)) = self.excluded {
             write!(f, " - {base}^{places}")?;
         }
         if self.tokens() < u128::MAX { write!(f, " = {} tokens", self.tokens()) } else { f.write_str(" tokens") }
@@ -93,8 +93,8 @@ impl Format {
     /// The bucket for a card number's token. None if the format's buckets are too large to fill.
     pub fn bucket(self, pan: &Pan) -> Option<Bucket> {
         let tokens = self.capacity(pan.digits()).tokens();
-        let name = || format!("{}-{}-{}", pan.first(self.kept_first()), pan.last(), pan.digits());
+        let name = || format!("{}-{}-{}", pan.first(self.preserved_prefix_len()), pan.last(), pan.digits());
         let half = u64::try_from(tokens.saturating_mul(FULL_PERCENT) / 100).ok()?;
-        (self.kept() > 0 && tokens < COUNTED_BELOW).then(|| Bucket { name: name(), tokens_max: half })
+        (self.preserved_digits() > 0 && tokens < COUNTED_BELOW).then(|| Bucket { name: name(), tokens_max: half })
     }
 }

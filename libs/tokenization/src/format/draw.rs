@@ -1,12 +1,12 @@
 //! Generates random card tokens, and checks whether a text matches a domain's format.
 
 use super::{BadFormat, Format};
-use crate::bind::of_domain;
+use crate::bind::domain_hash;
 use crate::luhn;
 use crate::pan::Pan;
 use rand_core::CryptoRng;
 use tally_domain::digest::TaggedHash;
-use tally_domain::token::{Token, TokenDomain};
+use tally_domain::token::{CardToken, TokenDomain};
 
 /// Maximum number of draws for one card token, after which the random number generator is considered broken. The worst
 /// format rejects one draw in ten, so a working generator never gets this far.
@@ -33,7 +33,7 @@ const CHECK_CHARS: u32 = 2;
 
 /// Why no token was drawn.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum DrawError {
+pub enum GenerateError {
     /// The card number is too short for the domain's format.
     #[error(transparent)]
     Format(#[from] BadFormat),
@@ -46,21 +46,21 @@ impl Format {
     /// Draws a token for a card number in a domain. The vault must check whether the token is free.
     ///
     /// # Errors
-    /// [`DrawError`].
-    pub fn draw<R: CryptoRng + ?Sized>(self, domain: &TokenDomain, pan: &Pan, rng: &mut R) -> Result<Token, DrawError> {
+    /// [`GenerateError`].
+    pub fn draw<R: CryptoRng + ?Sized>(self, domain: &TokenDomain, pan: &Pan, rng: &mut R) -> Result<CardToken, GenerateError> {
         self.fits(pan.digits())?;
         for _ in 0..DRAWS_MAX {
             let text = self.draw_once(domain, pan, rng);
-            if Pan::parse(text.as_bytes()).is_err() && self.is_shape(domain, &text) {
-                return Token::parse(&text).map_err(|_| DrawError::Randomness);
+            if Pan::parse(text.as_bytes()).is_err() && self.matches_format(domain, &text) {
+                return CardToken::parse(&text).map_err(|_| GenerateError::Randomness);
             }
         }
-        Err(DrawError::Randomness)
+        Err(GenerateError::Randomness)
     }
 
     /// Whether a token has the form of this domain's tokens. The vault need not look for any other.
-    pub fn admits(self, domain: &TokenDomain, token: &Token) -> bool {
-        self.is_shape(domain, token.as_str())
+    pub fn admits(self, domain: &TokenDomain, token: &CardToken) -> bool {
+        self.matches_format(domain, token.as_str())
     }
 
     fn draw_once<R: CryptoRng + ?Sized>(self, domain: &TokenDomain, pan: &Pan, rng: &mut R) -> String {
@@ -68,18 +68,18 @@ impl Format {
             Self::Opaque => opaque(domain, random(rng)),
             Self::Uuid => uuid(random(rng)),
             Self::Num19 => format!("9{}", symbols(DIGITS, 18, rng)),
-            Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => self.around(pan, ALNUM, rng),
-            Self::Bin6Last4LuhnInvalid => self.around(pan, DIGITS, rng),
+            Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => self.fill_middle(pan, ALNUM, rng),
+            Self::Bin6Last4LuhnInvalid => self.fill_middle(pan, DIGITS, rng),
         }
     }
 
     /// Puts random symbols between the kept digits.
-    fn around<R: CryptoRng + ?Sized>(self, pan: &Pan, alphabet: &[u8], rng: &mut R) -> String {
-        let open = u32::from(pan.digits()).saturating_sub(self.kept());
-        format!("{}{}{}", pan.first(self.kept_first()), symbols(alphabet, open, rng), pan.last())
+    fn fill_middle<R: CryptoRng + ?Sized>(self, pan: &Pan, alphabet: &[u8], rng: &mut R) -> String {
+        let free_digits = u32::from(pan.digits()).saturating_sub(self.preserved_digits());
+        format!("{}{}{}", pan.first(self.preserved_prefix_len()), symbols(alphabet, free_digits, rng), pan.last())
     }
 
-    fn is_shape(self, domain: &TokenDomain, text: &str) -> bool {
+    fn matches_format(self, domain: &TokenDomain, text: &str) -> bool {
         match self {
             Self::Opaque => {
                 let end = text.len().saturating_sub(CHECK_CHARS as usize);
@@ -90,20 +90,20 @@ impl Format {
             }
             Self::Uuid => is_uuid(text),
             Self::Num19 => text.len() == 19 && text.starts_with('9') && is_luhn_invalid(text),
-            Self::Bin6Last4LuhnInvalid => self.is_kept_shape(text) && is_luhn_invalid(text),
+            Self::Bin6Last4LuhnInvalid => self.has_preserved_digits(text) && is_luhn_invalid(text),
             Self::Bin6Last4Alnum | Self::Bin8Last4Alnum => {
                 let letter = text.bytes().any(|b| b.is_ascii_uppercase());
-                letter && self.is_kept_shape(text) && text.bytes().all(|b| ALNUM.contains(&b))
+                letter && self.has_preserved_digits(text) && text.bytes().all(|b| ALNUM.contains(&b))
             }
         }
     }
 
     /// Whether the text has digits wherever the format keeps the card's, and a possible length.
-    fn is_kept_shape(self, text: &str) -> bool {
+    fn has_preserved_digits(self, text: &str) -> bool {
         let last = text.len().saturating_sub(4);
-        let kept = |at: usize| at < self.kept_first() || at >= last;
+        let is_preserved = |at: usize| at < self.preserved_prefix_len() || at >= last;
         let fits = u8::try_from(text.len()).is_ok_and(|digits| self.fits(digits).is_ok());
-        fits && text.len() <= 19 && text.bytes().enumerate().all(|(at, b)| !kept(at) || b.is_ascii_digit())
+        fits && text.len() <= 19 && text.bytes().enumerate().all(|(at, b)| !is_preserved(at) || b.is_ascii_digit())
     }
 }
 
@@ -114,7 +114,7 @@ fn opaque(domain: &TokenDomain, random: [u8; 16]) -> String {
 }
 
 fn domain_chars(domain: &TokenDomain) -> String {
-    base32(low_bits(of_domain("tally/v1/token-domain", domain)), DOMAIN_CHARS)
+    base32(low_bits(domain_hash("tally/v1/token-domain", domain)), DOMAIN_CHARS)
 }
 
 fn check_chars(stem: &str) -> String {

@@ -2,11 +2,11 @@
 
 use crate::helpers::{acme, domain, pan};
 use std::collections::BTreeSet;
-use tally_domain::token::{DataKeyNumber, Token, TokenDomain};
+use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
 use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
 
-fn token(text: &str) -> Token {
-    Token::parse(text).unwrap()
+fn token(text: &str) -> CardToken {
+    CardToken::parse(text).unwrap()
 }
 
 #[test]

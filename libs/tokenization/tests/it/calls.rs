@@ -1,14 +1,14 @@
 //! Client calls round-trip, and have only one encoding.
 
 use tally_domain::digest::Digest;
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 use tally_domain::{RequestId, Subject};
 use tally_tokenization::call::{Call, Import, ROWS_MAX, TokenCall, commitment};
 use tally_tokenization::change::{DomainChange, RotatedKey};
 use tally_tokenization::pan::Form;
 
 fn calls() -> Vec<Call> {
-    let (token, card) = (Token::parse("tok_a").unwrap(), Digest([7; 32]));
+    let (token, card) = (CardToken::parse("tok_a").unwrap(), Digest([7; 32]));
     let import = Some(Import { id: RequestId([1; 16]), source: card });
     vec![
         Call::Tokenize { card },
@@ -57,7 +57,7 @@ fn error_names_the_out_of_range_field() {
     for rows_max in [0, ROWS_MAX + 1] {
         assert!(TokenCall::from_bytes(&call("", Call::RevealMany { rows_max, form: Form::Full })).is_err());
     }
-    let show = || Call::Show { token: Token::parse("t").unwrap() };
+    let show = || Call::Show { token: CardToken::parse("t").unwrap() };
     for bad in ["a b", "ä", &"x".repeat(65)] {
         assert!(TokenCall::from_bytes(&call(bad, show())).is_err(), "{bad}");
     }

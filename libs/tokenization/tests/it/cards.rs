@@ -4,7 +4,7 @@ use crate::helpers::{pan, with_check_digit};
 use proptest::prelude::*;
 use tally_domain::token::Brand;
 use tally_tokenization::Pan;
-use tally_tokenization::pan::{BadPan, Form, Shown};
+use tally_tokenization::pan::{BadPan, Form, RevealedPan};
 
 /// Test numbers as published (read 2026-11-21): Stripe, Braintree (with its UnionPay page), Cybersource, Mastercard Gateway,
 /// Cashfree and PayU (RuPay), T-Bank, Payture and Tochka (Mir). The brand is what the publisher calls it.
@@ -31,10 +31,10 @@ fn refused(input: &[u8]) -> BadPan {
     Pan::parse(input).err().unwrap_or_else(|| panic!("{:?} was accepted", String::from_utf8_lossy(input)))
 }
 
-fn shown(text: &str, form: Form) -> String {
-    match pan(text).show(form) {
-        Shown::Full(full) => String::from_utf8(full.expose().to_vec()).unwrap(),
-        Shown::Part(part) => part,
+fn revealed(text: &str, form: Form) -> String {
+    match pan(text).reveal(form) {
+        RevealedPan::Full(full) => String::from_utf8(full.expose().to_vec()).unwrap(),
+        RevealedPan::Masked(part) => part,
     }
 }
 
@@ -90,7 +90,7 @@ fn only_spaces_and_dashes_are_stripped() {
         "4111\u{2011}1111\u{2013}1111\u{2013}1111",
         "\u{202a}4111111111111111\u{202c}",
     ] {
-        assert_eq!(shown(written, Form::Full), "4111111111111111");
+        assert_eq!(revealed(written, Form::Full), "4111111111111111");
     }
     for odd in [
         &b"4111.1111.1111.1111"[..],
@@ -117,20 +117,20 @@ fn a_verification_code_behind_the_number_is_never_read_as_part_of_it() {
             format!("3782 822463 10005 1{code:03}"),
             format!("3056 930902 5904 {code:03}"),
         ] {
-            assert_eq!(refused(written.as_bytes()), BadPan::Behind, "{written}");
+            assert_eq!(refused(written.as_bytes()), BadPan::TrailingData, "{written}");
         }
     }
     for written in
         ["4111111111111111/1227", "4111111111111111 12/27", "4111111111111111=27121010000", "4111 1111 1111 1111/003"]
     {
-        assert_eq!(refused(written.as_bytes()), BadPan::Behind, "{written}");
+        assert_eq!(refused(written.as_bytes()), BadPan::TrailingData, "{written}");
     }
     for number in PUBLISHED.iter().flat_map(|(_, numbers)| *numbers) {
         let fours = number.as_bytes().chunks(4).map(|group| std::str::from_utf8(group).unwrap()).collect::<Vec<_>>();
-        assert_eq!(shown(&fours.join(" "), Form::Full), *number);
+        assert_eq!(revealed(&fours.join(" "), Form::Full), *number);
         let ((first, rest), last) = (number.split_at(4), number.split_at(10).1);
         let six = format!("{first}-{}-{last}", rest.split_at(6).0);
-        assert_eq!(shown(&six, Form::Full), *number);
+        assert_eq!(revealed(&six, Form::Full), *number);
     }
 }
 
@@ -152,7 +152,7 @@ fn impossible_issuer_is_rejected_despite_a_valid_check_digit() {
 
 #[test]
 fn errors_do_not_echo_the_input() {
-    for bad in [BadPan::Character, BadPan::Length, BadPan::Issuer, BadPan::Behind, BadPan::Luhn] {
+    for bad in [BadPan::Character, BadPan::Length, BadPan::Issuer, BadPan::TrailingData, BadPan::Luhn] {
         let digits: Vec<_> = format!("{bad} {bad:?}").split(|c: char| !c.is_ascii_digit()).map(str::len).collect();
         assert!(digits.iter().all(|run| *run <= 2), "{bad}");
     }
@@ -160,13 +160,13 @@ fn errors_do_not_echo_the_input() {
 
 #[test]
 fn masking_hides_at_least_four_digits() {
-    assert_eq!(shown("4111111111111111", Form::Masked), "************1111");
-    assert_eq!(shown("4111111111111111", Form::BinLast4), "41111111****1111");
-    assert_eq!(shown("378282246310005", Form::BinLast4), "378282*****0005");
-    assert_eq!(shown("6205500000000000004", Form::BinLast4), "62055000*******0004");
+    assert_eq!(revealed("4111111111111111", Form::Masked), "************1111");
+    assert_eq!(revealed("4111111111111111", Form::BinLast4), "41111111****1111");
+    assert_eq!(revealed("378282246310005", Form::BinLast4), "378282*****0005");
+    assert_eq!(revealed("6205500000000000004", Form::BinLast4), "62055000*******0004");
     for length in 12..=19 {
         let text = with_check_digit(&"5".repeat(length - 1));
-        let part = shown(&text, Form::BinLast4);
+        let part = revealed(&text, Form::BinLast4);
         assert_eq!(part.len(), length);
         assert!(part.matches('*').count() >= 4, "{part}");
         let (bin, last4) = (pan(&text).bin().unwrap(), pan(&text).last4().unwrap());

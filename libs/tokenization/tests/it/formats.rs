@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use rand_core::{TryCryptoRng, TryRng};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use tally_domain::token::Token;
-use tally_tokenization::format::{BadFormat, CAPACITY_MIN, DrawError, Load};
+use tally_domain::token::CardToken;
+use tally_tokenization::format::{BadFormat, CAPACITY_MIN, GenerateError, Load};
 use tally_tokenization::{Format, Pan};
 
 const VISA: &str = "4111111111111111";
@@ -52,12 +52,12 @@ fn capacities_match_the_reference() {
 
 #[test]
 fn undersized_format_is_rejected_with_the_capacity_calculation() {
-    let said = too_small(Format::parse("bin8-last4-luhn-invalid"));
-    assert!(said.contains("10^4 - 10^3 = 9000 tokens"), "{said}");
-    let said = too_small(Format::Bin6Last4LuhnInvalid.fits(15));
-    assert!(said.contains("10^5 - 10^4 = 90000 tokens") && said.contains("15 digits"), "{said}");
-    let said = too_small(Format::Bin8Last4Alnum.fits(15));
-    assert!(said.contains("36^3 - 10^3 = 45656 tokens"), "{said}");
+    let message = too_small(Format::parse("bin8-last4-luhn-invalid"));
+    assert!(message.contains("10^4 - 10^3 = 9000 tokens"), "{message}");
+    let message = too_small(Format::Bin6Last4LuhnInvalid.fits(15));
+    assert!(message.contains("10^5 - 10^4 = 90000 tokens") && message.contains("15 digits"), "{message}");
+    let message = too_small(Format::Bin8Last4Alnum.fits(15));
+    assert!(message.contains("36^3 - 10^3 = 45656 tokens"), "{message}");
     too_small(Format::Bin6Last4Alnum.fits(13));
     for (format, least) in [
         (Format::Opaque, 12),
@@ -74,9 +74,9 @@ fn undersized_format_is_rejected_with_the_capacity_calculation() {
 
 #[test]
 fn formats_whose_tokens_could_be_card_numbers_are_refused() {
-    for word in ["bin6-last4-luhn-valid", "bin8-last4-luhn-valid", "bin6-last4-digits"] {
-        let error = Format::parse(word).unwrap_err();
-        assert!(matches!(error, BadFormat::MayBePan { .. }) && error.to_string().contains(word));
+    for name in ["bin6-last4-luhn-valid", "bin8-last4-luhn-valid", "bin6-last4-digits"] {
+        let error = Format::parse(name).unwrap_err();
+        assert!(matches!(error, BadFormat::MayBePan { .. }) && error.to_string().contains(name));
     }
     assert_eq!(Format::parse("Opaque"), Err(BadFormat::Unknown));
     for format in Format::ALL {
@@ -138,7 +138,7 @@ fn mistyped_or_wrong_domain_opaque_token_is_detected() {
         let mut text = token.as_str().as_bytes().to_vec();
         if text[at] != new {
             text[at] = new;
-            let mistyped = Token::parse(std::str::from_utf8(&text).unwrap()).unwrap();
+            let mistyped = CardToken::parse(std::str::from_utf8(&text).unwrap()).unwrap();
             passed += u32::from(Format::Opaque.admits(&acme(), &mistyped));
         }
     }
@@ -150,7 +150,7 @@ fn no_format_accepts_a_pan_or_garbage() {
     let nines = with_check_digit(&"9".repeat(18));
     let numbers = [VISA, "378282246310005", "6205500000000000004", &nines];
     for text in numbers.into_iter().chain(["tok_", "a", "41111A1111", "4111111111111111111A", "9", "----"]) {
-        let token = Token::parse(text).unwrap();
+        let token = CardToken::parse(text).unwrap();
         assert!(Format::ALL.iter().all(|format| !format.admits(&acme(), &token)), "{text}");
     }
 }
@@ -161,12 +161,12 @@ fn stuck_rng_never_yields_a_pan() {
         for format in Format::ALL {
             match format.draw(&acme(), &pan(VISA), &mut Stuck(byte)) {
                 Ok(token) => assert!(Pan::parse(token.as_str().as_bytes()).is_err()),
-                Err(e) => assert_eq!(e, DrawError::Randomness),
+                Err(e) => assert_eq!(e, GenerateError::Randomness),
             }
         }
     }
     // This generator never produces a letter. The draw must fail rather than issue the value or loop forever.
-    assert_eq!(Format::Bin6Last4Alnum.draw(&acme(), &pan(VISA), &mut Stuck(0)), Err(DrawError::Randomness));
+    assert_eq!(Format::Bin6Last4Alnum.draw(&acme(), &pan(VISA), &mut Stuck(0)), Err(GenerateError::Randomness));
 }
 
 #[test]
@@ -206,7 +206,7 @@ proptest! {
             let drawn: Result<BTreeSet<_>, _> =
                 (0..8).map(|_| format.draw(&acme(), &pan(&text), &mut rng)).collect();
             match drawn {
-                Err(e) => prop_assert_eq!(e, DrawError::Format(format.fits(pan(&text).digits()).unwrap_err())),
+                Err(e) => prop_assert_eq!(e, GenerateError::Format(format.fits(pan(&text).digits()).unwrap_err())),
                 Ok(tokens) => {
                     prop_assert!(tokens.len() >= 7, "{:?}", tokens);
                     for token in tokens {

@@ -4,15 +4,15 @@ use crate::helpers::{pan, with_check_digit};
 use proptest::prelude::*;
 use tally_domain::{ClientId, SecretBytes, UnixMillis};
 use tally_tokenization::Pan;
-use tally_tokenization::guard::{DISTINCT_MAX, Guard, GuardLimits, WINDOW_MS};
+use tally_tokenization::guard::{DISTINCT_MAX, EnumerationGuard, GuardLimits, WINDOW_MS};
 use tally_tokenization::luhn;
 
 fn client(name: &str) -> ClientId {
     ClientId::parse(name).unwrap()
 }
 
-fn guard(limits: GuardLimits) -> Guard {
-    Guard::new(limits, SecretBytes::new(vec![7; 32]))
+fn guard(limits: GuardLimits) -> EnumerationGuard {
+    EnumerationGuard::new(limits, SecretBytes::new(vec![7; 32]))
 }
 
 /// A card number that starts with 411111 and ends with 1111; each has another seventh and eighth digit.
@@ -32,13 +32,13 @@ const T: UnixMillis = UnixMillis(1_000_000);
 fn s_4_15_new_neighbouring_pans_are_refused_at_the_limit_but_repeats_are_allowed() {
     let mut g = guard(GuardLimits::default());
     for n in 0..DISTINCT_MAX {
-        g.ask(&client("a"), &neighbour(n), T.plus(n as u64)).unwrap();
+        g.check_query(&client("a"), &neighbour(n), T.plus(n as u64)).unwrap();
     }
-    let refused = g.ask(&client("a"), &neighbour(DISTINCT_MAX), T).unwrap_err();
+    let refused = g.check_query(&client("a"), &neighbour(DISTINCT_MAX), T).unwrap_err();
     assert_eq!(refused.retry_at, T.plus(WINDOW_MS));
-    g.ask(&client("a"), &neighbour(3), T).unwrap();
-    g.ask(&client("b"), &neighbour(DISTINCT_MAX), T).unwrap();
-    g.ask(&client("a"), &pan("5555555555554444"), T).unwrap();
+    g.check_query(&client("a"), &neighbour(3), T).unwrap();
+    g.check_query(&client("b"), &neighbour(DISTINCT_MAX), T).unwrap();
+    g.check_query(&client("a"), &pan("5555555555554444"), T).unwrap();
 }
 
 /// With the first eight and last four of sixteen digits shown, 1,000 candidates remain. Trying them all takes as long
@@ -51,7 +51,7 @@ fn s_4_15_guessing_is_no_faster_with_eight_visible_digits_than_with_six() {
     assert_eq!(all[0].bin().unwrap().as_str(), "41111122", "what is shown stays as it was");
     let mut now = T;
     for guess in &all {
-        while let Err(refused) = g.ask(&client("a"), guess, now) {
+        while let Err(refused) = g.check_query(&client("a"), guess, now) {
             now = refused.retry_at;
         }
     }
@@ -62,28 +62,28 @@ fn s_4_15_guessing_is_no_faster_with_eight_visible_digits_than_with_six() {
 #[test]
 fn s_4_15_each_pan_expires_from_the_sliding_window_separately() {
     let mut g = guard(GuardLimits { distinct_max: 2, ..GuardLimits::default() });
-    g.ask(&client("a"), &neighbour(0), T).unwrap();
-    g.ask(&client("a"), &neighbour(1), T.plus(1_000)).unwrap();
-    let refused = g.ask(&client("a"), &neighbour(2), T.plus(2_000)).unwrap_err();
+    g.check_query(&client("a"), &neighbour(0), T).unwrap();
+    g.check_query(&client("a"), &neighbour(1), T.plus(1_000)).unwrap();
+    let refused = g.check_query(&client("a"), &neighbour(2), T.plus(2_000)).unwrap_err();
     assert_eq!(refused.retry_at, T.plus(WINDOW_MS));
-    g.ask(&client("a"), &neighbour(2), T.plus(WINDOW_MS - 1)).unwrap_err();
-    g.ask(&client("a"), &neighbour(2), T.plus(WINDOW_MS)).unwrap();
-    g.ask(&client("a"), &neighbour(3), T.plus(WINDOW_MS + 999)).unwrap_err();
-    g.ask(&client("a"), &neighbour(3), T.plus(WINDOW_MS + 1_000)).unwrap();
+    g.check_query(&client("a"), &neighbour(2), T.plus(WINDOW_MS - 1)).unwrap_err();
+    g.check_query(&client("a"), &neighbour(2), T.plus(WINDOW_MS)).unwrap();
+    g.check_query(&client("a"), &neighbour(3), T.plus(WINDOW_MS + 999)).unwrap_err();
+    g.check_query(&client("a"), &neighbour(3), T.plus(WINDOW_MS + 1_000)).unwrap();
 }
 
 #[test]
 fn s_4_15_flood_of_other_cards_does_not_evict_a_clients_guess_history() {
-    let mut g = guard(GuardLimits { places_max: 50, ..GuardLimits::default() });
+    let mut g = guard(GuardLimits { buckets_max: 50, ..GuardLimits::default() });
     for n in 0..DISTINCT_MAX {
-        g.ask(&client("a"), &neighbour(n), T).unwrap();
+        g.check_query(&client("a"), &neighbour(n), T).unwrap();
         for other in 0..100 {
             let text = with_check_digit(&format!("52{:02}00{:09}", n, other * 10_000));
-            g.ask(&client("a"), &pan(&text), T.plus(1)).unwrap();
+            g.check_query(&client("a"), &pan(&text), T.plus(1)).unwrap();
         }
         assert!(g.buckets() <= 50);
     }
-    g.ask(&client("a"), &neighbour(DISTINCT_MAX), T.plus(2)).unwrap_err();
+    g.check_query(&client("a"), &neighbour(DISTINCT_MAX), T.plus(2)).unwrap_err();
 }
 
 proptest! {
@@ -91,11 +91,11 @@ proptest! {
     #[test]
     fn no_window_holds_more_than_the_limit(asked in prop::collection::vec((0_usize..6, 0_u64..40), 1..60)) {
         let cards: Vec<Pan> = (0..6).map(neighbour).collect();
-        let limits = GuardLimits { distinct_max: 3, window_ms: 100, places_max: 10 };
+        let limits = GuardLimits { distinct_max: 3, window_ms: 100, buckets_max: 10 };
         let (mut g, mut now, mut answered) = (guard(limits), T, Vec::new());
         for (card, later) in asked {
             now = now.plus(later);
-            if g.ask(&client("a"), &cards[card], now).is_ok() {
+            if g.check_query(&client("a"), &cards[card], now).is_ok() {
                 answered.push((card, now));
             }
             let mut recent: Vec<usize> =

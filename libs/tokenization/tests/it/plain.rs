@@ -2,15 +2,15 @@
 
 use crate::helpers::{acme, pan, rng};
 use std::collections::BTreeSet;
-use tally_domain::token::{Reuse, Token};
+use tally_domain::token::{Reuse, CardToken};
 use tally_domain::wrap::{WrapCall, WrapSpec};
 use tally_domain::{
     Action, ClientId, ClusterId, ContentKind, DerivationPath, Digest, DomainName, EncryptionContext, Intent, KeyName,
     NodeName, Purpose, RequestId, Tenant, UnixMillis,
 };
 use tally_tokenization::pan::Form;
-use tally_tokenization::plain::{card_field, holds_card, without_digits};
-use tally_tokenization::spec::Keeping;
+use tally_tokenization::plain::{field_with_pan, contains_pan, redact_possible_pans};
+use tally_tokenization::spec::Reversibility;
 use tally_tokenization::{Call, DomainSpec, Format, TokenCall};
 
 const CARD: &str = "4111111111111111";
@@ -38,7 +38,7 @@ fn intent(kind: ContentKind, content: Vec<u8>) -> Intent {
 }
 
 fn call(purpose: &str, token: &str) -> Vec<u8> {
-    let token = Token::parse(token).unwrap();
+    let token = CardToken::parse(token).unwrap();
     TokenCall { purpose: purpose.into(), call: Call::Reveal { token, form: Form::Full } }.to_bytes()
 }
 
@@ -51,22 +51,22 @@ fn domain(name: &str) -> Vec<u8> {
     let mut domain = acme();
     domain.name = DomainName::parse(name).unwrap();
     let (home, format) = (NodeName::parse("node-1").unwrap(), Format::Opaque);
-    let (reuse, keeping, brands) = (Reuse::Random, Keeping::OneWay, BTreeSet::new());
+    let (reuse, keeping, brands) = (Reuse::Random, Reversibility::OneWay, BTreeSet::new());
     DomainSpec { domain, home, format, reuse, keeping, life_s: None, brands }.to_bytes()
 }
 
 #[test]
 fn pan_in_a_plaintext_field_is_detected_and_the_field_is_named() {
     let plain = || intent(ContentKind::TokenCall, call("refund", "tok_a"));
-    assert_eq!(card_field(&plain()), None);
-    let with = |kind, content| card_field(&intent(kind, content));
+    assert_eq!(field_with_pan(&plain()), None);
+    let with = |kind, content| field_with_pan(&intent(kind, content));
     for (found, field) in [
-        (card_field(&Intent { note: format!("card {CARD}, urgent"), ..plain() }), "note"),
-        (card_field(&Intent { note: "4111-1111 1111-1111".into(), ..plain() }), "note"),
-        (card_field(&Intent { note: "4111\u{a0}1111\u{2011}1111\u{202f}11\u{200b}11".into(), ..plain() }), "note"),
-        (card_field(&Intent { key: KeyName::parse(CARD).unwrap(), ..plain() }), "key"),
-        (card_field(&Intent { key: KeyName::parse("of-4111-1111-1111-1111").unwrap(), ..plain() }), "key"),
-        (card_field(&Intent { chain: CARD.into(), ..plain() }), "chain"),
+        (field_with_pan(&Intent { note: format!("card {CARD}, urgent"), ..plain() }), "note"),
+        (field_with_pan(&Intent { note: "4111-1111 1111-1111".into(), ..plain() }), "note"),
+        (field_with_pan(&Intent { note: "4111\u{a0}1111\u{2011}1111\u{202f}11\u{200b}11".into(), ..plain() }), "note"),
+        (field_with_pan(&Intent { key: KeyName::parse(CARD).unwrap(), ..plain() }), "key"),
+        (field_with_pan(&Intent { key: KeyName::parse("of-4111-1111-1111-1111").unwrap(), ..plain() }), "key"),
+        (field_with_pan(&Intent { chain: CARD.into(), ..plain() }), "chain"),
         (with(ContentKind::TokenCall, call(CARD, "tok_a")), "purpose"),
         (with(ContentKind::TokenCall, call("refund", CARD)), "token"),
         (with(ContentKind::WrapSpec, wrap("card", CARD)), "context"),
@@ -83,22 +83,22 @@ fn pan_in_a_plaintext_field_is_detected_and_the_field_is_named() {
 #[test]
 fn data_unwraps_with_every_context_that_the_first_release_accepted() {
     let (blob, version) = (Digest([7; 32]), None);
-    let holds = |value: &str, call| {
+    let has_pan = |value: &str, call| {
         let context = EncryptionContext::from_pairs([("of".to_owned(), value.to_owned())]).unwrap();
-        card_field(&intent(ContentKind::WrapSpec, WrapSpec { context, call }.to_bytes())).is_some()
+        field_with_pan(&intent(ContentKind::WrapSpec, WrapSpec { context, call }.to_bytes())).is_some()
     };
     for value in ["4111.1111.1111.1111", "4111_1111_1111_1111", "4111\u{a0}1111\u{a0}1111\u{a0}1111"] {
-        assert!(holds(value, WrapCall::Wrap { commitment: blob, version }), "{value}");
-        assert!(!holds(value, WrapCall::Unwrap { blob }), "{value}");
-        assert!(!holds(value, WrapCall::Rewrap { blob, version }), "{value}");
+        assert!(has_pan(value, WrapCall::Wrap { commitment: blob, version }), "{value}");
+        assert!(!has_pan(value, WrapCall::Unwrap { blob }), "{value}");
+        assert!(!has_pan(value, WrapCall::Rewrap { blob, version }), "{value}");
     }
-    assert!(holds("4111-1111 1111-1111", WrapCall::Unwrap { blob }));
+    assert!(has_pan("4111-1111 1111-1111", WrapCall::Unwrap { blob }));
 }
 
 #[test]
 fn content_to_sign_may_contain_long_numbers() {
     for kind in [ContentKind::Message, ContentKind::Iso20022, ContentKind::TypedData, ContentKind::PersonalMessage] {
-        assert_eq!(card_field(&intent(kind, format!("pay {CARD}").into_bytes())), None, "{kind:?}");
+        assert_eq!(field_with_pan(&intent(kind, format!("pay {CARD}").into_bytes())), None, "{kind:?}");
     }
 }
 
@@ -109,7 +109,7 @@ fn no_token_format_is_mistaken_for_a_pan() {
         for format in Format::ALL.into_iter().filter(|format| format.fits(pan(card).digits()).is_ok()) {
             for _ in 0..500 {
                 let token = format.draw(&acme(), &pan(card), &mut rng).unwrap();
-                assert!(!holds_card(token.as_str().as_bytes()), "{} {token}", format.as_str());
+                assert!(!contains_pan(token.as_str().as_bytes()), "{} {token}", format.as_str());
             }
         }
     }
@@ -117,7 +117,7 @@ fn no_token_format_is_mistaken_for_a_pan() {
 
 #[test]
 fn possible_pans_are_not_echoed_to_the_user_even_if_mistyped() {
-    for (text, shown) in [
+    for (text, expected) in [
         ("'4111111111111111' for", "'[PAN]' for"),
         ("'4111 1111-1111 1112' for", "'[PAN]' for"),
         ("card4111111111111112", "card[PAN]"),
@@ -130,6 +130,6 @@ fn possible_pans_are_not_echoed_to_the_user_even_if_mistyped() {
         ("line 1\nline 2", "line 1\nline 2"),
         ("", ""),
     ] {
-        assert_eq!(without_digits(text), shown);
+        assert_eq!(redact_possible_pans(text), expected);
     }
 }

@@ -3,15 +3,15 @@
 use crate::helpers::acme;
 use proptest::prelude::*;
 use tally_domain::UnixMillis;
-use tally_domain::ports::store::tokens::{CursorWrite, Rotated, RotationRow, RotationState};
-use tally_domain::token::Token;
+use tally_domain::ports::store::tokens::{CursorWrite, RotationKind, RotationRow, RotationState};
+use tally_domain::token::CardToken;
 use tally_tokenization::rotation::{Backwards, Rotation, Running};
 
 const AT: UnixMillis = UnixMillis(5);
 
 fn row(state: RotationState, after: Option<&str>) -> RotationRow {
-    let after = after.map(|text| Token::parse(text).unwrap());
-    RotationRow { what: Rotated::DataKey, to: 2, state, after, done: 0, shred: false, updated_at: UnixMillis(0) }
+    let after = after.map(|text| CardToken::parse(text).unwrap());
+    RotationRow { kind: RotationKind::DataKey, to: 2, state, after, done: 0, shred: false, updated_at: UnixMillis(0) }
 }
 
 fn running(after: Option<&str>) -> Running {
@@ -21,24 +21,24 @@ fn running(after: Option<&str>) -> Running {
     }
 }
 
-fn token(text: &str) -> Token {
-    Token::parse(text).unwrap()
+fn token(text: &str) -> CardToken {
+    CardToken::parse(text).unwrap()
 }
 
 #[test]
 fn page_advances_the_cursor_and_returns_the_write() {
-    let (running, write) = running(None).page(token("b"), 2, AT).unwrap();
+    let (running, write) = running(None).finish_page(token("b"), 2, AT).unwrap();
     assert_eq!(running.after(), Some(&token("b")));
     let expected =
-        CursorWrite::Rotated { domain: acme(), what: Rotated::DataKey, after: token("b"), tokens: 2, at: AT };
+        CursorWrite::Rotated { domain: acme(), kind: RotationKind::DataKey, after: token("b"), tokens: 2, at: AT };
     assert_eq!(write, expected);
-    assert_eq!(running.page(token("b"), 1, AT), Err(Backwards));
+    assert_eq!(running.finish_page(token("b"), 1, AT), Err(Backwards));
 }
 
 #[test]
 fn rotation_pauses_resumes_and_finishes() {
     let (paused, write) = running(Some("m")).pause(AT);
-    let set = |state| CursorWrite::SetRotation { domain: acme(), what: Rotated::DataKey, state, at: AT };
+    let set = |state| CursorWrite::SetRotation { domain: acme(), kind: RotationKind::DataKey, state, at: AT };
     assert_eq!(write, set(RotationState::Paused));
     let (running, write) = paused.resume(AT);
     assert_eq!((running.after(), write), (Some(&token("m")), set(RotationState::Running)));
@@ -68,7 +68,7 @@ proptest! {
             stored = match page.last() {
                 None => Rotation::Finished(running.finish(AT).0).row().clone(),
                 Some(last) => {
-                    let next = running.page(token(last), u32::try_from(page.len()).unwrap(), AT).unwrap().0;
+                    let next = running.finish_page(token(last), u32::try_from(page.len()).unwrap(), AT).unwrap().0;
                     Rotation::Running(next).row().clone()
                 }
             };

@@ -3,7 +3,7 @@
 use crate::helpers::{acme, pan, rng, with_check_digit};
 use proptest::prelude::*;
 use tally_tokenization::Format;
-use tally_tokenization::plain::{holds_card, without_digits};
+use tally_tokenization::plain::{contains_pan, redact_possible_pans};
 use tally_tokenization::scrub::scrub;
 
 fn scrubbed(text: &str) -> String {
@@ -93,7 +93,7 @@ fn digests_ids_tokens_and_timestamps_are_not_scrubbed() {
 }
 
 /// Separators that appear when people copy a card number from a web page, a table, a document or a file name.
-const MARKS: &[&str] = &[
+const SEPARATORS: &[&str] = &[
     "", " ", "-", "\t", ".", "_", "\u{a0}", "\u{2009}", "\u{202f}", "\u{3000}", "\u{2011}", "\u{2013}", "\u{2212}",
     "\u{200b}",
 ];
@@ -102,7 +102,7 @@ proptest! {
     #[test]
     fn pan_is_detected_with_any_separator_and_in_non_ascii_digits(
         stem in "(4[0-9]{14}|51[0-9]{13}|2221[0-9]{11})",
-        mark in prop::sample::select(MARKS),
+        mark in prop::sample::select(SEPARATORS),
         zero in prop::sample::select(&['0', '\u{660}', '\u{6f0}', '\u{966}', '\u{ff10}'][..]),
     ) {
         let number = with_check_digit(&stem);
@@ -110,16 +110,16 @@ proptest! {
         let typed = |digit: &u8| char::from_u32(u32::from(zero) + u32::from(digit - b'0')).unwrap();
         let groups: Vec<String> = number.as_bytes().chunks(4).map(|group| group.iter().map(typed).collect()).collect();
         let text = groups.join(mark);
-        prop_assert!(holds_card(text.as_bytes()));
+        prop_assert!(contains_pan(text.as_bytes()));
         prop_assert_eq!(scrubbed(&format!("<{text}>")), "<[PAN]>");
-        prop_assert_eq!(without_digits(&text), "[PAN]");
+        prop_assert_eq!(redact_possible_pans(&text), "[PAN]");
     }
 
     #[test]
     fn amounts_addresses_and_versions_are_not_scrubbed(groups in prop::collection::vec("[0-9]{1,3}", 1..8), mark in prop::sample::select(&[".", "_", "\t"][..])) {
         let text = groups.join(mark);
         prop_assert_eq!(scrub(text.as_bytes()), (text.clone().into_bytes(), 0));
-        prop_assert_eq!(without_digits(&text), text);
+        prop_assert_eq!(redact_possible_pans(&text), text);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use tally_domain::intent::BadIntent;
 use tally_domain::token::{Brand, Reuse};
 use tally_domain::{NodeName, UnixMillis};
-use tally_tokenization::spec::{BadSpec, Keeping, LIFE_MAX_S, LIFE_MIN_S, Mode, USES_MAX};
+use tally_tokenization::spec::{BadSpec, Reversibility, LIFETIME_MAX_S, LIFETIME_MIN_S, Mode, USES_MAX};
 use tally_tokenization::{DomainSpec, Format};
 
 fn spec() -> DomainSpec {
@@ -14,7 +14,7 @@ fn spec() -> DomainSpec {
         home: NodeName::parse("node-1").unwrap(),
         format: Format::Opaque,
         reuse: Reuse::Random,
-        keeping: Keeping::Reversible { mode: Mode::Hybrid, uses: NonZeroU32::new(3) },
+        keeping: Reversibility::Reversible { mode: Mode::Hybrid, uses: NonZeroU32::new(3) },
         life_s: NonZeroU32::new(86_400),
         brands: [Brand::Visa, Brand::Mastercard].into(),
     }
@@ -27,8 +27,8 @@ fn refused(spec: DomainSpec) -> BadSpec {
 #[test]
 fn spec_encoding_round_trips() {
     let bare = DomainSpec { life_s: None, brands: [].into(), ..spec() };
-    let strict = DomainSpec { keeping: Keeping::Reversible { mode: Mode::Strict, uses: None }, ..spec() };
-    let one_way = DomainSpec { keeping: Keeping::OneWay, reuse: Reuse::PerSubject, ..spec() };
+    let strict = DomainSpec { keeping: Reversibility::Reversible { mode: Mode::Strict, uses: None }, ..spec() };
+    let one_way = DomainSpec { keeping: Reversibility::OneWay, reuse: Reuse::PerSubject, ..spec() };
     for spec in [spec(), bare, strict, one_way] {
         assert_eq!(DomainSpec::from_bytes(&spec.to_bytes()).unwrap(), spec);
     }
@@ -77,8 +77,8 @@ fn non_canonical_encodings_are_rejected() {
 #[test]
 fn format_too_small_for_a_required_brand_is_rejected_with_the_calculation() {
     let of = |format, brands: &[Brand]| DomainSpec { format, brands: brands.iter().copied().collect(), ..spec() };
-    let said = refused(of(Format::Bin6Last4LuhnInvalid, &[Brand::Visa, Brand::Amex])).to_string();
-    assert!(said.starts_with("amex: ") && said.contains("10^5 - 10^4 = 90000 tokens"), "{said}");
+    let message = refused(of(Format::Bin6Last4LuhnInvalid, &[Brand::Visa, Brand::Amex])).to_string();
+    assert!(message.starts_with("amex: ") && message.contains("10^5 - 10^4 = 90000 tokens"), "{message}");
     assert!(of(Format::Bin6Last4Alnum, &[Brand::Visa, Brand::Amex]).check().is_ok());
     assert!(of(Format::Bin8Last4Alnum, &[Brand::Amex]).check().is_err());
     assert!(of(Format::Bin6Last4LuhnInvalid, &[]).check().is_ok());
@@ -92,8 +92,8 @@ fn a_domain_says_which_card_numbers_are_too_short_for_its_format_and_why() {
     };
     let (any, visa) = (of(Format::Bin8Last4Alnum, &[]), of(Format::Bin8Last4Alnum, &[Brand::Visa]));
     for checked in [any, visa] {
-        let why = checked.too_small().unwrap().to_string();
-        assert!(why.contains("36^3 - 10^3 = 45656 tokens for a card number of 15 digits"), "{why}");
+        let message = checked.too_small().unwrap().to_string();
+        assert!(message.contains("36^3 - 10^3 = 45656 tokens for a card number of 15 digits"), "{message}");
         assert_eq!(checked.digits_min(), 16);
     }
     let luhn = of(Format::Bin6Last4LuhnInvalid, &[]);
@@ -106,12 +106,12 @@ fn a_domain_says_which_card_numbers_are_too_short_for_its_format_and_why() {
 
 #[test]
 fn token_lifetimes_and_use_counts_are_bounded() {
-    let life = |s| DomainSpec { life_s: NonZeroU32::new(s), ..spec() };
-    assert_eq!(refused(life(LIFE_MIN_S - 1)), BadSpec::Life);
-    assert_eq!(refused(life(LIFE_MAX_S + 1)), BadSpec::Life);
-    assert!(life(LIFE_MIN_S).check().is_ok() && life(LIFE_MAX_S).check().is_ok());
+    let with_lifetime = |s| DomainSpec { life_s: NonZeroU32::new(s), ..spec() };
+    assert_eq!(refused(with_lifetime(LIFETIME_MIN_S - 1)), BadSpec::Life);
+    assert_eq!(refused(with_lifetime(LIFETIME_MAX_S + 1)), BadSpec::Life);
+    assert!(with_lifetime(LIFETIME_MIN_S).check().is_ok() && with_lifetime(LIFETIME_MAX_S).check().is_ok());
     let uses = |n, reuse| {
-        let keeping = Keeping::Reversible { mode: Mode::Strict, uses: NonZeroU32::new(n) };
+        let keeping = Reversibility::Reversible { mode: Mode::Strict, uses: NonZeroU32::new(n) };
         DomainSpec { keeping, reuse, ..spec() }
     };
     assert_eq!(refused(uses(USES_MAX + 1, Reuse::Random)), BadSpec::Uses);
@@ -123,11 +123,11 @@ fn token_lifetimes_and_use_counts_are_bounded() {
 #[test]
 fn validated_domain_describes_its_tokens() {
     let checked = spec().check().unwrap();
-    assert!(checked.takes(Brand::Visa) && !checked.takes(Brand::Amex) && !checked.takes(Brand::Unknown));
+    assert!(checked.accepts(Brand::Visa) && !checked.accepts(Brand::Amex) && !checked.accepts(Brand::Unknown));
     assert_eq!(checked.expiry(UnixMillis(5)), Some(UnixMillis(86_400_005)));
     assert_eq!(checked.uses(), Some(3));
-    let open = DomainSpec { brands: [].into(), life_s: None, keeping: Keeping::OneWay, ..spec() }.check().unwrap();
-    assert!(open.takes(Brand::Unknown));
+    let open = DomainSpec { brands: [].into(), life_s: None, keeping: Reversibility::OneWay, ..spec() }.check().unwrap();
+    assert!(open.accepts(Brand::Unknown));
     assert_eq!((open.expiry(UnixMillis(5)), open.uses()), (None, None));
     assert_eq!(open.spec().format, Format::Opaque);
 }

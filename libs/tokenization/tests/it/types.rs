@@ -1,9 +1,9 @@
 //! A card number cannot be shown, copied, compared or serialised: programs that try do not compile.
 //! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
-use tally_tokenization::guard::Guard;
+use tally_tokenization::guard::EnumerationGuard;
 use tally_tokenization::life::Active;
-use tally_tokenization::pan::{Pan, Shown};
+use tally_tokenization::pan::{Pan, RevealedPan};
 
 /// `probe` is ambiguous, and so does not compile, for a type that has the trait.
 trait Probe<Case> {
@@ -25,8 +25,8 @@ impl<T: std::hash::Hash> Probe<CanHash> for T {}
 
 const _: fn() = || {
     <Pan as Probe<_>>::probe();
-    <Shown as Probe<_>>::probe();
-    <Guard as Probe<_>>::probe();
+    <RevealedPan as Probe<_>>::probe();
+    <EnumerationGuard as Probe<_>>::probe();
 };
 
 trait ProbeClone<Case> {

@@ -74,7 +74,7 @@ pub(crate) enum Value {
 }
 
 /// Why a function's arguments cannot be decoded.
-pub(super) enum Unread {
+pub(super) enum UnsupportedArg {
     /// An argument has a type that rules cannot represent.
     Type(String),
     /// An argument has a name that rules cannot refer to.
@@ -82,54 +82,54 @@ pub(super) enum Unread {
 }
 
 /// The arguments of a function by name. Those without a name are `arg0`, `arg1` and so on.
-pub(super) fn of_args(params: &[Param]) -> Result<Vec<(String, Kind)>, Unread> {
-    let mut room = VALUES_MAX;
-    of_all(params, DEPTH_MAX, &mut room)
+pub(super) fn parse_args(params: &[Param]) -> Result<Vec<(String, Kind)>, UnsupportedArg> {
+    let mut budget = VALUES_MAX;
+    parse_params(params, DEPTH_MAX, &mut budget)
 }
 
-fn of_all(params: &[Param], depth: usize, room: &mut usize) -> Result<Vec<(String, Kind)>, Unread> {
+fn parse_params(params: &[Param], depth: usize, budget: &mut usize) -> Result<Vec<(String, Kind)>, UnsupportedArg> {
     let mut names = BTreeSet::new();
     let mut found = Vec::new();
     for (at, param) in params.iter().enumerate() {
         let name = if param.name.is_empty() { format!("arg{at}") } else { param.name.clone() };
         if name.len() > NAME_MAX_BYTES {
             let problem = Problem::TooLarge { what: "the length of an argument's name", limit: NAME_MAX_BYTES };
-            return Err(Unread::Name(problem));
+            return Err(UnsupportedArg::Name(problem));
         }
         if !names.insert(name.clone()) {
-            return Err(Unread::Name(Problem::Duplicate { what: "argument", value: name }));
+            return Err(UnsupportedArg::Name(Problem::Duplicate { what: "argument", value: name }));
         }
-        found.push((name, of(param, depth, room)?));
+        found.push((name, of(param, depth, budget)?));
     }
     Ok(found)
 }
 
-fn of(param: &Param, depth: usize, room: &mut usize) -> Result<Kind, Unread> {
-    let unread = |why: &str| Unread::Type(format!("its argument of type {} is not read: {why}", param.ty));
-    *room = room.checked_sub(1).ok_or_else(|| unread("there are too many"))?;
+fn of(param: &Param, depth: usize, budget: &mut usize) -> Result<Kind, UnsupportedArg> {
+    let unsupported = |why: &str| UnsupportedArg::Type(format!("its argument of type {} is not read: {why}", param.ty));
+    *budget = budget.checked_sub(1).ok_or_else(|| unsupported("there are too many"))?;
     if param.ty == "tuple" {
-        let depth = depth.checked_sub(1).ok_or_else(|| unread("it is too deep"))?;
-        return Ok(Kind::Record(of_all(&param.components, depth, room)?));
+        let depth = depth.checked_sub(1).ok_or_else(|| unsupported("it is too deep"))?;
+        return Ok(Kind::Record(parse_params(&param.components, depth, budget)?));
     }
     if param.ty.len() > NAME_MAX_BYTES {
-        return Err(Unread::Type("the name of a type is too long".into()));
+        return Err(UnsupportedArg::Type("the name of a type is too long".into()));
     }
-    let known = DynSolType::parse(&param.ty).ok();
-    let list = |of: &DynSolType| word(of).map(|kind| Kind::Set(Box::new(kind)));
-    let kind = known.as_ref().and_then(|known| match known {
+    let sol_type = DynSolType::parse(&param.ty).ok();
+    let list = |of: &DynSolType| single_word_kind(of).map(|kind| Kind::Set(Box::new(kind)));
+    let kind = sol_type.as_ref().and_then(|sol_type| match sol_type {
         DynSolType::Bytes => Some(Kind::Bytes),
         DynSolType::String => Some(Kind::Text),
         DynSolType::Array(of) => list(of),
         DynSolType::FixedArray(of, length) if *length <= LIST_MAX => list(of),
-        other => word(other),
+        other => single_word_kind(other),
     });
-    kind.ok_or_else(|| unread("only numbers, addresses, bytes, text, tuples of them, and lists of words are"))
+    kind.ok_or_else(|| unsupported("only numbers, addresses, bytes, text, tuples of them, and lists of words are"))
 }
 
 /// Maps the types that occupy one word of call data. Only arrays of these are decoded. Elements of other types could
 /// overlap, so a small input could expand into a very large value.
-fn word(known: &DynSolType) -> Option<Kind> {
-    match known {
+fn single_word_kind(sol_type: &DynSolType) -> Option<Kind> {
+    match sol_type {
         DynSolType::Address => Some(Kind::Address),
         DynSolType::Bool => Some(Kind::Bool),
         DynSolType::FixedBytes(_) => Some(Kind::Bytes),
@@ -166,14 +166,14 @@ impl Kind {
                 let amount = Amount(n.to_be_bytes());
                 Ok(Value::Units { amount, symbol: symbol.clone(), decimals: *decimals })
             }
-            (Self::Bytes, DynSolValue::FixedBytes(word, size)) => {
-                let (bytes, rest) = word.split_at_checked(*size).ok_or(None)?;
+            (Self::Bytes, DynSolValue::FixedBytes(single_word_kind, size)) => {
+                let (bytes, rest) = single_word_kind.split_at_checked(*size).ok_or(None)?;
                 let padded = rest.iter().all(|b| *b == 0);
                 padded.then(|| Value::Text(hex::encode_prefixed(bytes))).ok_or(None)
             }
-            (Self::Bytes, DynSolValue::Bytes(bytes)) => Ok(Value::Text(hex::encode_prefixed(short(bytes)?))),
+            (Self::Bytes, DynSolValue::Bytes(bytes)) => Ok(Value::Text(hex::encode_prefixed(check_length(bytes)?))),
             (Self::Text, DynSolValue::String(text)) => {
-                short(text.as_bytes())?;
+                check_length(text.as_bytes())?;
                 Ok(Value::Text(text.clone()))
             }
             (Self::Set(of), DynSolValue::Array(all) | DynSolValue::FixedArray(all)) => {
@@ -207,7 +207,7 @@ fn digits(number: &DynSolValue) -> Result<String, Option<String>> {
     }
 }
 
-fn short(bytes: &[u8]) -> Result<&[u8], Option<String>> {
+fn check_length(bytes: &[u8]) -> Result<&[u8], Option<String>> {
     let length = bytes.len();
     if length > TEXT_MAX_BYTES {
         return Err(Some(format!("{length} bytes; up to {TEXT_MAX_BYTES} are looked into")));

@@ -9,18 +9,18 @@ use alloy_json_abi::{Function, JsonAbi, Param, StateMutability};
 const DEPTH_MAX: usize = 8;
 
 /// The maximum number of characters that an error quotes, which is enough to find the signature.
-const SHOWN_MAX_CHARS: usize = 100;
+const QUOTE_MAX_CHARS: usize = 100;
 
 /// Keywords that start declarations which a transaction cannot call by name.
-const OTHERS: [&str; 5] = ["constructor", "error", "event", "fallback", "receive"];
+const NON_FUNCTION_KEYWORDS: [&str; 5] = ["constructor", "error", "event", "fallback", "receive"];
 
 /// Solidity keywords that can appear between an argument's type and its name.
-const PLACES: [&str; 4] = ["calldata", "memory", "payable", "storage"];
+const PARAM_MODIFIERS: [&str; 4] = ["calldata", "memory", "payable", "storage"];
 
 const FORM: &str = "a function is written as `function transfer(address to, uint256 amount)`";
 
 /// Whether an ABI is in the human-readable format.
-pub(super) fn are_in(text: &str) -> bool {
+pub(super) fn is_human_readable(text: &str) -> bool {
     text.trim_start().strip_prefix('[').is_some_and(|list| list.trim_start().starts_with('"'))
 }
 
@@ -29,8 +29,8 @@ pub(super) fn read(texts: &[String]) -> Result<JsonAbi, String> {
     let mut abi = JsonAbi::new();
     for text in texts {
         let declared = function(text);
-        let beginning = || text.chars().take(SHOWN_MAX_CHARS).collect::<String>();
-        if let Some(function) = declared.map_err(|why| format!("`{}`: {why}", beginning()))? {
+        let excerpt = || text.chars().take(QUOTE_MAX_CHARS).collect::<String>();
+        if let Some(function) = declared.map_err(|why| format!("`{}`: {why}", excerpt()))? {
             abi.functions.entry(function.name.clone()).or_default().push(function);
         }
     }
@@ -40,26 +40,26 @@ pub(super) fn read(texts: &[String]) -> Result<JsonAbi, String> {
 /// The function that a text declares; `None` if it declares something else.
 fn function(text: &str) -> Result<Option<Function>, &'static str> {
     let text = text.trim();
-    if text.split(|c: char| !c.is_ascii_alphabetic()).next().is_some_and(|word| OTHERS.contains(&word)) {
+    if text.split(|c: char| !c.is_ascii_alphabetic()).next().is_some_and(|word| NON_FUNCTION_KEYWORDS.contains(&word)) {
         return Ok(None);
     }
     let (name, rest) = text.strip_prefix("function ").and_then(|rest| rest.split_once('(')).ok_or(FORM)?;
     let name = name.trim();
-    let is_word = name.starts_with(|c: char| !c.is_ascii_digit())
+    let is_identifier = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'$'));
-    let (inputs, after) = enclosed(rest).filter(|_| is_word).ok_or(FORM)?;
+    let (inputs, after) = split_at_closing_paren(rest).filter(|_| is_identifier).ok_or(FORM)?;
     let mut words = after.split_whitespace().take_while(|word| !word.starts_with("returns"));
-    let reads = words.any(|word| matches!(word.trim_end_matches(';'), "constant" | "pure" | "view"));
+    let is_read_only = words.any(|word| matches!(word.trim_end_matches(';'), "constant" | "pure" | "view"));
     Ok(Some(Function {
         name: name.to_owned(),
         inputs: params(inputs, DEPTH_MAX)?,
         outputs: Vec::new(),
-        state_mutability: if reads { StateMutability::View } else { StateMutability::NonPayable },
+        state_mutability: if is_read_only { StateMutability::View } else { StateMutability::NonPayable },
     }))
 }
 
 /// Splits a text at the parenthesis that closes the one before the text.
-fn enclosed(text: &str) -> Option<(&str, &str)> {
+fn split_at_closing_paren(text: &str) -> Option<(&str, &str)> {
     let mut open = 1_usize;
     let end = text.find(|c: char| {
         match c {
@@ -80,7 +80,7 @@ fn params(list: &str, depth: usize) -> Result<Vec<Param>, &'static str> {
     }
     let depth = depth.checked_sub(1).ok_or("tuples are nested too deeply")?;
     let mut open = 0_usize;
-    let between = |c: char| {
+    let is_separator = |c: char| {
         match c {
             '(' => open += 1,
             ')' => open = open.saturating_sub(1),
@@ -88,7 +88,7 @@ fn params(list: &str, depth: usize) -> Result<Vec<Param>, &'static str> {
         }
         c == ',' && open == 0
     };
-    list.split(between).map(|one| param(one.trim(), depth)).collect()
+    list.split(is_separator).map(|one| param(one.trim(), depth)).collect()
 }
 
 /// An argument: `uint256 amount`, `address[] calldata to`, `tuple(address token, uint256 amount)[] items`.
@@ -96,7 +96,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
     let tuple = text.strip_prefix("tuple").unwrap_or(text).trim_start().strip_prefix('(');
     let (kind, components, names) = match tuple {
         Some(inner) => {
-            let (inner, rest) = enclosed(inner).ok_or(FORM)?;
+            let (inner, rest) = split_at_closing_paren(inner).ok_or(FORM)?;
             let (sizes, names) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
             let components = params(inner, depth)?;
             if components.is_empty() {
@@ -106,7 +106,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
         }
         None => {
             let (kind, names) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-            let kind = in_full(kind);
+            let kind = canonical_type(kind);
             // Selectors are computed from ABI types, so user-defined types cannot be used.
             DynSolType::parse(&kind).map_err(
                 |_| "an argument has a user-defined type: write a struct as `tuple(...)`, a contract as `address`, an enum as `uint8`",
@@ -114,7 +114,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
             (kind, Vec::new(), names)
         }
     };
-    let mut names = names.split_whitespace().filter(|word| !PLACES.contains(word));
+    let mut names = names.split_whitespace().filter(|word| !PARAM_MODIFIERS.contains(word));
     let name = names.next().unwrap_or_default();
     if names.next().is_some() {
         return Err(FORM);
@@ -123,7 +123,7 @@ fn param(text: &str, depth: usize) -> Result<Param, &'static str> {
 }
 
 /// `uint` and `int` are short for `uint256` and `int256`, and selectors are made of the long names.
-fn in_full(kind: &str) -> String {
+fn canonical_type(kind: &str) -> String {
     let short = ["uint", "int"].into_iter().find_map(|root| {
         let sizes = kind.strip_prefix(root).filter(|rest| rest.is_empty() || rest.starts_with('['))?;
         Some(format!("{root}256{sizes}"))

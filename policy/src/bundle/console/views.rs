@@ -7,7 +7,7 @@ use crate::bundle::Bundle;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;
 use std::fmt;
-use tally_domain::{ClientId, KeyName, PersonName, Tenant};
+use tally_domain::{ClientId, KeyName, ApproverName, Tenant};
 use toml::Spanned;
 
 /// Stands for all tenants.
@@ -49,7 +49,7 @@ pub(super) struct ViewToml {
 
 /// One user's console permissions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sight {
+pub struct UserAccess {
     /// The user's groups. The user sees the requests that have needed approval from one of them.
     pub groups: BTreeSet<String>,
     /// The view rules for these groups.
@@ -64,8 +64,8 @@ impl View {
     pub(super) fn load(source: &Source<'_>, row: &ViewToml, groups: &Groups) -> Result<Self, BundleError> {
         let group = row.group.get_ref().clone();
         if groups.group(&group).is_none() {
-            let known = "approver groups are defined in groups.toml";
-            return Err(source.error(&row.group, Problem::UnknownName { what: "approver group", name: group, known }));
+            let entry = "approver groups are defined in groups.toml";
+            return Err(source.error(&row.group, Problem::UnknownName { what: "approver group", name: group, known: entry }));
         }
         if row.tenants.is_empty() && (row.keys.is_some() || row.screens.is_empty()) {
             let message = "a view needs `tenants`, such as [\"acme\"] or [\"*\"], unless it has only `screens`".into();
@@ -79,7 +79,7 @@ impl View {
         Ok(Self { group, tenants, keys, screens: row.screens.clone() })
     }
 
-    fn shows(&self, tenant: &Tenant, key: &KeyName) -> bool {
+    fn covers(&self, tenant: &Tenant, key: &KeyName) -> bool {
         self.tenants.as_ref().is_none_or(|all| all.contains(tenant))
             && self.keys.as_ref().is_none_or(|all| all.contains(key))
     }
@@ -103,35 +103,35 @@ impl fmt::Display for View {
     }
 }
 
-impl Sight {
+impl UserAccess {
     /// Whether a view rule shows the user all requests for this tenant's key.
     pub fn views(&self, tenant: &Tenant, key: &KeyName) -> bool {
-        self.views.iter().any(|view| view.shows(tenant, key))
+        self.views.iter().any(|view| view.covers(tenant, key))
     }
 
     /// Whether the user may open a screen. Admins need the rules screen to sign bundles, and operators need the nodes
     /// screen to freeze.
-    pub fn opens(&self, screen: Screen) -> bool {
-        let by_office = match screen {
+    pub fn can_open(&self, screen: Screen) -> bool {
+        let by_role = match screen {
             Screen::Rules => self.admin,
             Screen::Nodes => !self.clients.is_empty(),
         };
-        by_office || self.views.iter().any(|view| view.screens.contains(&screen))
+        by_role || self.views.iter().any(|view| view.screens.contains(&screen))
     }
 }
 
 impl Bundle {
     /// Returns a user's permissions, which are empty if the bundle does not list the user.
-    pub fn sight(&self, person: &PersonName) -> Sight {
-        let (Some(console), Some(known)) = (self.console(), self.groups.person(person)) else {
-            return Sight::default();
+    pub fn user_access(&self, user: &ApproverName) -> UserAccess {
+        let (Some(console), Some(entry)) = (self.console(), self.groups.approver(user)) else {
+            return UserAccess::default();
         };
-        let groups = self.groups.of(person);
-        Sight {
+        let groups = self.groups.groups_of(user);
+        UserAccess {
             views: console.views.iter().filter(|view| groups.contains(&view.group)).cloned().collect(),
             groups,
-            clients: known.clients.clone(),
-            admin: console.passkeys.iter().any(|enrolled| enrolled.person == *person && enrolled.admin),
+            clients: entry.clients.clone(),
+            admin: console.passkeys.iter().any(|enrolled| enrolled.user == *user && enrolled.admin),
         }
     }
 }

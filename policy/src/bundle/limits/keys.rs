@@ -1,7 +1,7 @@
 //! Finds limits on keys that the rules do not mention.
 
 use super::LimitsToml;
-use crate::bundle::doubts::Doubts;
+use crate::bundle::doubts::Warnings;
 use crate::bundle::keys::KeyNames;
 use crate::bundle::reading::{self, Source};
 use crate::error::{BundleError, Problem};
@@ -14,7 +14,7 @@ pub(in crate::bundle) fn check_keys(
     text: &str,
     names: &KeyNames,
     rules: &Rules,
-    doubts: &Doubts,
+    warnings: &Warnings,
 ) -> Result<(), BundleError> {
     let source = Source { file, text };
     let rows: LimitsToml = reading::toml(file, text)?;
@@ -23,8 +23,8 @@ pub(in crate::bundle) fn check_keys(
             let why = "no permit lets anybody use its key";
             (!rules.may_use(key.get_ref())).then_some(Problem::NeverApplies { why })
         };
-        if let Some(problem) = names.slip(key.get_ref()).or_else(unused) {
-            doubts.warn(source.error(key, problem));
+        if let Some(problem) = names.likely_typo(key.get_ref()).or_else(unused) {
+            warnings.warn(source.error(key, problem));
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ const IBAN_MIN_DIGITS: usize = 8;
 const GROUP_CHARS: usize = 4;
 
 /// How many addresses and accounts are in a text.
-pub(super) fn count(text: &str) -> usize {
+pub(super) fn count_payees(text: &str) -> usize {
     let named = text.split_whitespace().filter(|word| word.starts_with("other:") && word.contains('/')).count();
     let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let (mut found, mut rest) = (named, words.as_slice());
@@ -42,8 +42,8 @@ pub(super) fn count(text: &str) -> usize {
 /// Explains why a text that looks like a single IBAN is invalid.
 pub(super) fn bad_iban(text: &str) -> Option<BadIban> {
     let joined: String = text.split_whitespace().collect();
-    let is_meant = starts_as_iban(&joined) && joined.bytes().all(|b| b.is_ascii_alphanumeric());
-    is_meant.then(|| Account::registered_iban(&joined.to_ascii_uppercase()).err()).flatten()
+    let looks_like_iban = has_iban_prefix(&joined) && joined.bytes().all(|b| b.is_ascii_alphanumeric());
+    looks_like_iban.then(|| Account::registered_iban(&joined.to_ascii_uppercase()).err()).flatten()
 }
 
 fn is_address(word: &str) -> bool {
@@ -58,12 +58,12 @@ fn is_address(word: &str) -> bool {
 /// Whether a word was meant as an address of Bitcoin or Solana. Long words of any language have no digits.
 pub(crate) fn is_base58_or_bech32(word: &str) -> bool {
     let is_long = word.len() >= BASE58_MIN_CHARS && word.bytes().all(|b| b.is_ascii_alphanumeric());
-    let is_iban = starts_as_iban(word) && word.len() <= IBAN_MAX_CHARS;
+    let is_iban = has_iban_prefix(word) && word.len() <= IBAN_MAX_CHARS;
     is_long && !is_iban && (word.contains(|c: char| c.is_ascii_digit()) || any_address(word).is_some())
 }
 
 /// Two letters and two digits.
-fn starts_as_iban(word: &str) -> bool {
+fn has_iban_prefix(word: &str) -> bool {
     matches!(word.as_bytes(), [a, b, c, d, ..]
         if a.is_ascii_alphabetic() && b.is_ascii_alphabetic() && c.is_ascii_digit() && d.is_ascii_digit())
 }
@@ -74,7 +74,7 @@ fn iban_groups(first: &str, after: &[&str]) -> Option<usize> {
     let (mut joined, mut groups) = (first.to_owned(), 0);
     for word in after {
         let is_group = word.len() <= GROUP_CHARS || word.bytes().all(|b| b.is_ascii_digit());
-        let is_next = joined.len() >= IBAN_MIN_CHARS && starts_as_iban(word);
+        let is_next = joined.len() >= IBAN_MIN_CHARS && has_iban_prefix(word);
         if !is_group || is_next {
             break;
         }
@@ -82,6 +82,6 @@ fn iban_groups(first: &str, after: &[&str]) -> Option<usize> {
         groups += 1;
     }
     let digits = joined.bytes().skip(GROUP_CHARS).filter(u8::is_ascii_digit).count();
-    let is_iban = starts_as_iban(&joined) && joined.len() >= IBAN_MIN_CHARS && digits >= IBAN_MIN_DIGITS;
+    let is_iban = has_iban_prefix(&joined) && joined.len() >= IBAN_MIN_CHARS && digits >= IBAN_MIN_DIGITS;
     is_iban.then_some(groups)
 }

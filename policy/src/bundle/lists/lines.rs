@@ -19,7 +19,7 @@ const TOP_LINES: usize = 10;
 const ACCOUNT_DIGITS: usize = 5;
 
 /// Reads the whole line as one entry, as edition 1 does.
-pub(super) fn whole(line: &str) -> Vec<Field<'_>> {
+pub(super) fn single_field(line: &str) -> Vec<Field<'_>> {
     let entry = line.split('#').next().unwrap_or_default();
     let text = entry.trim();
     if text.is_empty() { Vec::new() } else { vec![(entry.len() - entry.trim_start().len(), text)] }
@@ -37,10 +37,10 @@ pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Resu
             '"' => quoted = !quoted,
             '#' if !quoted => {
                 let (before, after) = (line.get(start..at).unwrap_or_default(), line.get(at + 1..).unwrap_or_default());
-                let apart = before.ends_with(char::is_whitespace) && !after.starts_with(char::is_alphanumeric);
-                let behind_entry = is_entry(before.trim()) || alike::count(before) > 0;
+                let is_spaced = before.ends_with(char::is_whitespace) && !after.starts_with(char::is_alphanumeric);
+                let follows_entry = is_entry(before.trim()) || alike::count_payees(before) > 0;
                 let in_table = !separators.is_empty() || after.contains(SEPARATORS);
-                if !apart && !behind_entry && in_table && !line.trim_start().starts_with('#') {
+                if !is_spaced && !follows_entry && in_table && !line.trim_start().starts_with('#') {
                     return Err(at);
                 }
                 end = at;
@@ -56,13 +56,13 @@ pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Resu
         }
     }
     let line = line.get(..end).unwrap_or_default();
-    let mut cuts = separators.into_iter().map(|separator| cut(line, separator));
-    let first = cuts.next().unwrap_or_else(|| field(line, 0, end).into_iter().collect());
+    let mut splits = separators.into_iter().map(|separator| split_fields(line, separator));
+    let first = splits.next().unwrap_or_else(|| field(line, 0, end).into_iter().collect());
     let has_entry = |fields: &Vec<Field<'_>>| fields.iter().any(|(_, field)| is_entry(field));
-    Ok(if has_entry(&first) { first } else { cuts.find(has_entry).unwrap_or(first) })
+    Ok(if has_entry(&first) { first } else { splits.find(has_entry).unwrap_or(first) })
 }
 
-fn cut(line: &str, separator: char) -> Vec<Field<'_>> {
+fn split_fields(line: &str, separator: char) -> Vec<Field<'_>> {
     let (mut found, mut start, mut quoted) = (Vec::new(), 0, false);
     for (at, c) in line.char_indices() {
         match c {
@@ -90,11 +90,11 @@ fn field(line: &str, start: usize, end: usize) -> Option<Field<'_>> {
 /// Where the entries of a table begin: after its headings, and the lines that a spreadsheet has above them. No line is
 /// skipped that may be an entry.
 pub(super) fn after_headings(text: &str) -> usize {
-    let (mut at, mut begins) = (0, 0);
+    let (mut at, mut data_start) = (0, 0);
     for line in text.split_inclusive('\n').take(TOP_LINES) {
         at += line.len();
         let bare = line.trim().trim_matches('"');
-        let may_be_entry = alike::count(line) > 0
+        let may_be_entry = alike::count_payees(line) > 0
             || line.split(|c: char| !c.is_alphanumeric()).any(|word| {
                 word.starts_with("0x") || word.bytes().filter(u8::is_ascii_digit).count() >= ACCOUNT_DIGITS
             });
@@ -102,12 +102,12 @@ pub(super) fn after_headings(text: &str) -> usize {
             break;
         }
         // Spreadsheets state the separator of their columns like this.
-        let says_separator = bare.strip_prefix("sep=").is_some_and(|rest| rest.chars().count() <= 1);
-        if says_separator || is_heading(bare) {
-            begins = at;
+        let declares_separator = bare.strip_prefix("sep=").is_some_and(|rest| rest.chars().count() <= 1);
+        if declares_separator || is_heading(bare) {
+            data_start = at;
         }
     }
-    begins
+    data_start
 }
 
 /// Whether a line has the headings of the columns.

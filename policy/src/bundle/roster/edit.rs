@@ -30,41 +30,41 @@ pub fn with_nodes_and_voting(
 ) -> Result<String, BundleError> {
     let before = read_roster(text)?;
     let rows: RosterToml = reading::toml(ROSTER, text)?;
-    let as_file = |part: String| if text.contains("\r\n") { part.replace('\n', "\r\n") } else { part };
+    let with_line_endings = |part: String| if text.contains("\r\n") { part.replace('\n', "\r\n") } else { part };
     let mut edited = text.to_owned();
     for (row, old) in rows.node.iter().zip(&before.nodes).rev() {
-        let place = place(row);
-        if !text.get(place.clone()).is_some_and(|entry| entry.starts_with("[[")) {
+        let span = span(row);
+        if !text.get(span.clone()).is_some_and(|entry| entry.starts_with("[[")) {
             let message = "write each node as a table `[[node]]`, or edit the file by hand".into();
-            return Err(BundleError::at(ROSTER, text, place.start, Problem::Toml { message }));
+            return Err(BundleError::at(ROSTER, text, span.start, Problem::Toml { message }));
         }
         let new = nodes.iter().find(|node| node.name == old.name);
         if new != Some(old) {
-            edited.replace_range(place, &as_file(new.map(node_entry).unwrap_or_default()));
+            edited.replace_range(span, &with_line_endings(new.map(node_entry).unwrap_or_default()));
         }
     }
     for node in nodes.iter().filter(|node| before.node(&node.name).is_none()) {
-        edited += &as_file(format!("\n{}\n", node_entry(node)));
+        edited += &with_line_endings(format!("\n{}\n", node_entry(node)));
     }
     if let Some(Tolerance { faulty, restored }) = voting {
         match reading::toml::<RosterToml>(ROSTER, &edited)?.voting.map(Spanned::into_inner) {
-            None => edited += &as_file(format!("\n[voting]\nfaulty = {faulty}\nrestored = {restored}\n")),
+            None => edited += &with_line_endings(format!("\n[voting]\nfaulty = {faulty}\nrestored = {restored}\n")),
             Some(old) => {
                 let mut values = [(old.faulty.span(), faulty), (old.restored.span(), restored)];
-                values.sort_by_key(|(place, _)| place.start);
-                values.into_iter().rev().for_each(|(place, value)| edited.replace_range(place, &value.to_string()));
+                values.sort_by_key(|(span, _)| span.start);
+                values.into_iter().rev().for_each(|(span, value)| edited.replace_range(span, &value.to_string()));
             }
         }
     }
     if read_roster(&edited)?.voters() != before.voters() {
-        edited += &as_file(earlier_entry(&before, keys_lost));
+        edited += &with_line_endings(earlier_entry(&before, keys_lost));
     }
     read_roster(&edited)?;
     Ok(edited)
 }
 
 /// Returns the byte range from a table's header to the end of its last value.
-fn place(row: &Spanned<NodeToml>) -> Range<usize> {
+fn span(row: &Spanned<NodeToml>) -> Range<usize> {
     let NodeToml { name, role, address, identity, tls_spki_sha256, next_tls_spki_sha256 } = row.get_ref();
     let values = [name, role, address, identity, tls_spki_sha256].into_iter().chain(next_tls_spki_sha256);
     row.span().start..values.map(|value| value.span().end).max().unwrap_or(row.span().end)

@@ -1,9 +1,9 @@
 //! Cases for EVM chains: transfers, allowances, typed data, and calls of contracts.
 
-use super::{Reader, TIME_FORM, moment};
+use super::{Reader, TIME_FORM, parse_utc};
 use crate::error::{BundleError, Problem};
 use tally_domain::facts::{
-    Allowance, Amount, AssetRef, Facts, Most, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts, UnreadCall,
+    Allowance, Amount, AssetRef, Facts, AllowanceCap, Movement, OpaqueFacts, TransactionFacts, TypedDataFacts, UndecodedCall,
 };
 use tally_domain::{Edition, Network};
 use toml::Spanned;
@@ -25,12 +25,12 @@ pub(super) struct TransferToml {
     fee: Spanned<String>,
     /// Further movements of the same transaction.
     #[serde(default)]
-    also: Vec<MoveToml>,
+    also: Vec<MovementToml>,
 }
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-struct MoveToml {
+struct MovementToml {
     asset: Spanned<String>,
     amount: Spanned<String>,
     to: Spanned<String>,
@@ -90,20 +90,20 @@ impl Reader<'_> {
         let contract = self.bundle.contracts.by_name(row.contract.get_ref());
         let (chain, to, mut functions) =
             contract.ok_or_else(|| self.unknown(&row.contract, "contract", "contracts are defined in contracts.toml"))?;
-        let function = functions.find(|function| function.word == *row.function.get_ref()).ok_or_else(|| {
-            let known = "the function must be in the contract's ABI, and be neither read-only nor part of a token standard such as ERC-20";
-            self.unknown(&row.function, "function", known)
+        let function = functions.find(|function| function.unique_name == *row.function.get_ref()).ok_or_else(|| {
+            let hint = "the function must be in the contract's ABI, and be neither read-only nor part of a token standard such as ERC-20";
+            self.unknown(&row.function, "function", hint)
         })?;
-        let input = function.write(&row.args).ok_or_else(|| {
+        let input = function.encode(&row.args).ok_or_else(|| {
             let (given, want) = (row.args.join(", "), "one string per function argument, matching its type");
             self.source.error(&row.function, Problem::Value { what: "list of arguments", given, want })
         })?;
         let chain = Spanned::new(row.contract.span(), chain.to_owned());
         let fee_max = self.fee(&chain, &row.fee)?;
         let value = row.value.as_ref().map_or(Ok(Amount::from(0)), |value| self.fee(&chain, value))?;
-        let call = Some(UnreadCall { value, input, fee_max, nonce: 0, attributed: None });
+        let call = Some(UndecodedCall { value, input, fee_max, nonce: 0, attributed: None });
         let why = "a call that the case makes up".into();
-        Ok(OpaqueFacts { chain: chain.into_inner(), to: to.to_owned(), why, call })
+        Ok(OpaqueFacts { chain: chain.into_inner(), to: to.to_owned(), description: why, call })
     }
 
     pub(super) fn transaction(&self, row: &TransferToml) -> Result<TransactionFacts, BundleError> {
@@ -113,7 +113,7 @@ impl Reader<'_> {
             return Err(self.source.error(&row.chain, Problem::Value { what: "chain for a transfer", given, want }));
         }
         let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), &row.amount)?;
-        let from = self.optional(row.from.as_ref())?;
+        let from = self.optional_address(row.from.as_ref())?;
         let mut movements = vec![Movement { asset, amount, from, to: self.address(&row.to)? }];
         for also in &row.also {
             let times = also.times.as_ref().map_or(1, |times| *times.get_ref());
@@ -136,27 +136,27 @@ impl Reader<'_> {
 
     pub(super) fn allowance(&self, row: &AllowanceToml) -> Result<Facts, BundleError> {
         let chain = row.chain.get_ref();
-        let (asset, most) = match (&row.amount, row.unlimited) {
+        let (asset, cap) = match (&row.amount, row.unlimited) {
             (Some(amount), false) => {
                 let (asset, amount) = self.asset(chain, &row.asset, row.item.as_ref(), amount)?;
-                (asset, Most::UpTo(amount))
+                (asset, AllowanceCap::UpTo(amount))
             }
-            (None, true) => (self.known(chain, &row.asset)?.0, Most::Unlimited),
+            (None, true) => (self.lookup_asset(chain, &row.asset)?.0, AllowanceCap::Unlimited),
             (Some(_), true) | (None, false) => {
                 let (given, want) = (row.asset.get_ref().clone(), "either an `amount` or `unlimited = true`");
                 return Err(self.source.error(&row.asset, Problem::Value { what: "allowance", given, want }));
             }
         };
-        let contract = self.optional(row.contract.as_ref())?;
+        let contract = self.optional_address(row.contract.as_ref())?;
         let keeper = if contract.is_empty() { asset.contract().unwrap_or_default().to_owned() } else { contract };
         let allowance = Allowance {
             asset,
-            most,
-            owner: self.optional(row.owner.as_ref())?,
-            keeper: keeper.clone(),
+            cap,
+            owner: self.optional_address(row.owner.as_ref())?,
+            registry: keeper.clone(),
             spender: self.address(&row.spender)?,
-            use_by: row.deadline.as_ref().map(|at| self.seconds(at)).transpose()?,
-            ends: row.expires.as_ref().map(|at| self.seconds(at)).transpose()?,
+            submit_by: row.deadline.as_ref().map(|at| self.seconds(at)).transpose()?,
+            expires_at: row.expires.as_ref().map(|at| self.seconds(at)).transpose()?,
         };
         let (chain, allowances) = (chain.clone(), vec![allowance]);
         Ok(match &row.domain {
@@ -194,7 +194,7 @@ impl Reader<'_> {
             chain: row.chain.clone(),
             name: row.domain.clone(),
             version: row.version.clone(),
-            contract: self.optional(row.contract.as_ref())?,
+            contract: self.optional_address(row.contract.as_ref())?,
             salt: row.salt.clone(),
             primary_type: row.primary.clone(),
             allowances: Vec::new(),
@@ -212,7 +212,7 @@ impl Reader<'_> {
         item: Option<&Spanned<String>>,
         amount: &Spanned<String>,
     ) -> Result<(AssetRef, Amount), BundleError> {
-        let (asset, decimals) = self.known(chain, symbol)?;
+        let (asset, decimals) = self.lookup_asset(chain, symbol)?;
         let amount = Amount::from(self.units(amount, decimals)?);
         let Some(item) = item else { return Ok((asset, amount)) };
         let number = |s: &str| s.parse().ok().map(u128::into);
@@ -220,7 +220,7 @@ impl Reader<'_> {
         Ok((AssetRef::Item { contract: asset.contract().unwrap_or_default().to_owned(), id }, amount))
     }
 
-    pub(super) fn known(&self, chain: &str, symbol: &Spanned<String>) -> Result<(AssetRef, u8), BundleError> {
+    pub(super) fn lookup_asset(&self, chain: &str, symbol: &Spanned<String>) -> Result<(AssetRef, u8), BundleError> {
         let found = self.bundle.assets.by_symbol(chain, symbol.get_ref());
         found.ok_or_else(|| self.unknown(symbol, "asset", "a chain's assets are defined in assets.toml"))
     }
@@ -231,13 +231,13 @@ impl Reader<'_> {
         Ok(Amount::from(self.units(fee, native.decimals)?))
     }
 
-    fn optional(&self, address: Option<&Spanned<String>>) -> Result<String, BundleError> {
+    fn optional_address(&self, address: Option<&Spanned<String>>) -> Result<String, BundleError> {
         address.map_or(Ok(String::new()), |address| self.address(address))
     }
 
     fn seconds(&self, at: &Spanned<Datetime>) -> Result<u64, BundleError> {
         let given = || at.get_ref().to_string();
         let problem = || Problem::Value { what: "time", given: given(), want: TIME_FORM };
-        moment(at.get_ref()).map(|at| at.0 / 1_000).ok_or_else(|| self.source.error(at, problem()))
+        parse_utc(at.get_ref()).map(|at| at.0 / 1_000).ok_or_else(|| self.source.error(at, problem()))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{BundleError, NAME_FORM, Problem, Reader};
 use std::collections::BTreeSet;
-use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareOrder};
+use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams};
 use tally_domain::key::end::{KeyFacts, KeyShape};
 use tally_domain::{Action, Epoch, KeySpec, NodeName, Purpose, Scheme, Threshold};
 use toml::Spanned;
@@ -38,6 +38,6 @@ impl Reader<'_> {
         // Rules do not see the key's current state, so placeholder values suffice.
         let shape = KeyShape::Threshold(KeySpec { scheme: Scheme::Ed25519, purpose: Purpose::Message, threshold });
         let key = KeyFacts { shape, public_key: Vec::new(), evm_address: None };
-        Ok(ChangeFacts { order: ShareOrder { from: Epoch(1), change }, key, before: after.clone(), after })
+        Ok(ChangeFacts { params: ShareChangeParams { from: Epoch(1), change }, key, before: after.clone(), after })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Reader;
 use crate::error::{BundleError, Problem};
-use tally_domain::facts::{AssetRef, DurableNonce, Kept, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
+use tally_domain::facts::{AssetRef, DurableNonce, SelfPayment, Payee, Payout, SpendFacts, SpendTerms, TRANSFER};
 use tally_domain::{DerivationPath, Network};
 use toml::Spanned;
 
@@ -42,12 +42,12 @@ impl Reader<'_> {
             u64::try_from(self.units(given, decimals)?).map_err(|_| self.source.error(given, too_large))
         };
         let payout = |pay: &PayToml| {
-            let (asset, decimals) = self.known(network.chain(), &pay.asset)?;
+            let (asset, decimals) = self.lookup_asset(network.chain(), &pay.asset)?;
             let (amount, to) = (units(&pay.amount, decimals)?, self.address(&pay.to)?);
             Ok(Payout { method: TRANSFER, asset, amount, to, payee: Payee::Wallet, decimals: None })
         };
         let change = row.change.as_ref().map(|change| units(change, network.decimals())).transpose()?;
-        let kept = change.map(|amount| Kept { asset: AssetRef::Native, amount, path: DerivationPath::default() });
+        let change_output = change.map(|amount| SelfPayment { asset: AssetRef::Native, amount, path: DerivationPath::default() });
         let terms = if network.main() == Network::Bitcoin {
             SpendTerms::Bitcoin { inputs: row.inputs.unwrap_or(1), lock_time: row.lock_time, anchor: [0; 36] }
         } else {
@@ -57,7 +57,7 @@ impl Reader<'_> {
         Ok(SpendFacts {
             network,
             payouts: row.pay.iter().map(payout).collect::<Result<_, _>>()?,
-            kept: kept.into_iter().collect(),
+            retained: change_output.into_iter().collect(),
             fee: units(&row.fee, network.decimals())?,
             fee_rate: row.fee_rate,
             memos: row.memo.iter().cloned().collect(),

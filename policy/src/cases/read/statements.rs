@@ -1,15 +1,15 @@
 //! Risk provider attestations in a case: `statements = { risk = { score = 12 } }`.
 
-use super::{Asked, CaseToml, Reader};
+use super::{CaseAction, CaseToml, Reader};
 use crate::bundle::NAME_FORM;
 use crate::error::{BundleError, Problem};
-use tally_domain::source::SourceStatement;
+use tally_domain::source::Attestation;
 use tally_domain::{Digest, UnixMillis};
 use toml::Spanned;
 
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct StatementToml {
+pub(super) struct AttestationToml {
     score: Option<u32>,
     verdict: Option<Spanned<String>>,
     /// Defaults to the first model that the bundle accepts.
@@ -17,34 +17,34 @@ pub(super) struct StatementToml {
 }
 
 impl Reader<'_> {
-    pub(super) fn statements(&self, row: &CaseToml, asked: &Asked) -> Result<Vec<SourceStatement>, BundleError> {
-        if let Some(name) = row.statements.keys().next().filter(|_| !matches!(asked, Asked::Sign(_))) {
+    pub(super) fn attestations(&self, row: &CaseToml, action: &CaseAction) -> Result<Vec<Attestation>, BundleError> {
+        if let Some(name) = row.statements.keys().next().filter(|_| !matches!(action, CaseAction::Sign(_))) {
             return Err(self.unknown(name, "risk provider", "only signing requests have attestations"));
         }
-        row.statements.iter().map(|(name, said)| self.statement(name, said)).collect()
+        row.statements.iter().map(|(name, entry)| self.attestation(name, entry)).collect()
     }
 
-    fn statement(&self, name: &Spanned<String>, row: &StatementToml) -> Result<SourceStatement, BundleError> {
+    fn attestation(&self, name: &Spanned<String>, row: &AttestationToml) -> Result<Attestation, BundleError> {
         let unknown = || self.unknown(name, "risk provider", "risk providers are defined in sources.toml");
-        let mut sources = self.bundle.sources.iter();
-        let (known, source) = sources.find(|(known, _)| known.as_str() == name.get_ref()).ok_or_else(unknown)?;
+        let mut providers = self.bundle.risk_providers.iter();
+        let (known, provider) = providers.find(|(known, _)| known.as_str() == name.get_ref()).ok_or_else(unknown)?;
         let model = match &row.model {
             Some(given) => self.source.value(given, "model", NAME_FORM, |text| text.parse().ok())?,
-            None => source.models.first().ok_or_else(unknown)?.clone(),
+            None => provider.models.first().ok_or_else(unknown)?.clone(),
         };
         let verdict = row.verdict.as_ref().map(|given| {
-            let known = source.verdicts.iter().find(|known| known.as_str() == given.get_ref()).cloned();
+            let known = provider.verdicts.iter().find(|known| known.as_str() == given.get_ref()).cloned();
             known.ok_or_else(|| self.unknown(given, "verdict", "see sources.toml"))
         });
-        let has_score = source.max_score.zip(row.score).is_some_and(|(most, score)| score <= most);
-        if has_score != (source.max_score.is_some() || row.score.is_some())
-            || verdict.is_some() == source.verdicts.is_empty()
+        let has_score = provider.max_score.zip(row.score).is_some_and(|(max, score)| score <= max);
+        if has_score != (provider.max_score.is_some() || row.score.is_some())
+            || verdict.is_some() == provider.verdicts.is_empty()
         {
             let want =
                 "give the `score` (up to `max_score`) and `verdict` that sources.toml defines for the provider; to test a missing attestation, omit the entry";
             return Err(self.source.error(name, Problem::Value { what: "attestation", given: known.to_string(), want }));
         }
-        Ok(SourceStatement {
+        Ok(Attestation {
             source: known.clone(),
             subject: Digest([0; 32]),
             model,

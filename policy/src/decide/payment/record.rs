@@ -23,7 +23,7 @@ pub(super) struct Record<'a> {
     pub(super) terms: Terms<'a>,
     pub(super) creditor: &'a Account,
     /// The creditor as written in the file, from which its bank is derived.
-    pub(super) written: &'a Account,
+    pub(super) creditor_in_file: &'a Account,
     pub(super) bank: Option<&'a Agent>,
     pub(super) amount: &'a Amount,
 }
@@ -55,17 +55,17 @@ pub(super) struct Class<'a> {
 
 impl<'a> Record<'a> {
     pub(super) fn class(&self, bundle: &'a Bundle, payment: &PaymentFacts) -> Class<'a> {
-        let Self { terms, creditor, written, bank, amount } = *self;
+        let Self { terms, creditor, creditor_in_file, bank, amount } = *self;
         let literals = &bundle.rules.literals;
         let reads_bank = literals.has_field("bank") || literals.has_field("banks");
-        let steps = |amount| ten_thousandths(amount, payment.currency.decimals());
+        let scaled = |amount| ten_thousandths(amount, payment.currency.decimals());
         let entity = bundle.vocabulary.account(creditor.as_str());
         Class {
             terms,
             creditor: (literals.has(creditor.as_str()) || creditor == terms.debtor).then_some(creditor),
             lists: bundle.entities.ancestors(&entity).into_iter().flatten().collect(),
-            bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(written, bank))),
-            amount: steps(amount).zip(steps(&payment.total)).map(|(own, total)| (literals.band(own), own.cmp(&total))),
+            bank: reads_bank.then(|| (bank.map_or("", Agent::as_str), bundle.accounts.banks(creditor_in_file, bank))),
+            amount: scaled(amount).zip(scaled(&payment.total)).map(|(own, total)| (literals.band(own), own.cmp(&total))),
         }
     }
 
@@ -74,7 +74,7 @@ impl<'a> Record<'a> {
         let Terms { debtor, debtor_currency, service, instrument, charges, urgent } = self.terms;
         let (code, decimals) = (payment.currency.code(), payment.currency.decimals());
         let account = |a: &Account| RestrictedExpression::new_entity_uid(bundle.vocabulary.account(a.as_str()));
-        let banks = bundle.accounts.banks(self.written, self.bank);
+        let banks = bundle.accounts.banks(self.creditor_in_file, self.bank);
         Ok(vec![
             ("debtor".into(), account(debtor)),
             ("debtor_currency".into(), text(debtor_currency)),

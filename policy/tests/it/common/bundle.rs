@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, TransactionFacts};
 use tally_domain::{ClientId, KeyName, UnixMillis};
-use tally_policy::{Bundle, BundleError, Decision, DecisionRequest, Denied, PolicyAction, decide};
+use tally_policy::{Bundle, BundleError, Decision, DecisionRequest, Denial, PolicyAction, decide};
 
 pub type Files = BTreeMap<String, Vec<u8>>;
 
@@ -28,7 +28,7 @@ pub fn example() -> Files {
 }
 
 /// The example with one file replaced or added.
-pub fn with(path: &str, text: &str) -> Files {
+pub fn example_with(path: &str, text: &str) -> Files {
     let mut files = example();
     files.insert(path.into(), text.as_bytes().to_vec());
     files
@@ -38,15 +38,15 @@ pub fn bundle(files: &Files) -> Bundle {
     Bundle::load(files).unwrap_or_else(|e| panic!("{e}"))
 }
 
-pub fn refused(files: &Files) -> BundleError {
+pub fn load_error(files: &Files) -> BundleError {
     match Bundle::load(files) {
         Ok(_) => panic!("the bundle was loaded"),
         Err(e) => e,
     }
 }
 
-pub fn refused_policy(policy: &str) -> String {
-    refused(&with("policy.cedar", policy)).to_string()
+pub fn policy_error(policy: &str) -> String {
+    load_error(&example_with("policy.cedar", policy)).to_string()
 }
 
 pub fn amount(n: u128) -> Amount {
@@ -82,14 +82,14 @@ pub fn sign(bundle: &Bundle, facts: &Facts) -> Decision {
 }
 
 pub fn sign_as(bundle: &Bundle, client: &str, key: &str, facts: &Facts, now: UnixMillis) -> Decision {
-    ask(bundle, client, key, PolicyAction::Sign(facts), now)
+    decide_action(bundle, client, key, PolicyAction::Sign(facts), now)
 }
 
-pub fn ask(bundle: &Bundle, client: &str, key: &str, action: PolicyAction<'_>, now: UnixMillis) -> Decision {
+pub fn decide_action(bundle: &Bundle, client: &str, key: &str, action: PolicyAction<'_>, now: UnixMillis) -> Decision {
     let (client, key) = (ClientId::parse(client).unwrap(), KeyName::parse(key).unwrap());
     decide(
         bundle,
-        &DecisionRequest { client: &client, key: &key, action, statements: tally_policy::Statements::None },
+        &DecisionRequest { client: &client, key: &key, action, attestations: tally_policy::Attestations::None },
         now,
     )
 }
@@ -98,7 +98,7 @@ pub fn permit(rule: &str) -> Decision {
     Decision::Permit { rule: rule.into() }
 }
 
-pub fn denied(decision: Decision) -> Denied {
+pub fn denied(decision: Decision) -> Denial {
     match decision {
         Decision::Deny(denied) => denied,
         other => panic!("{other:?}"),
@@ -106,6 +106,6 @@ pub fn denied(decision: Decision) -> Denied {
 }
 
 /// Near misses as (rule, condition).
-pub fn near(denied: &Denied) -> Vec<(&str, &str)> {
+pub fn near_misses(denied: &Denial) -> Vec<(&str, &str)> {
     denied.near_misses.iter().map(|n| (n.rule.as_str(), n.condition.as_str())).collect()
 }

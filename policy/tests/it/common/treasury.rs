@@ -4,10 +4,10 @@ use super::bundle::{EVENING, Files, amount, bundle};
 use tally_domain::approval::{Approval, Verdict};
 use tally_domain::dsse::SigningKey;
 use tally_domain::facts::Facts;
-use tally_domain::{ClientId, ClusterId, Digest, KeyName, PersonName, RequestId, Tenant, UnixMillis};
+use tally_domain::{ClientId, ClusterId, Digest, KeyName, ApproverName, RequestId, Tenant, UnixMillis};
 use tally_policy::{
     ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, EXAMPLE, PolicyAction, SignedBundle, Validity,
-    decide_approved, shown,
+    decide_approved, approval_text,
 };
 
 pub const DAY_MS: u64 = 24 * 3_600_000;
@@ -64,7 +64,7 @@ pub fn signed(files: &Files, previous: Option<&Bundle>, by: &[u8]) -> SignedBund
 }
 
 /// A request under the example bundle, with helpers to approve or reject it.
-pub struct Desk {
+pub struct ApprovalFixture {
     pub bundle: Bundle,
     client: ClientId,
     key: KeyName,
@@ -72,7 +72,7 @@ pub struct Desk {
     facts: Facts,
 }
 
-impl Desk {
+impl ApprovalFixture {
     pub fn new(facts: Facts) -> Self {
         Self::with(&treasury(), facts)
     }
@@ -92,7 +92,7 @@ impl Desk {
             client: &self.client,
             key: &self.key,
             action: PolicyAction::Sign(&self.facts),
-            statements: tally_policy::Statements::None,
+            attestations: tally_policy::Attestations::None,
         }
     }
 
@@ -102,11 +102,11 @@ impl Desk {
             request_id: RequestId([7; 16]),
             client: &self.client,
             intent_digest: Digest([8; 32]),
-            summary_digest: shown(&self.bundle, &self.request()).digest,
+            summary_digest: approval_text(&self.bundle, &self.request()).digest,
         }
     }
 
-    pub fn statement(&self, person: &str, verdict: Verdict) -> Approval {
+    pub fn approval(&self, approver: &str, verdict: Verdict) -> Approval {
         let subject = self.subject();
         Approval {
             cluster: ClusterId::parse("example").unwrap(),
@@ -116,17 +116,17 @@ impl Desk {
             summary_digest: subject.summary_digest,
             bundle: self.bundle.digest(),
             verdict,
-            person: PersonName::parse(person).unwrap(),
+            approver: ApproverName::parse(approver).unwrap(),
             expires_at: EVENING.plus(3_600_000),
         }
     }
 
-    pub fn decide(&self, said: &[(&str, u8, Verdict)]) -> Decision {
-        self.decide_at(said, EVENING)
+    pub fn decide(&self, verdicts: &[(&str, u8, Verdict)]) -> Decision {
+        self.decide_at(verdicts, EVENING)
     }
 
-    pub fn decide_at(&self, said: &[(&str, u8, Verdict)], now: UnixMillis) -> Decision {
-        let envelopes: Vec<_> = said.iter().map(|(who, seed, v)| self.statement(who, *v).sign(&key(*seed))).collect();
+    pub fn decide_at(&self, verdicts: &[(&str, u8, Verdict)], now: UnixMillis) -> Decision {
+        let envelopes: Vec<_> = verdicts.iter().map(|(name, seed, v)| self.approval(name, *v).sign(&key(*seed))).collect();
         let approvals = Approvals::collect(&self.bundle, &self.subject(), &envelopes, now);
         decide_approved(&self.bundle, &self.request(), &approvals, now)
     }

@@ -1,7 +1,7 @@
 //! Who may retire and destroy keys, and that older bundles neither gain that power nor stop loading.
 
 use crate::common::bundle::*;
-use tally_domain::key::end::{KeyEnd, KeyFacts, KeyShape};
+use tally_domain::key::end::{KeyRetirement, KeyFacts, KeyShape};
 use tally_domain::{KeySpec, Purpose, Scheme, Threshold};
 use tally_policy::{Case, Decision, Files, PolicyAction};
 
@@ -10,25 +10,25 @@ permit (principal == Client::"operator", action == Action::"retire_key", resourc
 "#;
 
 fn second_edition(policy: &str) -> Files {
-    let mut files = with("policy.cedar", policy);
+    let mut files = example_with("policy.cedar", policy);
     files.insert("bundle.toml".into(), "version = 1\nedition = 2\n".into());
     files
 }
 
-fn decide(files: &Files, end: KeyEnd) -> Decision {
+fn decide(files: &Files, end: KeyRetirement) -> Decision {
     let spec = KeySpec { scheme: Scheme::Ed25519, purpose: Purpose::Message, threshold: Threshold::new(2, 3).unwrap() };
     let facts = KeyFacts { shape: KeyShape::Threshold(spec), public_key: vec![1; 32], evm_address: None };
-    ask(&bundle(files), "operator", "hot", PolicyAction::EndKey(end, &facts), EVENING)
+    decide_action(&bundle(files), "operator", "hot", PolicyAction::RetireKey(end, &facts), EVENING)
 }
 
 #[test]
 fn retirement_and_destruction_need_an_explicit_rule_and_edition_2() {
-    assert_eq!(decide(&second_edition(RETIRE), KeyEnd::Retire), permit("retire"));
-    denied(decide(&second_edition(RETIRE), KeyEnd::Destroy));
-    denied(decide(&example(), KeyEnd::Retire));
-    refused(&second_edition("@id(\"all\") permit (principal == Client::\"operator\", action, resource);"));
-    assert!(refused_policy(RETIRE).contains("write `edition = 2`"));
-    assert!(refused(&second_edition(&RETIRE.replace("message", "mesage"))).to_string().contains("mesage"));
+    assert_eq!(decide(&second_edition(RETIRE), KeyRetirement::Retire), permit("retire"));
+    denied(decide(&second_edition(RETIRE), KeyRetirement::Destroy));
+    denied(decide(&example(), KeyRetirement::Retire));
+    load_error(&second_edition("@id(\"all\") permit (principal == Client::\"operator\", action, resource);"));
+    assert!(policy_error(RETIRE).contains("write `edition = 2`"));
+    assert!(load_error(&second_edition(&RETIRE.replace("message", "mesage"))).to_string().contains("mesage"));
 }
 
 #[test]
@@ -40,9 +40,9 @@ fn a_forbid_that_lists_all_other_actions_still_loads_and_denies() {
         "@id(\"long\") forbid (principal, action, resource is Key) unless {{ action in [{}] }} when {{ context.message.bytes > 9 }};",
         others.join(", ")
     );
-    bundle(&with("policy.cedar", &forbid));
-    refused_policy(&forbid.replace("Action::\"wrap\", ", ""));
-    assert_eq!(denied(decide(&second_edition(&(forbid + RETIRE)), KeyEnd::Retire)).errors.len(), 1);
+    bundle(&example_with("policy.cedar", &forbid));
+    policy_error(&forbid.replace("Action::\"wrap\", ", ""));
+    assert_eq!(denied(decide(&second_edition(&(forbid + RETIRE)), KeyRetirement::Retire)).errors.len(), 1);
 }
 
 #[test]
@@ -59,6 +59,6 @@ fn cases_can_test_retirement_and_destruction() {
     files.insert("tests/ends.case.toml".into(), cases.concat().into());
     let bundle = bundle(&files);
     let passed: Vec<_> =
-        Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).wrong.is_none()).collect();
+        Case::load_all(&bundle, &files).unwrap().iter().map(|case| case.run(&bundle).mismatch.is_none()).collect();
     assert_eq!(passed, [true, false, false]);
 }

@@ -10,7 +10,7 @@ fn limit(fields: &str) -> Files {
 #[test]
 fn a_limit_that_never_applies_is_refused() {
     let iban = "to = \"DE89370400440532013000\"";
-    for (fields, says) in [
+    for (fields, expected) in [
         ("count = 1\naction = \"sign_message\"\nasset = \"USDC\"".to_owned(), "this action moves nothing"),
         ("count = 1\ndomain = \"cards\"\nlist = \"vendors\"".to_owned(), "this action moves nothing"),
         ("count = 1\ndomain = \"cards\"\naction = \"sign\"".to_owned(), "this action is for keys"),
@@ -25,39 +25,39 @@ fn a_limit_that_never_applies_is_refused() {
         (format!("count = 1\nlist = \"vendors\"\nto = \"{STRANGER}\""), "its `to` is not in its `list`"),
     ] {
         let mut files = limit(&fields);
-        let e = refused(&files).to_string();
-        assert!(e.starts_with("limits.toml:2:6: this limit never applies: ") && e.contains(says), "{e}");
+        let e = load_error(&files).to_string();
+        assert!(e.starts_with("limits.toml:2:6: this limit never applies: ") && e.contains(expected), "{e}");
         // Edition 1 only warns, because a node may already have such a bundle on disk.
         change(&mut files, "bundle.toml", "edition = 2", "");
-        assert!(bundle(&files).doubts()[0].to_string().contains(says));
+        assert!(bundle(&files).warnings()[0].to_string().contains(expected));
     }
     for fields in [
         format!("max = \"5\"\nasset = \"EUR\"\n{iban}"),
         "count = 1\nlist = \"vendors\"\naction = \"sign_opaque\"".to_owned(),
         "count = 1\ndomain = \"cards\"\naction = \"reveal\"".to_owned(),
     ] {
-        assert_eq!(bundle(&limit(&fields)).doubts(), []);
+        assert_eq!(bundle(&limit(&fields)).warnings(), []);
     }
 }
 
-const DOOR: &str = "0x3600000000000000000000000000000000000000";
+const ERC20_INTERFACE: &str = "0x3600000000000000000000000000000000000000";
 
 /// Arc's USDC is a native coin with 18 decimals that an ERC-20 contract with 6 decimals can also move.
 #[test]
 fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
     let row = |rest: &str| format!("\n[[asset]]\nsymbol = \"USDC\"\nchain = \"eip155:5042\"\ndecimals = 18\n{rest}\n");
-    let twice = row("").replace("decimals = 18", &format!("decimals = 6\ncontract = \"{DOOR}\""));
+    let twice = row("").replace("decimals = 18", &format!("decimals = 6\ncontract = \"{ERC20_INTERFACE}\""));
     let with_assets = |rows: &str| {
         let mut files = limits("[[limit]]\nid = \"day\"\nasset = \"USDC\"\nmax = \"1000\"\nper = \"24h\"\n");
         let assets = text(&files, "assets.toml");
         files.insert("assets.toml".into(), format!("{assets}{rows}").into_bytes());
         files
     };
-    let e = refused(&with_assets(&format!("{}{twice}", row("")))).to_string();
+    let e = load_error(&with_assets(&format!("{}{twice}", row("")))).to_string();
     assert!(e.contains("`USDC on eip155:5042` appears twice") && e.contains("`also_decimals`"), "{e}");
-    assert!(refused(&with_assets(&row(&format!("also = \"{DOOR}\"")))).to_string().contains("with `also_decimals`"));
+    assert!(load_error(&with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\"")))).to_string().contains("with `also_decimals`"));
 
-    let files = with_assets(&row(&format!("also = \"{DOOR}\"\nalso_decimals = 6")));
+    let files = with_assets(&row(&format!("also = \"{ERC20_INTERFACE}\"\nalso_decimals = 6")));
     let on_arc = |asset: AssetRef, units: u128| {
         let movement = Movement { asset, amount: amount(units), from: String::new(), to: VENDOR.into() };
         let mut transaction = transfer(vec![movement]);
@@ -66,13 +66,13 @@ fn native_coin_with_an_erc20_interface_is_counted_in_one_unit() {
     };
     let whole = 1_000_000_000_000_000_000;
     let native = on_arc(AssetRef::Native, 600 * whole);
-    let by_contract = on_arc(AssetRef::Contract(DOOR.into()), 600_000_000);
+    let by_contract = on_arc(AssetRef::Contract(ERC20_INTERFACE.into()), 600_000_000);
     for facts in [&native, &by_contract] {
         assert_eq!(amounts(charge(&files, facts)), [("day".to_owned(), 600 * whole)]);
         assert!(summary(&bundle(&files), facts).contains("600 USDC"));
     }
     let over = OverLimit::Amount { limit: limit_id("day") };
-    for (asset, units) in [(AssetRef::Native, 1_000 * whole + 1), (AssetRef::Contract(DOOR.into()), 1_000_000_001)] {
+    for (asset, units) in [(AssetRef::Native, 1_000 * whole + 1), (AssetRef::Contract(ERC20_INTERFACE.into()), 1_000_000_001)] {
         assert_eq!(charge(&files, &on_arc(asset, units)), Err(over.clone()));
     }
     // Rules see one asset and whole units.

@@ -1,24 +1,24 @@
 //! Lists and tables as people write and export them.
 
 use crate::common::bundle::*;
-use tally_domain::facts::{Allowance, AssetRef, Facts, Most, TransactionFacts};
-use tally_policy::{Bundle, Direction, Problem, changes, summary, tightens_only};
+use tally_domain::facts::{Allowance, AssetRef, Facts, AllowanceCap, TransactionFacts};
+use tally_policy::{Bundle, Direction, Problem, changes, summary, is_restrictive};
 
 const CHECKSUMMED: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 const IBAN: &str = "DE89370400440532013000";
 
-fn of_edition_two(path: &str, text: &str) -> Files {
-    let mut files = with(path, text);
+fn edition_two(path: &str, text: &str) -> Files {
+    let mut files = example_with(path, text);
     files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".to_vec());
     files
 }
 
 fn vendors(text: &str) -> Bundle {
-    bundle(&of_edition_two("lists/vendors.txt", text))
+    bundle(&edition_two("lists/vendors.txt", text))
 }
 
 fn refused_vendors(text: &str) -> String {
-    refused(&of_edition_two("lists/vendors.txt", text)).to_string()
+    load_error(&edition_two("lists/vendors.txt", text)).to_string()
 }
 
 #[test]
@@ -26,8 +26,8 @@ fn bad_address_checksum_is_reported_as_a_typo_everywhere() {
     let swapped = CHECKSUMMED.replace("7099", "7909");
     let e = refused_vendors(&format!("# whom we pay\n{CHECKSUMMED}\n  {swapped} # paper\n"));
     assert!(e.starts_with("lists/vendors.txt:3:3: ") && e.contains("has a typing error"), "{e}");
-    let first = with("lists/vendors.txt", &swapped);
-    assert!(matches!(bundle(&first).doubts()[0].problem, Problem::Checksum { .. }), "edition 1 only warns");
+    let first = example_with("lists/vendors.txt", &swapped);
+    assert!(matches!(bundle(&first).warnings()[0].problem, Problem::Checksum { .. }), "edition 1 only warns");
 
     let asset = |contract: &str| {
         let rest = "symbol = \"USDC\"\nchain = \"eip155:1\"\ndecimals = 6\n";
@@ -35,14 +35,14 @@ fn bad_address_checksum_is_reported_as_a_typo_everywhere() {
             "[[asset]]\nsymbol = \"ETH\"\nchain = \"eip155:1\"\ndecimals = 18\n[[asset]]\ncontract = \"{contract}\"\n{rest}"
         )
     };
-    bundle(&of_edition_two("assets.toml", &asset(CHECKSUMMED)));
-    let e = refused(&of_edition_two("assets.toml", &asset(&swapped))).to_string();
+    bundle(&edition_two("assets.toml", &asset(CHECKSUMMED)));
+    let e = load_error(&edition_two("assets.toml", &asset(&swapped))).to_string();
     assert!(e.starts_with("assets.toml:6:12: ") && e.contains("typing error"), "{e}");
     let hex = asset(CHECKSUMMED).replace("eip155:1", "eip155:0x1");
-    let e = refused(&of_edition_two("assets.toml", &hex)).to_string();
+    let e = load_error(&edition_two("assets.toml", &hex)).to_string();
     assert!(e.starts_with("assets.toml:3:9: `eip155:0x1` never matches: this chain is written `eip155:1`"), "{e}");
     let limit = format!("[[limit]]\nid = \"l\"\nto = \"{swapped}\"\ncount = 1\nper = \"1h\"\n");
-    let e = refused(&of_edition_two("limits.toml", &limit)).to_string();
+    let e = load_error(&edition_two("limits.toml", &limit)).to_string();
     assert!(e.starts_with("limits.toml:3:6: ") && e.contains("typing error"), "{e}");
 }
 
@@ -75,18 +75,18 @@ fn names_are_data_and_comments_are_not() {
     assert!(commented.contains(&format!(" to {VENDOR}; fee")), "{commented}");
     let allowance = Allowance {
         asset: AssetRef::Contract(USDC.into()),
-        most: Most::Unlimited,
+        cap: AllowanceCap::Unlimited,
         owner: String::new(),
-        keeper: USDC.into(),
+        registry: USDC.into(),
         spender: VENDOR.into(),
-        use_by: None,
-        ends: None,
+        submit_by: None,
+        expires_at: None,
     };
-    let leave = Facts::Transaction(TransactionFacts { allowances: vec![allowance], ..transfer(vec![]) });
-    assert!(summary(&named, &leave).contains("calls Acme Paper, Ltd may move any amount"));
+    let approval = Facts::Transaction(TransactionFacts { allowances: vec![allowance], ..transfer(vec![]) });
+    assert!(summary(&named, &approval).contains("calls Acme Paper, Ltd may move any amount"));
     // Edition 1 does not support payee names.
     assert!(
-        refused(&with("lists/vendors.txt", &format!("{VENDOR} = Acme"))).to_string().contains("is not a valid address")
+        load_error(&example_with("lists/vendors.txt", &format!("{VENDOR} = Acme"))).to_string().contains("is not a valid address")
     );
 }
 
@@ -101,11 +101,11 @@ fn payee_has_one_name_and_renaming_is_a_permissive_change() {
         (vendors(VENDOR), vendors(&format!("{VENDOR} = Acme")), vendors(&format!("{VENDOR} = Ink")));
     for (old, new) in [(&plain, &named), (&named, &other), (&named, &plain)] {
         let all = changes(old, new);
-        assert_eq!(all.iter().map(|change| change.direction).collect::<Vec<_>>(), [Direction::Looser]);
+        assert_eq!(all.iter().map(|change| change.direction).collect::<Vec<_>>(), [Direction::Permissive]);
     }
-    assert_eq!(changes(&named, &other)[0].words, format!("payee names change: {VENDOR} is called Ink"));
+    assert_eq!(changes(&named, &other)[0].description, format!("payee names change: {VENDOR} is called Ink"));
     // Removing an entry together with its name is a restrictive change.
-    assert!(tightens_only(&changes(&named, &vendors(""))));
+    assert!(is_restrictive(&changes(&named, &vendors(""))));
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn spreadsheet_exports_are_parsed_correctly() {
         let read = vendors(&table);
         assert_eq!((read.summary().lists, changes(&clean, &read)), (clean.summary().lists, vec![]), "{table}");
     }
-    for (bad, says) in [
+    for (bad, expected) in [
         (
             format!("{VENDOR},Acme,Berlin\n"),
             "lists/vendors.txt:1:49: a line must have one address or account and at most one name",
@@ -131,7 +131,7 @@ fn spreadsheet_exports_are_parsed_correctly() {
         (format!("# whom we pay\r{VENDOR}\r"), "lists/vendors.txt:1:14: the lines end with carriage returns alone"),
     ] {
         let e = refused_vendors(&bad);
-        assert!(e.starts_with(says), "{e}");
+        assert!(e.starts_with(expected), "{e}");
     }
 }
 
@@ -197,7 +197,7 @@ fn names_may_contain_separators_and_tables_may_contain_spreadsheet_artifacts() {
 
 #[test]
 fn list_error_identifies_the_invalid_entry() {
-    for (line, says) in [
+    for (line, expected) in [
         ("Ink;DE89370400440532013001", ":1:5: `DE89370400440532013001` is not a valid IBAN: its check digits"),
         ("Ink;DE8937040044053201300", ":1:5: `DE8937040044053201300` is not a valid IBAN: an IBAN of DE has 22"),
         (
@@ -206,31 +206,31 @@ fn list_error_identifies_the_invalid_entry() {
         ),
     ] {
         let e = refused_vendors(line);
-        assert!(e.starts_with(&format!("lists/vendors.txt{says}")), "{e}");
+        assert!(e.starts_with(&format!("lists/vendors.txt{expected}")), "{e}");
     }
 }
 
 #[test]
 fn dot_as_thousands_separator_causes_a_warning() {
-    let doubts = |max: &str| {
+    let warnings = |max: &str| {
         let limit = format!("[[limit]]\nid = \"l\"\nasset = \"USDC\"\nmax = \"{max}\"\nper = \"1d\"\n");
-        let doubts =
-            bundle(&of_edition_two("limits.toml", &limit)).doubts().iter().map(ToString::to_string).collect::<Vec<_>>();
-        doubts.join("\n")
+        let warnings =
+            bundle(&edition_two("limits.toml", &limit)).warnings().iter().map(ToString::to_string).collect::<Vec<_>>();
+        warnings.join("\n")
     };
-    let said = doubts("1.000");
-    assert!(said.starts_with("limits.toml:4:7: `1.000` is 1, ") && said.contains("`1_000`"), "{said}");
-    assert!(doubts("12.500").contains("`12.500` is 12.5, "));
+    let warning = warnings("1.000");
+    assert!(warning.starts_with("limits.toml:4:7: `1.000` is 1, ") && warning.contains("`1_000`"), "{warning}");
+    assert!(warnings("12.500").contains("`12.500` is 12.5, "));
     for clear in ["1000", "1_000", "1.5", "0.005", "1000.000"] {
-        assert!(!doubts(clear).contains("decimals"), "{clear}");
+        assert!(!warnings(clear).contains("decimals"), "{clear}");
     }
 }
 
 #[test]
 fn tool_leftovers_are_distinguished_from_misnamed_files() {
     for path in [".DS_Store", "lists/.DS_Store", "policy.cedar~", ".policy.cedar.swp", "Thumbs.db", "#policy.cedar#"] {
-        let e = refused(&with(path, ""));
-        assert_eq!((e.file.as_str(), e.problem), (path, Problem::Leftover));
+        let e = load_error(&example_with(path, ""));
+        assert_eq!((e.file.as_str(), e.problem), (path, Problem::StrayFile));
     }
-    assert_eq!(refused(&with("lists/vendors.csv", "")).problem, Problem::UnknownFile);
+    assert_eq!(load_error(&example_with("lists/vendors.csv", "")).problem, Problem::UnknownFile);
 }

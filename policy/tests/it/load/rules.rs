@@ -5,8 +5,8 @@ use tally_domain::Edition;
 
 const CHECKSUMMED: &str = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
 
-fn of_edition_two(policy: &str) -> Files {
-    let mut files = with("policy.cedar", policy);
+fn edition_two(policy: &str) -> Files {
+    let mut files = example_with("policy.cedar", policy);
     files.insert("bundle.toml".into(), b"version = 1\nedition = 2\n".to_vec());
     files
 }
@@ -18,16 +18,16 @@ fn rule(action: &str, condition: &str) -> String {
 /// Returns the edition 2 error for this condition. Also checks that edition 1 loads it with the same text as a warning.
 fn refused_from_edition_two(action: &str, condition: &str) -> String {
     let policy = rule(action, condition);
-    let e = refused(&of_edition_two(&policy));
-    let first = bundle(&with("policy.cedar", &policy));
-    assert_eq!((first.edition(), first.doubts()), (Edition::One, std::slice::from_ref(&e)), "{condition}");
+    let e = load_error(&edition_two(&policy));
+    let first = bundle(&example_with("policy.cedar", &policy));
+    assert_eq!((first.edition(), first.warnings()), (Edition::One, std::slice::from_ref(&e)), "{condition}");
     e.to_string()
 }
 
-fn assert_refused(action: &str, condition: &str, literal: &str, says: &str) {
+fn assert_refused(action: &str, condition: &str, literal: &str, expected: &str) {
     let column = "when { ".len() + condition.find(literal).unwrap() + 1;
     let e = refused_from_edition_two(action, condition);
-    assert_eq!(e, format!("policy.cedar:3:{column}: {says}"), "{condition}");
+    assert_eq!(e, format!("policy.cedar:3:{column}: {expected}"), "{condition}");
 }
 
 #[test]
@@ -54,12 +54,12 @@ fn non_canonical_literal_is_rejected_with_the_canonical_form() {
             "bank is written `DEUTDEFF500`",
         ),
     ] {
-        let says = format!("`{literal}` never matches: this {written}");
-        assert_refused(action, condition, &format!("\"{literal}\""), &says);
+        let expected = format!("`{literal}` never matches: this {written}");
+        assert_refused(action, condition, &format!("\"{literal}\""), &expected);
     }
     // The first edition does not have this field.
     let banks = rule("sign_payment", "context.payment.banks.contains(\"GBDSC:20-20-15\")");
-    let e = refused(&of_edition_two(&banks)).to_string();
+    let e = load_error(&edition_two(&banks)).to_string();
     assert!(e.contains("`GBDSC:20-20-15` never matches: this bank identifier is written `GBDSC:202015`"), "{e}");
 }
 
@@ -68,7 +68,7 @@ fn a_mistyped_address_is_found_by_its_checksum() {
     let swapped = CHECKSUMMED.replace("7099", "7909");
     let e = refused_from_edition_two("sign_typed_data", &format!("context.typed.fields.contains(\"payee={swapped}\")"));
     assert!(e.starts_with("policy.cedar:3:38: ") && e.contains("typing error"), "{e}");
-    let e = refused_policy(&rule("sign", &format!("context.tx.to == Address::\"{swapped}\"")));
+    let e = policy_error(&rule("sign", &format!("context.tx.to == Address::\"{swapped}\"")));
     assert!(e.starts_with("policy.cedar:3:34: ") && e.contains("typing error"), "{e}");
 }
 
@@ -77,7 +77,7 @@ fn numbers_outside_of_a_fields_range_are_refused() {
     let (hour, weekday) =
         ("`context.now.hour` is 0 to 23, in UTC", "`context.now.weekday` is 1 for Monday to 7 for Sunday");
     let (count, amount) = ("`context.payment.count` is 1 or more", "`context.payment.amount` is 0 or more");
-    for (condition, at, says) in [
+    for (condition, at, expected) in [
         ("context.now.weekday == 0", "0", format!("`context.now.weekday == 0` never holds: {weekday}")),
         ("[0, 6].contains(context.now.weekday)", "0", format!("`context.now.weekday == 0` never holds: {weekday}")),
         ("context.now.weekday >= 0", "0", format!("`context.now.weekday >= 0` always holds: {weekday}")),
@@ -93,20 +93,20 @@ fn numbers_outside_of_a_fields_range_are_refused() {
             format!("`context.payment.amount < 0` never holds: {amount}"),
         ),
     ] {
-        assert_refused("sign_payment", condition, at, &says);
+        assert_refused("sign_payment", condition, at, &expected);
     }
 }
 
 /// Otherwise a forbid could target transactions that cannot exist.
 #[test]
 fn a_method_belongs_to_one_action() {
-    let says = "`approve` is not a valid transfer method: it grants an allowance, so use `context.allowance.method` with the action \
+    let expected = "`approve` is not a valid transfer method: it grants an allowance, so use `context.allowance.method` with the action \
                 `sign_allowance`";
-    assert_refused("sign", "context.tx.method == \"approve\"", "\"approve\"", says);
-    let says =
+    assert_refused("sign", "context.tx.method == \"approve\"", "\"approve\"", expected);
+    let expected =
         "`transferFrom` is not a valid allowance method: it moves value, so use `context.tx.method` with the action `sign`";
-    assert_refused("sign_allowance", "context.allowance.method == \"transferFrom\"", "\"transferFrom\"", says);
-    bundle(&of_edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
+    assert_refused("sign_allowance", "context.allowance.method == \"transferFrom\"", "\"transferFrom\"", expected);
+    bundle(&edition_two(&rule("sign_allowance", "context.allowance.method == \"multicall\"")));
 }
 
 /// Common idioms load without warnings.
@@ -125,14 +125,14 @@ fn common_idioms_load_without_warnings() {
         ("sign_typed_data", "context.typed.domain like \"Vendor*\""),
         ("sign_typed_data", "[\"SafeTx\", \"CancelAuthorization\", \"Session\"].contains(context.typed.primary)"),
     ] {
-        assert_eq!(bundle(&of_edition_two(&rule(action, condition))).doubts(), [], "{condition}");
+        assert_eq!(bundle(&edition_two(&rule(action, condition))).warnings(), [], "{condition}");
     }
 }
 
 /// A value that could become valid only causes a warning. ISO 20022 gains new codes, and typed data can name any chain.
 #[test]
 fn unlikely_values_load_with_a_warning() {
-    for (action, condition, says) in [
+    for (action, condition, expected) in [
         (
             "sign_payment",
             "context.payment.service == \"sepa\"",
@@ -171,12 +171,12 @@ fn unlikely_values_load_with_a_warning() {
             "3:33: `safeTx` may be mistyped: the known type is `SafeTx`",
         ),
     ] {
-        let doubts = bundle(&of_edition_two(&rule(action, condition)))
-            .doubts()
+        let warnings = bundle(&edition_two(&rule(action, condition)))
+            .warnings()
             .iter()
             .map(ToString::to_string)
             .collect::<Vec<_>>();
-        assert!(doubts.len() == 1 && doubts[0].contains(says), "{doubts:?}");
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{warnings:?}");
     }
 }
 
@@ -185,35 +185,35 @@ fn key_names_must_be_valid_and_consistently_cased() {
     let forbid = |id: &str, key: &str| {
         format!("@id(\"{id}\") forbid (principal, action == Action::\"sign\", resource == Key::\"{key}\");\n")
     };
-    let e = refused(&of_edition_two(&format!("{}{}", forbid("a", "hot"), forbid("b", "Hot")))).to_string();
+    let e = load_error(&edition_two(&format!("{}{}", forbid("a", "hot"), forbid("b", "Hot")))).to_string();
     assert!(e.starts_with("policy.cedar:1:") && e.contains("key `hot` is `Hot` elsewhere in the bundle"), "{e}");
-    let e = refused(&of_edition_two(&forbid("a", "hot wallet"))).to_string();
+    let e = load_error(&edition_two(&forbid("a", "hot wallet"))).to_string();
     assert!(e.contains("`hot wallet` is not a valid key name"), "{e}");
-    let mut files = of_edition_two(&forbid("a", "hot"));
+    let mut files = edition_two(&forbid("a", "hot"));
     files.insert("limits.toml".into(), b"[[limit]]\nid = \"l\"\nkey = \"HOT\"\ncount = 1\nper = \"1h\"\n".to_vec());
-    assert!(refused(&files).to_string().contains("key `hot` is `HOT` elsewhere"));
+    assert!(load_error(&files).to_string().contains("key `hot` is `HOT` elsewhere"));
 }
 
 #[test]
 fn contradictory_conditions_on_a_field_cause_a_warning() {
-    let doubts = |condition: &str| {
-        let bundle = bundle(&of_edition_two(&rule("sign", condition)));
-        bundle.doubts().iter().map(ToString::to_string).collect::<Vec<_>>()
+    let warnings = |condition: &str| {
+        let bundle = bundle(&edition_two(&rule("sign", condition)));
+        bundle.warnings().iter().map(ToString::to_string).collect::<Vec<_>>()
     };
-    let says = "`context.tx.method` is never both `transfer` and `transferFrom`, so this condition never holds";
+    let expected = "`context.tx.method` is never both `transfer` and `transferFrom`, so this condition never holds";
     for condition in [
         "context.tx.method == \"transfer\" && context.now.hour < 6 && \"transferFrom\" == context.tx.method",
         "context.tx.method == \"transfer\" } when { context.tx.method == \"transferFrom\"",
         "context.now.hour < 6 || context.tx.method == \"transfer\" && context.tx.method == \"transferFrom\"",
     ] {
-        let found = doubts(condition);
-        assert!(found.len() == 1 && found[0].contains(says), "{condition}: {found:?}");
+        let found = warnings(condition);
+        assert!(found.len() == 1 && found[0].contains(expected), "{condition}: {found:?}");
     }
     let to = |address: &str| format!("context.tx.to == Address::\"{address}\"");
-    let found = doubts(&format!("{} && {}", to(VENDOR), to(STRANGER)));
+    let found = warnings(&format!("{} && {}", to(VENDOR), to(STRANGER)));
     assert!(found.len() == 1 && found[0].contains(&format!("both `{VENDOR}` and `{STRANGER}`")), "{found:?}");
-    assert_eq!(doubts(&format!("{} || {}", to(VENDOR), to(STRANGER))), [""; 0]);
-    assert_eq!(doubts("context.tx.method == \"transfer\" && context.tx.method == \"transfer\""), [""; 0]);
+    assert_eq!(warnings(&format!("{} || {}", to(VENDOR), to(STRANGER))), [""; 0]);
+    assert_eq!(warnings("context.tx.method == \"transfer\" && context.tx.method == \"transfer\""), [""; 0]);
 }
 
 /// Keys need not exist yet, so this is a warning.
@@ -222,30 +222,30 @@ fn nearly_identical_key_names_cause_a_warning() {
     let permit = |id: &str, key: &str| {
         format!("@id(\"{id}\") permit (principal, action == Action::\"sign_message\", resource == Key::\"{key}\");\n")
     };
-    let doubts = |keys: &[&str], limited: &str| {
+    let warnings = |keys: &[&str], limited: &str| {
         let ids = ["a", "b", "c"];
         let policy: String = ids.iter().zip(keys).map(|(id, key)| permit(id, key)).collect();
-        let mut files = of_edition_two(&policy);
+        let mut files = edition_two(&policy);
         let limit = format!("[[limit]]\nid = \"l\"\nkey = \"{limited}\"\ncount = 1\nper = \"1h\"\n");
         files.insert("limits.toml".into(), limit.into_bytes());
-        bundle(&files).doubts().iter().map(ToString::to_string).collect::<Vec<_>>()
+        bundle(&files).warnings().iter().map(ToString::to_string).collect::<Vec<_>>()
     };
-    for slip in ["hto", "hott", "ho", "hit"] {
-        let says = format!("key `{slip}` is named only here; did you mean `hot`?");
-        assert_eq!(doubts(&["hot", "hot"], slip), [format!("limits.toml:3:7: {says}")]);
-        let in_rule = doubts(&["hot", slip], "hot");
-        assert!(in_rule.len() == 1 && in_rule[0].starts_with("policy.cedar:2:") && in_rule[0].ends_with(&says));
+    for typo in ["hto", "hott", "ho", "hit"] {
+        let expected = format!("key `{typo}` is named only here; did you mean `hot`?");
+        assert_eq!(warnings(&["hot", "hot"], typo), [format!("limits.toml:3:7: {expected}")]);
+        let in_rule = warnings(&["hot", typo], "hot");
+        assert!(in_rule.len() == 1 && in_rule[0].starts_with("policy.cedar:2:") && in_rule[0].ends_with(&expected));
     }
-    assert_eq!(doubts(&["hot-1", "hot-2", "hot-a"], "hot-1"), [""; 0]);
-    assert_eq!(doubts(&["hot", "hot2", "cold"], "hot"), [""; 0]);
+    assert_eq!(warnings(&["hot-1", "hot-2", "hot-a"], "hot-1"), [""; 0]);
+    assert_eq!(warnings(&["hot", "hot2", "cold"], "hot"), [""; 0]);
     let unused = "limits.toml:3:7: this limit never applies: no permit lets anybody use its key";
-    assert_eq!(doubts(&["hot", "cold"], "reserve"), [unused]);
+    assert_eq!(warnings(&["hot", "cold"], "reserve"), [unused]);
 }
 
 /// Word processors insert these characters, and Cedar and TOML do not recognise them.
 #[test]
 fn lookalike_characters_are_reported() {
-    for (policy, says) in [
+    for (policy, expected) in [
         (
             rule("sign", "context.tx.asset == \u{201c}USDC\u{201d}"),
             "policy.cedar:3:28: there is a typographic quote (U+201C) here; write a plain one",
@@ -255,13 +255,13 @@ fn lookalike_characters_are_reported() {
             "policy.cedar:3:20: there is an invisible character (U+200B) here; delete it",
         ),
     ] {
-        let e = refused_policy(&policy);
-        assert!(e.starts_with(says), "{e}");
+        let e = policy_error(&policy);
+        assert!(e.starts_with(expected), "{e}");
     }
-    let asset = refused_policy(&rule("sign", "context.tx.asset == \"USDC\u{200b}\""));
+    let asset = policy_error(&rule("sign", "context.tx.asset == \"USDC\u{200b}\""));
     assert!(asset.starts_with("policy.cedar:3:28: there is an invisible character (U+200B) here"), "{asset}");
     // Cedar takes a no-break space for a space, and TOML does not.
-    bundle(&with("policy.cedar", &rule("sign", "context.now.hour\u{a0}< 6")));
-    let e = refused(&with("bundle.toml", "version =\u{a0}1")).to_string();
+    bundle(&example_with("policy.cedar", &rule("sign", "context.now.hour\u{a0}< 6")));
+    let e = load_error(&example_with("bundle.toml", "version =\u{a0}1")).to_string();
     assert!(e.starts_with("bundle.toml:1:10: there is a non-ASCII space"), "{e}");
 }

@@ -15,7 +15,7 @@ pub const LISTS: [&str; 2] = ["vendors", "blocked"];
 pub const CLIENTS: [(&str, &str); 2] = [("payout-service", "payouts"), ("operator", "operators")];
 pub const KEYS: [&str; 2] = ["hot", "cold"];
 /// (name, seed of the key, client that the approver operates)
-pub const PERSONS: [(&str, u8, Option<&str>); 4] =
+pub const APPROVERS: [(&str, u8, Option<&str>); 4] =
     [("alice", 11, Some("payout-service")), ("bob", 12, None), ("carol", 14, None), ("dave", 15, Some("operator"))];
 pub const GROUPS: [(&str, &[&str]); 3] = [
     ("treasury", &["alice", "bob", "carol"]),
@@ -57,7 +57,7 @@ pub enum Action {
 }
 
 impl Action {
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Sign => "sign",
             Self::Opaque => "sign_opaque",
@@ -86,7 +86,7 @@ pub enum Expr {
 }
 
 #[derive(Debug, Clone)]
-pub enum Who {
+pub enum Principal {
     Anyone,
     Group(&'static str),
     Client(&'static str),
@@ -96,7 +96,7 @@ pub enum Who {
 pub struct Rule {
     pub id: String,
     pub permits: bool,
-    pub who: Who,
+    pub principal: Principal,
     pub action: Action,
     pub key: Option<&'static str>,
     pub when: Vec<Expr>,
@@ -115,8 +115,8 @@ pub struct Limit {
     pub to: Option<usize>,
     pub action: Option<Action>,
     /// In whole units of the asset, or a count.
-    pub most: u128,
-    pub counts: bool,
+    pub cap: u128,
+    pub is_count: bool,
     pub by: Vec<&'static str>,
 }
 
@@ -129,17 +129,17 @@ pub struct World {
 }
 
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct Request {
     pub client: &'static str,
     pub key: &'static str,
     pub hour: u64,
-    pub what: What,
+    pub content: Content,
     pub approved: Vec<&'static str>,
     pub rejected: Vec<&'static str>,
 }
 
 #[derive(Debug, Clone)]
-pub enum What {
+pub enum Content {
     Transfer { moves: Vec<Move>, fee: u128 },
     Opaque { to: usize },
     Message { bytes: u64 },
@@ -186,25 +186,25 @@ impl Rule {
             let quorums: Vec<_> = self.approvals.iter().map(|(group, n)| format!("{n} of {group}")).collect();
             write!(text, " @approvals(\"{}\")", quorums.join(", ")).unwrap();
         }
-        let who = match &self.who {
-            Who::Anyone => "principal".to_owned(),
-            Who::Group(group) => format!("principal in Group::\"{group}\""),
-            Who::Client(client) => format!("principal == Client::\"{client}\""),
+        let principal = match &self.principal {
+            Principal::Anyone => "principal".to_owned(),
+            Principal::Group(group) => format!("principal in Group::\"{group}\""),
+            Principal::Client(client) => format!("principal == Client::\"{client}\""),
         };
         let key = self.key.map_or("resource".to_owned(), |key| format!("resource == Key::\"{key}\""));
         let effect = if self.permits { "permit" } else { "forbid" };
-        write!(text, "\n{effect} ({who}, action == Action::\"{}\", {key})", self.action.word()).unwrap();
+        write!(text, "\n{effect} ({principal}, action == Action::\"{}\", {key})", self.action.name()).unwrap();
         for when in &self.when {
-            write!(text, "\nwhen {{ {} }}", self.written(when)).unwrap();
+            write!(text, "\nwhen {{ {} }}", self.render(when)).unwrap();
         }
         if let Some(unless) = &self.unless {
-            write!(text, "\nunless {{ {} }}", self.written(unless)).unwrap();
+            write!(text, "\nunless {{ {} }}", self.render(unless)).unwrap();
         }
         text + ";\n"
     }
 
     /// Renders a condition as Cedar source text.
-    pub fn written(&self, condition: &Expr) -> String {
+    pub fn render(&self, condition: &Expr) -> String {
         condition.cedar(if self.action == Action::Opaque { "opaque" } else { "tx" })
     }
 }
@@ -222,10 +222,10 @@ impl Limit {
         field("asset", self.asset.map(Asset::symbol));
         field("list", self.list.map(|list| LISTS[list]));
         field("to", self.to.map(|to| ADDRESSES[to]));
-        field("action", self.action.map(Action::word));
-        let most = if self.counts { format!("count = {}", self.most) } else { format!("max = \"{}\"", self.most) };
+        field("action", self.action.map(Action::name));
+        let cap = if self.is_count { format!("count = {}", self.cap) } else { format!("max = \"{}\"", self.cap) };
         let by: Vec<_> = self.by.iter().map(|by| format!("\"{by}\"")).collect();
-        writeln!(text, "{most}\nby = [{}]", by.join(", ")).unwrap();
+        writeln!(text, "{cap}\nby = [{}]", by.join(", ")).unwrap();
         text
     }
 }
@@ -257,15 +257,15 @@ impl World {
 
 fn groups() -> String {
     let mut text = String::new();
-    for (name, seed, client) in PERSONS {
+    for (name, seed, client) in APPROVERS {
         let key = tally_domain::dsse::SigningKey::ed25519(&[seed; 32]).verifying_key();
         let clients: Vec<_> = client.iter().map(|client| format!("\"{client}\"")).collect();
         writeln!(text, "[[person]]\nname = \"{name}\"\nkeys = [\"{key}\"]\nclients = [{}]", clients.join(", "))
             .unwrap();
     }
-    for (name, persons) in GROUPS {
-        let persons: Vec<_> = persons.iter().map(|person| format!("\"{person}\"")).collect();
-        writeln!(text, "[[group]]\nname = \"{name}\"\npersons = [{}]", persons.join(", ")).unwrap();
+    for (name, members) in GROUPS {
+        let members: Vec<_> = members.iter().map(|approver| format!("\"{approver}\"")).collect();
+        writeln!(text, "[[group]]\nname = \"{name}\"\npersons = [{}]", members.join(", ")).unwrap();
     }
     text
 }

@@ -23,7 +23,7 @@ pub fn members(set: Set) -> impl Iterator<Item = usize> + Clone {
 
 /// A set of machines and its quorum size.
 #[derive(Clone, Copy)]
-pub struct Enough {
+pub struct QuorumSet {
     pub of: Set,
     pub needed: u32,
 }
@@ -33,21 +33,21 @@ pub struct Enough {
 pub struct Joiner {
     pub machine: usize,
     pub bundle: u8,
-    pub tellers: Enough,
+    pub sync_sources: QuorumSet,
 }
 
 #[derive(Clone)]
 pub struct Model {
     /// The voters of each bundle.
-    pub quorums: Vec<Enough>,
+    pub quorums: Vec<QuorumSet>,
     pub joiners: Vec<Joiner>,
     /// For each reservation, the reservations that conflict with it.
     pub excludes: &'static [Set],
-    pub liars: Set,
+    pub malicious: Set,
     /// The machine that may be restored once from a copy of its disk.
     pub restored: Option<usize>,
     /// A fault: nodes serve state sync before they have activated the bundle that lists the new machine.
-    pub tell_early: bool,
+    pub sync_early: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,11 +56,11 @@ struct Machine {
     /// The reservations that it voted for or received in state sync. It votes for nothing that conflicts with them.
     bound: Set,
     /// The number of sync sources that it has synced from.
-    heard: u8,
+    sources_synced: u8,
     /// Its sent messages, which no rollback undoes: its votes under each bundle, and the machines that have synced from
     /// it.
     votes: [Set; 3],
-    told: Set,
+    synced_to: Set,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -73,7 +73,7 @@ struct State {
 impl State {
     /// A 64-bit hash of the state. With ten million states, a collision occurs in one search of 300,000.
     fn fingerprint(&self) -> u64 {
-        let bytes = |m: Machine| [m.bundle, m.bound, m.heard, m.votes[0], m.votes[1], m.votes[2], m.told];
+        let bytes = |m: Machine| [m.bundle, m.bound, m.sources_synced, m.votes[0], m.votes[1], m.votes[2], m.synced_to];
         let all = self.machines.map(bytes);
         BuildHasherDefault::<DefaultHasher>::new().hash_one((
             all.as_flattened(),
@@ -107,43 +107,43 @@ impl Model {
         self.quorums.get(usize::from(bundle)).is_some_and(|quorum| has(quorum.of, machine))
     }
 
-    fn has_learnt(&self, state: &State, machine: usize) -> bool {
+    fn has_synced(&self, state: &State, machine: usize) -> bool {
         self.joiners
             .iter()
-            .all(|j| j.machine != machine || u32::from(state.machines[machine].heard) >= j.tellers.needed)
+            .all(|j| j.machine != machine || u32::from(state.machines[machine].sources_synced) >= j.sync_sources.needed)
     }
 
     /// The initial state, in which malicious sync sources have already reported an empty state.
     fn start(&self) -> State {
         self.joiners.iter().fold(State::default(), |state, j| {
-            let heard = (j.tellers.of & self.liars).count_ones().min(j.tellers.needed) as u8;
-            state.with(j.machine, |new| (new.bundle, new.heard) = (j.bundle, heard))
+            let sources_synced = (j.sync_sources.of & self.malicious).count_ones().min(j.sync_sources.needed) as u8;
+            state.with(j.machine, |new| (new.bundle, new.sources_synced) = (j.bundle, sources_synced))
         })
     }
 
     /// Returns the reservations that a machine may vote for now.
     fn free(&self, state: &State, machine: usize) -> Set {
-        let free = (0..self.excludes.len()).filter(|claim| state.machines[machine].bound & self.excludes[*claim] == 0);
-        if self.has_learnt(state, machine) { free.map(|claim| 1 << claim).sum() } else { 0 }
+        let free = (0..self.excludes.len()).filter(|reservation| state.machines[machine].bound & self.excludes[*reservation] == 0);
+        if self.has_synced(state, machine) { free.map(|reservation| 1 << reservation).sum() } else { 0 }
     }
 
     fn moves(&self, state: State, machine: usize) -> Vec<(Move, State)> {
         let me = state.machines[machine];
-        let vote = |claim| (Move::VotesFor(claim), state.with(machine, |me| me.bound |= 1 << claim));
+        let vote = |reservation| (Move::VotesFor(reservation), state.with(machine, |me| me.bound |= 1 << reservation));
         let mut moves: Vec<_> = members(self.free(&state, machine) & !me.bound).map(vote).collect();
         if self.lists(me.bundle + 1, machine) {
             moves.push((Move::ChangesToBundle(me.bundle + 1), state.with(machine, |me| me.bundle += 1)));
         }
-        for j in self.joiners.iter().filter(|j| has(j.tellers.of, machine) && !has(me.told, j.machine)) {
-            let may_tell = (me.bundle >= j.bundle || self.tell_early) && self.has_learnt(&state, machine);
-            if may_tell && !self.has_learnt(&state, j.machine) {
-                let told = state.with(j.machine, |new| (new.heard, new.bound) = (new.heard + 1, new.bound | me.bound));
-                moves.push((Move::Tells(j.machine), told.with(machine, |me| me.told |= 1 << j.machine)));
+        for j in self.joiners.iter().filter(|j| has(j.sync_sources.of, machine) && !has(me.synced_to, j.machine)) {
+            let may_serve = (me.bundle >= j.bundle || self.sync_early) && self.has_synced(&state, machine);
+            if may_serve && !self.has_synced(&state, j.machine) {
+                let synced_to = state.with(j.machine, |new| (new.sources_synced, new.bound) = (new.sources_synced + 1, new.bound | me.bound));
+                moves.push((Move::Tells(j.machine), synced_to.with(machine, |me| me.synced_to |= 1 << j.machine)));
             }
         }
         if self.restored == Some(machine) && !state.was_restored {
             moves.push(match state.copy {
-                None => (Move::IsCopied, State { copy: Some(Machine { votes: [0; 3], told: 0, ..me }), ..state }),
+                None => (Move::IsCopied, State { copy: Some(Machine { votes: [0; 3], synced_to: 0, ..me }), ..state }),
                 Some(copy) => (Move::IsRestored, self.restore(state, machine, copy)),
             });
         }
@@ -152,10 +152,10 @@ impl Model {
 
     /// Rolls a machine back to the copy. If its state sync was incomplete then, it asks all sync sources again.
     fn restore(&self, state: State, machine: usize, copy: Machine) -> State {
-        let mut state = state.with(machine, |me| *me = Machine { votes: me.votes, told: me.told, ..copy });
-        if !self.has_learnt(&state, machine) {
-            state.machines[machine].heard = self.start().machines[machine].heard;
-            state.machines.iter_mut().for_each(|teller| teller.told &= !(1 << machine));
+        let mut state = state.with(machine, |me| *me = Machine { votes: me.votes, synced_to: me.synced_to, ..copy });
+        if !self.has_synced(&state, machine) {
+            state.machines[machine].sources_synced = self.start().machines[machine].sources_synced;
+            state.machines.iter_mut().for_each(|sync_source| sync_source.synced_to &= !(1 << machine));
         }
         State { copy: None, was_restored: true, ..state }
     }
@@ -172,21 +172,21 @@ impl Model {
     }
 
     /// Whether two conflicting reservations are certified, each under any bundle.
-    fn is_broken(&self, state: &State) -> bool {
-        let is_certified = |claim: &usize| {
+    fn has_violation(&self, state: &State) -> bool {
+        let is_certified = |reservation: &usize| {
             self.quorums.iter().enumerate().any(|(bundle, quorum)| {
-                let voted = |m: &usize| has(self.liars, *m) || has(state.machines[*m].votes[bundle], *claim);
+                let voted = |m: &usize| has(self.malicious, *m) || has(state.machines[*m].votes[bundle], *reservation);
                 members(quorum.of).filter(voted).count() >= quorum.needed as usize
             })
         };
-        let certified: Set = (0..self.excludes.len()).filter(is_certified).map(|claim| 1 << claim).sum();
-        members(certified).any(|claim| certified & self.excludes[claim] != 0)
+        let certified: Set = (0..self.excludes.len()).filter(is_certified).map(|reservation| 1 << reservation).sum();
+        members(certified).any(|reservation| certified & self.excludes[reservation] != 0)
     }
 
     /// Searches breadth first. Returns the number of states, or the shortest schedule that leads to a violation.
     pub fn search(&self) -> Result<usize, Schedule> {
         let honest: Vec<_> =
-            members(self.quorums.iter().fold(0, |all, quorum| all | quorum.of) & !self.liars).collect();
+            members(self.quorums.iter().fold(0, |all, quorum| all | quorum.of) & !self.malicious).collect();
         // Machines that are in every bundle differ only in their numbers, so one order of them stands for all.
         let stays = |m: &usize| self.quorums.iter().all(|quorum| has(quorum.of, *m)) && self.restored != Some(*m);
         let alike: Vec<_> = honest.iter().copied().filter(stays).collect();
@@ -198,18 +198,18 @@ impl Model {
         };
         let (mut seen, mut open) = (HashSet::new(), VecDeque::from([(self.start(), None)]));
         // How each state was reached, and from which.
-        let mut ways: Vec<((usize, Move), Option<usize>)> = Vec::new();
-        while let Some((state, way)) = open.pop_front() {
-            if self.is_broken(&state) {
-                let back: Vec<usize> = std::iter::successors(way, |way: &usize| ways[*way].1).collect();
-                return Err(back.into_iter().rev().map(|way| ways[way].0).collect());
+        let mut trace: Vec<((usize, Move), Option<usize>)> = Vec::new();
+        while let Some((state, trace_index)) = open.pop_front() {
+            if self.has_violation(&state) {
+                let back: Vec<usize> = std::iter::successors(trace_index, |trace_index: &usize| trace[*trace_index].1).collect();
+                return Err(back.into_iter().rev().map(|trace_index| trace[trace_index].0).collect());
             }
             for &machine in &honest {
                 for (step, next) in self.moves(state, machine) {
                     let next = self.cast_votes(next, &honest);
                     if seen.insert(sorted(next).fingerprint()) {
-                        open.push_back((next, Some(ways.len())));
-                        ways.push(((machine, step), way));
+                        open.push_back((next, Some(trace.len())));
+                        trace.push(((machine, step), trace_index));
                     }
                 }
             }

@@ -20,11 +20,11 @@ pub unsafe extern "C" fn encrypt_init(
     unsafe {
         if (*mechanism).mechanism == CKM_AES_GCM {
             let mut params = *(*mechanism).pParameter.cast::<CK_GCM_PARAMS>();
-            if Device::LunaFips.is_ordered() && params.ulIvLen == 0 {
+            if Device::LunaFips.is_emulated() && params.ulIvLen == 0 {
                 appended = vec![0; LUNA_IV_BYTES as usize];
                 (params.pIv, params.ulIvLen, params.ulIvBits) =
                     (appended.as_mut_ptr(), LUNA_IV_BYTES, LUNA_IV_BYTES * 8);
-            } else if Device::LunaFips.is_ordered() || *items(params.pIv, params.ulIvLen) != [0; CLOUDHSM_IV_BYTES] {
+            } else if Device::LunaFips.is_emulated() || *items(params.pIv, params.ulIvLen) != [0; CLOUDHSM_IV_BYTES] {
                 return CKR_MECHANISM_PARAM_INVALID;
             }
             real!(C_GenerateRandom(session, params.pIv, params.ulIvLen));
@@ -82,5 +82,5 @@ pub unsafe extern "C" fn decrypt(
 /// Whether the data exceeds CloudHSM's limit. Checked after the real call and not for length queries, because an error
 /// must also end the real module's operation.
 fn is_too_large(length: CK_ULONG, out: *mut CK_BYTE) -> bool {
-    Device::CloudHsm.is_ordered() && length > DATA_MAX_BYTES && !out.is_null()
+    Device::CloudHsm.is_emulated() && length > DATA_MAX_BYTES && !out.is_null()
 }

@@ -1,11 +1,11 @@
 //! Object emulation: templates that a device rejects, and handles that are valid in only one session (AWS CloudHSM user
 //! guide, tables of attributes; Thales, Luna 7 SDK reference, `CKM_AES_KW`).
 
-use super::{Device, inward, items, lacks, outward};
+use super::{Device, inward, items, is_unsupported, outward};
 use cryptoki_sys::*;
 
 fn is_unknown(attribute: &CK_ATTRIBUTE) -> bool {
-    matches!(attribute.type_, CKA_SIGN_RECOVER | CKA_ALLOWED_MECHANISMS) && Device::CloudHsm.is_ordered()
+    matches!(attribute.type_, CKA_SIGN_RECOVER | CKA_ALLOWED_MECHANISMS) && Device::CloudHsm.is_emulated()
 }
 
 /// # Safety
@@ -14,8 +14,8 @@ unsafe fn refuses(template: *mut CK_ATTRIBUTE, count: CK_ULONG) -> bool {
     // SAFETY: by this function's contract; `CKA_PRIVATE` is one byte.
     unsafe {
         items(template, count).iter().any(|attribute| match attribute.type_ {
-            CKA_PRIVATE => Device::CloudHsm.is_ordered() && *attribute.pValue.cast::<CK_BBOOL>() == CK_FALSE,
-            CKA_VALUE => Device::LunaFips.is_ordered(),
+            CKA_PRIVATE => Device::CloudHsm.is_emulated() && *attribute.pValue.cast::<CK_BBOOL>() == CK_FALSE,
+            CKA_VALUE => Device::LunaFips.is_emulated(),
             _ => is_unknown(attribute),
         })
     }
@@ -128,7 +128,7 @@ pub unsafe extern "C" fn generate_key_pair(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if lacks(&*mechanism) {
+        if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
         if refuses(public, public_count) || refuses(private, private_count) {
@@ -160,7 +160,7 @@ pub unsafe extern "C" fn wrap_key(
 ) -> CK_RV {
     // SAFETY: the host's arguments.
     unsafe {
-        if lacks(&*mechanism) {
+        if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
         real!(C_WrapKey(session, mechanism, inward(session, under), inward(session, key), out, out_length))
@@ -179,7 +179,7 @@ pub unsafe extern "C" fn unwrap_key(
 ) -> CK_RV {
     // SAFETY: the host's arguments; the shorter template points to the host's values.
     unsafe {
-        if lacks(&*mechanism) {
+        if is_unsupported(&*mechanism) {
             return CKR_MECHANISM_INVALID;
         }
         if refuses(template, count) {

@@ -7,16 +7,16 @@
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
-use tally_fuzz::{Target, keep, named};
+use tally_fuzz::{Target, write_examples, find_target};
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("TALLY_FUZZ_TARGET").unwrap_or_default();
-    named(&name).unwrap_or_else(|| panic!("TALLY_FUZZ_TARGET names no target: {name:?}"))
+    find_target(&name).unwrap_or_else(|| panic!("TALLY_FUZZ_TARGET names no target: {name:?}"))
 });
 
 fn prepare() {
     if let Some(corpus) = std::env::var_os("TALLY_FUZZ_CORPUS") {
-        keep(&TARGET, &PathBuf::from(corpus)).unwrap_or_else(|e| panic!("cannot write the corpus: {e}"));
+        write_examples(&TARGET, &PathBuf::from(corpus)).unwrap_or_else(|e| panic!("cannot write the corpus: {e}"));
     }
 }
 

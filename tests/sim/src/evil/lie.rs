@@ -2,7 +2,7 @@
 
 /// The malicious leader's one deviation from the protocol. It does everything else correctly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lie {
+pub enum Attack {
     /// No deviation yet. It remembers the votes, reservations and results that it receives.
     None,
 
@@ -155,9 +155,9 @@ pub enum Lie {
     FreezeForged,
 }
 
-impl Lie {
+impl Attack {
     /// Returns the deviation that must first leave the same request unfinished, if this one requires that.
-    pub fn follows(self) -> Option<Self> {
+    pub fn prerequisite(self) -> Option<Self> {
         match self {
             Self::AttemptAgain
             | Self::PromiseOmitted

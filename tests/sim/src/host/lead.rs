@@ -1,7 +1,7 @@
 //! The simulator's side of `LeaderHost`: calls to peers as packets.
 
 use super::name_of;
-use crate::drive::{Seat, drive};
+use crate::drive::{InboxHandle, drive};
 use crate::packet::{Body, ProposeRequest};
 use crate::tasks::SimHost;
 use rand::RngExt as _;
@@ -11,45 +11,45 @@ use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
-use tally_signer::admit::{Opened, Permit, Subject};
-use tally_signer::claims::RoomSearch;
+use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
+use tally_signer::claims::BudgetSearch;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalAnswer, Reports};
+use tally_signer::member::{Proposal, ProposalResponse, Reports};
 use tally_signer::result::SignResult;
-use tally_signer::session::Failed;
-use tally_signer::sign_session::Start;
+use tally_signer::session::FailedSession;
+use tally_signer::sign_session::SignInputs;
 
 impl SimHost {
     /// Sends each peer a request, and waits for all responses or the timeout.
     pub(crate) async fn call<T>(
         &self,
         peers: &[NodeName],
-        question: impl Fn(u64) -> Body,
+        request: impl Fn(u64) -> Body,
         read: impl Fn(Body) -> Result<T, Refusal>,
     ) -> Vec<Result<T, Refusal>> {
         let rpc = self.with(|cluster, _| cluster.fresh_id());
-        self.with(|cluster, at| peers.iter().for_each(|peer| cluster.send(at, peer, question(rpc))));
-        self.in_time(|cluster, at| {
+        self.with(|cluster, at| peers.iter().for_each(|peer| cluster.send(at, peer, request(rpc))));
+        self.until_or_timeout(|cluster, at| {
             peers.iter().all(|peer| cluster.live(at).replies.contains_key(&(rpc, peer.clone()))).then_some(())
         })
         .await;
-        let answer = |peer: &NodeName| {
+        let response = |peer: &NodeName| {
             let reply = self.with(|cluster, at| cluster.live(at).replies.remove(&(rpc, peer.clone())));
             if reply.is_none() {
                 self.with(|cluster, at| cluster.live(at).unreachable.insert(peer.clone()));
             }
             reply.map_or(Err(Reason::Signers.into()), &read).map_err(|refusal| refusal.with("node", peer.as_str()))
         };
-        peers.iter().map(answer).collect()
+        peers.iter().map(response).collect()
     }
 }
 
 impl LeaderHost for SimHost {
     type Stage = ();
 
-    async fn take(&self, intent: &Intent) -> Rc<()> {
-        self.until(|cluster, at| cluster.live(at).try_take(name_of(intent))).await
+    async fn lock(&self, intent: &Intent) -> Rc<()> {
+        self.until(|cluster, at| cluster.live(at).try_lock(name_of(intent))).await
     }
 
     async fn pause(&self, _: Duration) {
@@ -58,30 +58,30 @@ impl LeaderHost for SimHost {
 
     async fn decide_with_approvals(
         &self,
-        opened: &Opened,
+        verified: &VerifiedIntent,
         origin: &Origin,
-        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+        admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
-        match self.with(|cluster, at| cluster.with_stored_approvals(at, opened)).and_then(admit) {
+        match self.with(|cluster, at| cluster.with_stored_approvals(at, verified)).and_then(admit) {
             Ok(permit) => Ok(permit),
             Err(missing) if missing.reason == Reason::ApprovalsRequired => {
-                self.write(|cluster, at| cluster.wait(at, opened, origin, &missing)).await?;
+                self.write(|cluster, at| cluster.store_pending(at, verified, origin, &missing)).await?;
                 Err(missing)
             }
-            Err(refusal) => Err(self.log_refusal(opened, origin, refusal).await),
+            Err(refusal) => Err(self.log_refusal(verified, origin, refusal).await),
         }
     }
 
-    async fn log_received(&self, opened: &Opened, origin: &Origin) -> Result<(), Refusal> {
-        self.commit(self.with(|cluster, at| cluster.received_step(at, opened, origin))).await
+    async fn log_received(&self, verified: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
+        self.commit(self.with(|cluster, at| cluster.received_batch(at, verified, origin))).await
     }
 
-    async fn log_no_room(&self, permit: &Permit, origin: &Origin, _: &RoomSearch, refusal: Refusal) -> Refusal {
-        self.log_refusal(permit.subject().opened(), origin, refusal).await
+    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, _: &BudgetSearch, refusal: Refusal) -> Refusal {
+        self.log_refusal(permit.subject().verified(), origin, refusal).await
     }
 
     /// The simulation logs every permit, so the last entry is this one.
-    async fn log_room_found(&self, _: &Permit, _: &Origin) -> Result<(), Refusal> {
+    async fn log_budget_found(&self, _: &Permit, _: &Origin) -> Result<(), Refusal> {
         Ok(())
     }
 
@@ -91,7 +91,7 @@ impl LeaderHost for SimHost {
             peers.retain(|name| name != at);
             peers.sort_by_cached_key(|peer| {
                 // Ask the malicious node first, because it is the subject of the run.
-                let honest = cluster.cheat.as_ref().is_none_or(|cheat| cheat.node != *peer);
+                let honest = cluster.malicious.as_ref().is_none_or(|malicious| malicious.node != *peer);
                 (honest, cluster.live(at).unreachable.contains(peer), cluster.rng.random::<u32>())
             });
             peers
@@ -103,18 +103,18 @@ impl LeaderHost for SimHost {
     }
 
     /// A malicious node asks a new machine even during its state sync.
-    fn is_learning(&self, peer: &NodeName) -> bool {
-        self.with(|cluster, at| !cluster.is_cheat(at) && cluster.journal(peer).is_learning())
+    fn is_syncing(&self, peer: &NodeName) -> bool {
+        self.with(|cluster, at| !cluster.is_malicious(at) && cluster.journal(peer).is_syncing())
     }
 
     async fn probe(&self, peers: &[NodeName]) {
         self.call(peers, |rpc| Body::Probe { rpc }, Ok).await;
     }
 
-    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>> {
-        let envelope = Arc::new(opened.envelope().clone());
+    async fn request_reports(&self, peers: &[NodeName], verified: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
+        let envelope = Arc::new(verified.envelope().clone());
         let read = |reply| match reply {
-            Body::Recovered { answer, .. } => answer,
+            Body::RecoverReply { response, .. } => response,
             _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Recover { rpc, envelope: envelope.clone() }, read).await
@@ -125,15 +125,15 @@ impl LeaderHost for SimHost {
         peers: &[NodeName],
         permit: &Permit,
         proposal: &Proposal,
-    ) -> Vec<Result<ProposalAnswer, Refusal>> {
+    ) -> Vec<Result<ProposalResponse, Refusal>> {
         let request = Arc::new(ProposeRequest {
-            envelope: permit.subject().opened().envelope().clone(),
+            envelope: permit.subject().verified().envelope().clone(),
             bundle: permit.bundle(),
-            statements: permit.approvals().to_vec(),
+            verdicts: permit.approvals().to_vec(),
             proposal: proposal.clone(),
         });
         let read = |reply| match reply {
-            Body::Proposed { answer, .. } => answer,
+            Body::ProposeReply { response, .. } => response,
             _ => panic!("unexpected response type"),
         };
         self.call(peers, |rpc| Body::Propose { rpc, request: request.clone() }, read).await
@@ -143,17 +143,17 @@ impl LeaderHost for SimHost {
         self.with(|cluster, at| cluster.send_in_session(at, to, key, session, bytes));
     }
 
-    async fn run_session(&self, seat: Seat, start: Start, presigned: Option<Presigned>) -> Result<SignResult, Failed> {
-        drive(self, seat, start, presigned).await
+    async fn run_session(&self, inbox: InboxHandle, start: SignInputs, presigned: Option<Presigned>) -> Result<SignResult, FailedSession> {
+        drive(self, inbox, start, presigned).await
     }
 
     /// The member gets only the ordinary announcement. The invariants must hold even if it never arrives.
-    async fn hand_result(&self, _: &NodeName, subject: &Subject, result: &[u8]) {
+    async fn deliver_result(&self, _: &NodeName, subject: &SignRequest, result: &[u8]) {
         self.announce(Audience::Signers, subject, result);
     }
 
-    fn announce(&self, to: Audience, subject: &Subject, result: &[u8]) {
-        let body = Body::Complete { envelope: Arc::new(subject.opened().envelope().clone()), result: result.to_vec() };
+    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
+        let body = Body::Complete { envelope: Arc::new(subject.verified().envelope().clone()), result: result.to_vec() };
         let bundle = self.bundle();
         self.with(|cluster, at| match to {
             Audience::All => cluster.gossip(at, &body),
@@ -170,7 +170,7 @@ impl LeaderHost for SimHost {
         self.with(|cluster, _| cluster.history.count("adopted result"));
     }
 
-    fn note_hopeless(&self, _: Attempt, _: &Refusal) {
+    fn note_uncombinable(&self, _: Attempt, _: &Refusal) {
         self.with(|cluster, _| cluster.history.count("hopeless attempt"));
     }
 }

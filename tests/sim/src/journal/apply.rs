@@ -4,14 +4,14 @@
 use super::RequestKey;
 use super::rows::{Rows, attempt_key, has_ended, request_key};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::{Claimant, Claims};
+use tally_domain::claim::{Claimant, Reservations};
 use tally_domain::key::KeyState;
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};
 use tally_domain::ports::store::{
     ApprovalWrite, AttemptId, AttemptRow, AttemptState, BanRow, BundleRow, BundleWrite, CheckpointRow, Committed,
-    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, KeyEndRow, KeyEndWrite, KeyRow,
-    PeerHead, PendingCheck, RequestRow, RequestState, ReserveId, Step, StoreError, UnfreezeRow, VetoRow, Write,
+    Conflict, ENDED_MAX, FreezeState, FreezeWrite, HsmKeyRow, KekVersionRow, KekWrite, RetirementRow, RetirementWrite, KeyRow,
+    PeerHead, PendingCheck, RequestRow, RequestState, ReserveId, WriteBatch, StoreError, UnfreezeRow, VetoRow, Write,
 };
 use tally_domain::{Digest, KeyName, NodeName, Tenant, UnixMillis};
 
@@ -19,65 +19,65 @@ const FOUND: &str = "the rules have found the row";
 
 impl Rows {
     /// Applies a write batch atomically.
-    pub fn commit(&mut self, step: Step) -> Result<Committed, StoreError> {
+    pub fn commit(&mut self, batch: WriteBatch) -> Result<Committed, StoreError> {
         // No write touches the audit log, which is too long to copy for each write batch.
-        let leaves = std::mem::take(&mut self.leaves);
-        let (mut next, first_leaf) = (self.clone(), leaves.len() as u64);
-        let applied = step.writes.iter().try_for_each(|write| next.apply(write, first_leaf));
+        let entries = std::mem::take(&mut self.entries);
+        let (mut next, first_entry) = (self.clone(), entries.len() as u64);
+        let applied = batch.writes.iter().try_for_each(|write| next.apply(write, first_entry));
         if applied.is_ok() {
             *self = next;
         }
-        self.leaves = leaves;
+        self.entries = entries;
         applied?;
-        self.leaves.extend(step.leaves);
-        Ok(Committed { first_leaf })
+        self.entries.extend(batch.log_entries);
+        Ok(Committed { first_entry })
     }
 
-    fn apply(&mut self, write: &Write, first_leaf: u64) -> Result<(), StoreError> {
+    fn apply(&mut self, write: &Write, first_entry: u64) -> Result<(), StoreError> {
         for edit in rules::edits(self, write)? {
             match edit {
-                Edit::Store => self.store(write.clone(), first_leaf)?,
-                Edit::ReplaceIntent(claim) => {
-                    let key = (claim.tenant.clone(), claim.request);
-                    self.set_state(&key, RequestState::Received, claim.at).claim = claim.clone();
+                Edit::Store => self.store(write.clone(), first_entry)?,
+                Edit::ReplaceIntent(reserved_id) => {
+                    let key = (reserved_id.tenant.clone(), reserved_id.request);
+                    self.set_state(&key, RequestState::Received, reserved_id.at).reserved_id = reserved_id.clone();
                 }
                 Edit::SetRefusal { request, reason, at } => {
-                    let state = reason.map_or(RequestState::Received, |word| RequestState::Refused(word.into()));
+                    let state = reason.map_or(RequestState::Received, |code| RequestState::Refused(code.into()));
                     self.set_state(&request_key(request), state, at);
                 }
                 Edit::PutKey(name, row) => _ = self.keys.insert(name.clone(), row),
                 Edit::PutEpoch(row) => _ = self.epochs.insert((row.record.name.clone(), row.record.epoch), *row),
                 Edit::DeleteEpoch(name, epoch) => _ = self.epochs.remove(&(name.clone(), epoch)),
                 Edit::ResetInterrupted(key) => self.interrupted.retain(|(of, _), _| of != key),
-                Edit::StopWaiting(request) => _ = self.waiting.remove(&request_key(request)),
-                Edit::Bind(bound) => _ = self.bound.insert((bound.tenant.clone(), bound.request), bound),
+                Edit::ClearPending(request) => _ = self.pending.remove(&request_key(request)),
+                Edit::PutInherited(bound) => _ = self.inherited.insert((bound.tenant.clone(), bound.request), bound),
                 Edit::CountInterrupted(row) => _ = self.interrupted.insert((row.key.clone(), row.peer.clone()), row),
             }
         }
         Ok(())
     }
 
-    fn store(&mut self, write: Write, first_leaf: u64) -> Result<(), StoreError> {
+    fn store(&mut self, write: Write, first_entry: u64) -> Result<(), StoreError> {
         match write {
-            Write::ReserveId(claim) => self.reserve(claim),
-            Write::Unclaim { tenant, request } => _ = self.requests.remove(&(tenant, request)),
+            Write::ReserveId(reserved_id) => self.reserve(reserved_id),
+            Write::FreeId { tenant, request } => _ = self.requests.remove(&(tenant, request)),
             // The rules turn these into other edits.
             Write::Refuse { .. } | Write::CheckInterrupted { .. } | Write::PutKey { .. } | Write::Epoch(..) => {}
             Write::Complete { tenant, request, result, at } => {
                 self.set_state(&(tenant, request), RequestState::Completed(result), at);
             }
-            Write::Vote { attempt, statement, body } => {
-                let stored = self.set_attempt(&attempt, AttemptState::Voted(statement.clone()));
-                (stored.statement, stored.row.vote_body) = (Some(statement), Some(body));
+            Write::Vote { attempt, message, body } => {
+                let stored = self.set_attempt(&attempt, AttemptState::Voted(message.clone()));
+                (stored.message, stored.row.vote_body) = (Some(message), Some(body));
             }
             Write::Release { attempt, partial, certificate } => {
                 self.set_attempt(&attempt, AttemptState::Released { partial, certificate });
             }
-            Write::Abandon { attempt, statement } => _ = self.set_attempt(&attempt, AttemptState::Abandoned(statement)),
-            Write::Claim { tenant, by, claims } => self.claim(tenant, &by, &claims)?,
-            Write::Spend(presignature) => _ = self.spent.insert(presignature),
-            Write::IndexContent(id) => _ = self.contents.entry(id).or_insert(first_leaf),
-            Write::NameLine(named) => _ = self.line_names.entry(named.line).or_insert(named),
+            Write::Abandon { attempt, message } => _ = self.set_attempt(&attempt, AttemptState::Abandoned(message)),
+            Write::ReserveBudget { tenant, claimant: by, reservations } => self.store_reservations(tenant, &by, &reservations)?,
+            Write::SpendPresignature(presignature) => _ = self.spent.insert(presignature),
+            Write::IndexContent(id) => _ = self.contents.entry(id).or_insert(first_entry),
+            Write::NameBucket(named) => _ = self.bucket_names.entry(named.bucket).or_insert(named),
             Write::PutPendingKey { name, request, record, sealed_share, at: updated_at } => {
                 let state = KeyState::Pending;
                 self.keys.insert(name, KeyRow { record, request, sealed_share, state, certificate: None, updated_at });
@@ -92,16 +92,16 @@ impl Rows {
             Write::ActivateHsmKey { name, certificate, .. } => {
                 self.hsm_keys.get_mut(&name).expect(FOUND).certificate = Some(certificate);
             }
-            Write::KeyEnd(key, write) => self.store_key_end(key, write),
+            Write::Retirement(key, write) => self.store_retirement(key, write),
             Write::Kek(write) => self.store_kek(write),
             // A token domain's home node works alone, so no schedule can affect it.
-            Write::Vault(_) => return Err(StoreError::Unavailable { what: "the journal has no vault".into() }),
+            Write::Vault(_) => return Err(StoreError::Unavailable { detail: "the journal has no vault".into() }),
             Write::Freeze(write) => self.store_freeze(write),
-            Write::HandOver(write) => self.store_hand_over(write),
+            Write::StateSync(write) => self.store_state_sync(write),
             Write::Approval(write) => self.store_approval(write),
             Write::Bundle(write) => self.store_bundle(write),
-            Write::Ban { key, epoch, peer, what } => {
-                self.bans.entry((key.clone(), epoch, peer.clone())).or_insert(BanRow { key, epoch, peer, what });
+            Write::Ban { key, epoch, peer, check: what } => {
+                self.bans.entry((key.clone(), epoch, peer.clone())).or_insert(BanRow { key, epoch, peer, check: what });
             }
             Write::LiftBan { key, peer } => self.bans.retain(|_, ban| ban.key != key || ban.peer != peer),
             Write::CheckPending { session, key, epoch, peers } => {
@@ -114,7 +114,7 @@ impl Rows {
                 let head = self.head_of(node);
                 (head.size, head.root) = (size, root);
             }
-            Write::PeerKept { node, kept } => _ = self.peers_kept.insert(node, kept),
+            Write::PeerState { node, state: peer_record } => _ = self.peer_records.insert(node, peer_record),
             // Simulated nodes have no sinks.
             Write::Sink(_) => {}
             Write::FencePeer { node } => self.head_of(node).fenced = true,
@@ -124,10 +124,10 @@ impl Rows {
         Ok(())
     }
 
-    fn reserve(&mut self, claim: ReserveId) {
-        let place = self.requests.values().map(|row| row.place).max().unwrap_or(0) + 1;
-        let key = (claim.tenant.clone(), claim.request);
-        self.requests.insert(key, RequestRow { updated_at: claim.at, claim, state: RequestState::Received, place });
+    fn reserve(&mut self, reserved_id: ReserveId) {
+        let place = self.requests.values().map(|row| row.position).max().unwrap_or(0) + 1;
+        let key = (reserved_id.tenant.clone(), reserved_id.request);
+        self.requests.insert(key, RequestRow { updated_at: reserved_id.at, reserved_id, state: RequestState::Received, position: place });
     }
 
     fn set_state(&mut self, key: &RequestKey, state: RequestState, at: UnixMillis) -> &mut RequestRow {
@@ -139,14 +139,14 @@ impl Rows {
     fn set_attempt(&mut self, id: &AttemptId, state: AttemptState) -> &mut StoredAttempt {
         let row = AttemptRow { attempt: id.attempt, vote_body: None, state: state.clone() };
         let known = self.attempts.entry(attempt_key(id)).and_modify(|stored| stored.row.state = state);
-        known.or_insert(StoredAttempt { statement: None, row })
+        known.or_insert(StoredAttempt { message: None, row })
     }
 
-    fn claim(&mut self, tenant: Tenant, by: &Claimant, claims: &Claims) -> Result<(), Conflict> {
-        for claim in claims.lines() {
-            let memory = self.lines.entry(claim.line()).or_default();
-            let voted = rules::claim(memory, by, claim, claims.issued_at())?;
-            memory.keep(voted, claim.window_ms());
+    fn store_reservations(&mut self, tenant: Tenant, by: &Claimant, reservations: &Reservations) -> Result<(), Conflict> {
+        for reservation in reservations.buckets() {
+            let ledger = self.buckets.entry(reservation.bucket()).or_default();
+            let voted = rules::check_reservation(ledger, by, reservation, reservations.issued_at())?;
+            ledger.record(voted, reservation.window_ms());
         }
         let key = (tenant, by.request);
         if self.requests.contains_key(&key) {
@@ -161,7 +161,7 @@ impl Rows {
 
     fn forget_peer(&mut self, peer: NodeName) {
         self.peer_heads.remove(&peer);
-        self.peers_kept.remove(&peer);
+        self.peer_records.remove(&peer);
         self.incarnations.remove(&Some(peer));
     }
 
@@ -170,14 +170,14 @@ impl Rows {
         self.checkpoint = Some(row);
     }
 
-    fn store_key_end(&mut self, key: KeyName, write: KeyEndWrite) {
+    fn store_retirement(&mut self, key: KeyName, write: RetirementWrite) {
         match write {
-            KeyEndWrite::Certified { end, certificate } => {
-                self.key_ends.insert(key.clone(), KeyEndRow { key, state: end.certified(), certificate });
+            RetirementWrite::Certified { stage: end, certificate } => {
+                self.retirements.insert(key.clone(), RetirementRow { key, state: end.certified(), certificate });
             }
-            KeyEndWrite::Destroyable => {}
-            KeyEndWrite::EraseShare => _ = self.keys.entry(key).and_modify(|row| row.sealed_share.clear()),
-            KeyEndWrite::Erased => self.key_ends.get_mut(&key).expect(FOUND).state = EndState::Destroyed,
+            RetirementWrite::Destroyable => {}
+            RetirementWrite::EraseShare => _ = self.keys.entry(key).and_modify(|row| row.sealed_share.clear()),
+            RetirementWrite::Erased => self.retirements.get_mut(&key).expect(FOUND).state = RetirementState::Destroyed,
         }
     }
 
@@ -195,32 +195,32 @@ impl Rows {
 
     fn store_freeze(&mut self, write: FreezeWrite) {
         match write {
-            FreezeWrite::Put { name, scope, statement, .. } => {
-                self.freezes.insert(name, FreezeState::InForce { scope, statement });
+            FreezeWrite::Put { name, scope, message, .. } => {
+                self.freezes.insert(name, FreezeState::InForce { scope, message });
             }
             FreezeWrite::Lift { intent, lifts, certificate, .. } => {
                 self.freezes.extend(lifts.into_iter().map(|name| (name, FreezeState::Lifted)));
                 self.unfreezes.entry(intent).or_insert(UnfreezeRow { intent, certificate });
             }
-            FreezeWrite::Unfrozen { .. } => {}
+            FreezeWrite::NotFrozen { .. } => {}
         }
     }
 
     fn store_approval(&mut self, write: ApprovalWrite) {
         match write {
-            ApprovalWrite::Await(new) => {
-                let row = self.waiting.entry((new.tenant.clone(), new.request)).or_insert_with(|| new.clone());
+            ApprovalWrite::MarkPending(new) => {
+                let row = self.pending.entry((new.tenant.clone(), new.request)).or_insert_with(|| new.clone());
                 (row.bundle, row.summary, row.at) = (new.bundle, new.summary, new.at);
             }
             ApprovalWrite::Put(row) => {
                 let verdicts = self.verdicts.entry((row.tenant.clone(), row.request)).or_default();
-                verdicts.insert((row.person.clone(), row.verdict.number()), row);
+                verdicts.insert((row.approver.clone(), row.verdict.number()), row);
             }
             ApprovalWrite::Cancel(row) => _ = self.cancellations.insert((row.tenant.clone(), row.request), row),
             ApprovalWrite::End { tenant, request, at } => {
-                self.waiting.entry((tenant.clone(), request)).and_modify(|row| row.at = at);
+                self.pending.entry((tenant.clone(), request)).and_modify(|row| row.at = at);
                 if let Some(too_old) = self.ended(&tenant).get(ENDED_MAX as usize).map(|row| row.at) {
-                    self.waiting.retain(|_, row| row.tenant != tenant || !has_ended(row) || row.at > too_old);
+                    self.pending.retain(|_, row| row.tenant != tenant || !has_ended(row) || row.at > too_old);
                 }
             }
             ApprovalWrite::NotRejected { .. } => {}
@@ -235,15 +235,15 @@ impl Rows {
                     self.bundle_row(bundle, None, envelope, at);
                 }
             }
-            BundleWrite::Propose { bundle, previous, envelope, tightens, at, due } => {
+            BundleWrite::Propose { bundle, previous, envelope, restrictive, at, due } => {
                 let row = self.bundle_row(bundle, Some(previous), envelope, at);
-                (row.tightens, row.due) = (tightens, due);
+                (row.restrictive, row.due) = (restrictive, due);
             }
-            BundleWrite::Vote { previous, bundle, statement, .. } => {
-                self.bundle_votes.insert(previous, (bundle.digest, statement));
+            BundleWrite::Vote { previous, bundle, message, .. } => {
+                self.bundle_votes.insert(previous, (bundle.digest, message));
             }
-            BundleWrite::Veto { bundle, by, statement, .. } => {
-                self.vetoes.entry((bundle.digest, by.clone())).or_insert(VetoRow { bundle, by, statement });
+            BundleWrite::Veto { bundle, by, message, .. } => {
+                self.vetoes.entry((bundle.digest, by.clone())).or_insert(VetoRow { bundle, by, message });
             }
             BundleWrite::Activate { bundle, previous, envelope, certificate, at } => {
                 self.bundles.retain(|version, (row, _)| *version != bundle.version || row.bundle == bundle);
@@ -262,7 +262,7 @@ impl Rows {
         envelope: Vec<u8>,
         at: UnixMillis,
     ) -> &mut BundleRow {
-        let new = BundleRow { bundle, previous, first_seen: at, due: at, tightens: false, vote: None, activated: None };
+        let new = BundleRow { bundle, previous, first_seen: at, due: at, restrictive: false, vote: None, activated: None };
         &mut self.bundles.entry(bundle.version).or_insert((new, envelope)).0
     }
 }

@@ -2,40 +2,40 @@
 
 use super::port::JournalStore;
 use super::rows::{Rows, request_key};
-use tally_domain::bound::BoundRequest;
-use tally_domain::claim::{LineMemory, Voted};
+use tally_domain::bound::InheritedRequest;
+use tally_domain::claim::{BucketLedger, VotedReservation};
 use tally_domain::ports::store::rules::{self, Read, RequestRef, Tables as _};
 use tally_domain::ports::store::{
-    ClaimPlace, HandOverRow, HandOverWrite, HandOvers, LineRow, RequestIdRow, RequestState, TellerRow, ToldName,
-    claim_place,
+    ReservationKey, StateSyncRow, StateSyncWrite, StateSyncStore, BucketRow, RequestIdRow, RequestState, SyncSourceRow, SyncedKeyName,
+    reservation_key,
 };
-use tally_domain::{KeyName, LineId};
+use tally_domain::{KeyName, BucketId};
 
 impl Rows {
-    pub fn store_hand_over(&mut self, write: HandOverWrite) {
+    pub fn store_state_sync(&mut self, write: StateSyncWrite) {
         match write {
-            HandOverWrite::Begin { needed } => self.hand_over = Some(HandOverRow { needed, finished: false }),
-            HandOverWrite::Progress(row) => _ = self.tellers.insert(row.teller.clone(), row),
+            StateSyncWrite::Begin { needed } => self.state_sync = Some(StateSyncRow { needed, finished: false }),
+            StateSyncWrite::Progress(row) => _ = self.tellers.insert(row.sync_source.clone(), row),
             // The rules turn it into another edit.
-            HandOverWrite::Request(_) => {}
-            HandOverWrite::Claim(line, told) => {
-                let memory = self.lines.entry(line).or_default();
-                let mut all: Vec<_> = memory.voted().cloned().collect();
-                all.push(rules::told_claim(&all, &told));
-                *memory = LineMemory::new(memory.forgotten(), all);
+            StateSyncWrite::Request(_) => {}
+            StateSyncWrite::Reservation(bucket, synced) => {
+                let ledger = self.buckets.entry(bucket).or_default();
+                let mut all: Vec<_> = ledger.voted().cloned().collect();
+                all.push(rules::merge_synced_reservation(&all, &synced));
+                *ledger = BucketLedger::new(ledger.pruned_before(), all);
             }
-            HandOverWrite::Forgotten(line, time) => {
-                let memory = self.lines.entry(line).or_default();
-                *memory = LineMemory::new(memory.forgotten().max(time), memory.voted().cloned().collect());
+            StateSyncWrite::PrunedBefore(bucket, time) => {
+                let ledger = self.buckets.entry(bucket).or_default();
+                *ledger = BucketLedger::new(ledger.pruned_before().max(time), ledger.voted().cloned().collect());
             }
-            HandOverWrite::Name(told) => {
-                self.told_names.entry(told.name.clone()).or_default().entry(told.teller.clone()).or_insert(told);
+            StateSyncWrite::Name(synced) => {
+                self.synced_names.entry(synced.name.clone()).or_default().entry(synced.sync_source.clone()).or_insert(synced);
             }
-            HandOverWrite::AdoptHsmKey { name, row, .. } => {
+            StateSyncWrite::AdoptHsmKey { name, row, .. } => {
                 let certificate = row.certificate.clone();
                 self.hsm_keys.entry(name).or_insert(row).certificate = certificate;
             }
-            HandOverWrite::Finish => self.hand_over = self.hand_over.map(|row| HandOverRow { finished: true, ..row }),
+            StateSyncWrite::Finish => self.state_sync = self.state_sync.map(|row| StateSyncRow { finished: true, ..row }),
         }
     }
 }
@@ -46,55 +46,55 @@ fn page<K: Ord, T>(rows: impl Iterator<Item = (K, T)>, after: Option<K>, limit: 
     Ok(following.into_values().take(limit as usize).collect())
 }
 
-impl HandOvers for JournalStore {
-    fn hand_over(&self) -> Read<Option<HandOverRow>> {
-        self.rows().hand_over()
+impl StateSyncStore for JournalStore {
+    fn state_sync(&self) -> Read<Option<StateSyncRow>> {
+        self.rows().state_sync()
     }
 
-    fn tellers(&self) -> Read<Vec<TellerRow>> {
-        self.rows().tellers()
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
+        self.rows().sync_sources()
     }
 
-    fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>> {
-        self.rows().bound_request(request)
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+        self.rows().inherited_request(request)
     }
 
-    fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>> {
-        self.rows().told_name(name)
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {
+        self.rows().synced_name(name)
     }
 
     fn list_request_ids(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<RequestIdRow>> {
         let rows = self.rows();
         let ids = rows.requests.iter().map(|(key, row)| {
             let ((tenant, request), completed) = (key.clone(), matches!(row.state, RequestState::Completed(_)));
-            let (intent, voted) = (row.claim.intent_digest, rows.voted.contains(key));
-            let (action, refused) = (row.claim.action, matches!(row.state, RequestState::Refused(_)));
+            let (intent, voted) = (row.reserved_id.intent_digest, rows.voted.contains(key));
+            let (action, refused) = (row.reserved_id.action, matches!(row.state, RequestState::Refused(_)));
             (key.clone(), RequestIdRow { tenant, request, intent, completed, refused, action, voted })
         });
         page(ids, after.map(request_key), limit)
     }
 
-    fn list_bound_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<BoundRequest>> {
-        page(self.rows().bound.clone().into_iter(), after.map(request_key), limit)
+    fn list_inherited_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<InheritedRequest>> {
+        page(self.rows().inherited.clone().into_iter(), after.map(request_key), limit)
     }
 
-    fn list_claims(&self, after: Option<ClaimPlace>, limit: u32) -> Read<Vec<(LineId, Voted)>> {
+    fn list_reservations(&self, after: Option<ReservationKey>, limit: u32) -> Read<Vec<(BucketId, VotedReservation)>> {
         let rows = self.rows();
-        let claims = rows.lines.iter().flat_map(|(line, memory)| memory.voted().map(|voted| (*line, voted.clone())));
-        page(claims.map(|(line, voted)| (claim_place(line, &voted), (line, voted))), after, limit)
+        let reservations = rows.buckets.iter().flat_map(|(bucket, ledger)| ledger.voted().map(|voted| (*bucket, voted.clone())));
+        page(reservations.map(|(bucket, voted)| (reservation_key(bucket, &voted), (bucket, voted))), after, limit)
     }
 
-    fn list_lines(&self, after: Option<LineId>, limit: u32) -> Read<Vec<LineRow>> {
+    fn list_buckets(&self, after: Option<BucketId>, limit: u32) -> Read<Vec<BucketRow>> {
         let rows = self.rows();
-        let lines = rows.lines.iter().map(|(&line, memory)| {
-            (line, LineRow { line, forgotten: memory.forgotten(), named: rows.line_names.get(&line).cloned() })
+        let buckets = rows.buckets.iter().map(|(&bucket, ledger)| {
+            (bucket, BucketRow { bucket, pruned_before: ledger.pruned_before(), named: rows.bucket_names.get(&bucket).cloned() })
         });
-        page(lines, after, limit)
+        page(buckets, after, limit)
     }
 
     fn list_names(&self, after: Option<&KeyName>, limit: u32) -> Read<Vec<KeyName>> {
         let rows = self.rows();
-        let names = rows.keys.keys().chain(rows.hsm_keys.keys()).chain(rows.told_names.keys());
+        let names = rows.keys.keys().chain(rows.hsm_keys.keys()).chain(rows.synced_names.keys());
         page(names.map(|name| (name, name.clone())), after, limit)
     }
 }

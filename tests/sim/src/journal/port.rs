@@ -3,16 +3,16 @@
 use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::LineMemory;
+use tally_domain::claim::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::rules::Tables as _;
 use tally_domain::ports::store::{
     ApprovalRow, Approvals, AttemptRow, BanRow, BundleRow, Bundles, CancellationRow, CheckpointRow, Committed,
-    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead,
-    PendingCheck, RequestRow, Step, Store, StoreError, UnfreezeRow, VetoRow, WaitingRow,
+    EpochRow, FreezeRow, Freezes, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead,
+    PendingCheck, RequestRow, WriteBatch, Store, StoreError, UnfreezeRow, VetoRow, PendingApprovalRow,
 };
-use tally_domain::{Digest, Incarnation, KeyName, LineId, NodeName, RequestId, Tenant};
+use tally_domain::{Digest, Incarnation, KeyName, BucketId, NodeName, RequestId, Tenant};
 
 /// The rows of a [`Journal`](super::Journal) as a [`Store`].
 #[derive(Default)]
@@ -25,8 +25,8 @@ impl JournalStore {
 }
 
 impl Store for JournalStore {
-    fn commit(&self, step: Step) -> Pending<Result<Committed, StoreError>> {
-        Box::pin(std::future::ready(self.rows().commit(step)))
+    fn commit(&self, batch: WriteBatch) -> Pending<Result<Committed, StoreError>> {
+        Box::pin(std::future::ready(self.rows().commit(batch)))
     }
 
     fn request(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<RequestRow>, StoreError> {
@@ -34,9 +34,9 @@ impl Store for JournalStore {
     }
 
     fn requests(&self, tenant: &Tenant, before: Option<u64>, limit: u32) -> Result<Vec<RequestRow>, StoreError> {
-        let wanted = |row: &&RequestRow| row.claim.tenant == *tenant && before.is_none_or(|place| row.place < place);
+        let wanted = |row: &&RequestRow| row.reserved_id.tenant == *tenant && before.is_none_or(|place| row.position < place);
         let mut found: Vec<_> = self.rows().requests.values().filter(wanted).cloned().collect();
-        found.sort_by_key(|row| std::cmp::Reverse(row.place));
+        found.sort_by_key(|row| std::cmp::Reverse(row.position));
         found.truncate(limit as usize);
         Ok(found)
     }
@@ -45,17 +45,17 @@ impl Store for JournalStore {
         Ok(self.rows().attempts_at(&request_key((tenant, request))).cloned().collect())
     }
 
-    fn line(&self, line: &LineId) -> Result<LineMemory, StoreError> {
-        Ok(self.rows().lines.get(line).cloned().unwrap_or_default())
+    fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
+        Ok(self.rows().buckets.get(bucket).cloned().unwrap_or_default())
     }
 
-    fn named_lines(&self, limit: u32) -> Result<Vec<NamedLine>, StoreError> {
+    fn named_buckets(&self, limit: u32) -> Result<Vec<NamedBucket>, StoreError> {
         let rows = self.rows();
-        let claimed = |named: &&NamedLine| rows.lines.get(&named.line).is_some_and(|memory| !memory.is_empty());
-        let mut found: Vec<_> = rows.line_names.values().filter(claimed).cloned().collect();
+        let reserved = |named: &&NamedBucket| rows.buckets.get(&named.bucket).is_some_and(|ledger| !ledger.is_empty());
+        let mut found: Vec<_> = rows.bucket_names.values().filter(reserved).cloned().collect();
         found.sort_by(|a, b| a.limit.cmp(&b.limit));
         found.truncate(limit as usize);
-        found.sort_by_key(|named| named.line);
+        found.sort_by_key(|named| named.bucket);
         Ok(found)
     }
 
@@ -79,8 +79,8 @@ impl Store for JournalStore {
         self.rows().hsm_key(name)
     }
 
-    fn key_ends(&self) -> Result<Vec<KeyEndRow>, StoreError> {
-        Ok(self.rows().key_ends.values().cloned().collect())
+    fn key_retirements(&self) -> Result<Vec<RetirementRow>, StoreError> {
+        Ok(self.rows().retirements.values().cloned().collect())
     }
 
     fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError> {
@@ -111,21 +111,21 @@ impl Store for JournalStore {
         self.rows().peer_head(node)
     }
 
-    fn peer_kept(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.rows().peers_kept.get(node).cloned())
+    fn peer_state(&self, node: &NodeName) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.rows().peer_records.get(node).cloned())
     }
 
-    fn content_leaf(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
+    fn content_entry(&self, id: &ContentId) -> Result<Option<u64>, StoreError> {
         Ok(self.rows().contents.get(id).copied())
     }
 
     fn log_size(&self) -> Result<u64, StoreError> {
-        Ok(self.rows().leaves.len() as u64)
+        Ok(self.rows().entries.len() as u64)
     }
 
-    fn leaves(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
+    fn log_entries(&self, from: u64, limit: u32) -> Result<Vec<Vec<u8>>, StoreError> {
         let from = usize::try_from(from).unwrap_or(usize::MAX);
-        Ok(self.rows().leaves.iter().skip(from).take(limit as usize).cloned().collect())
+        Ok(self.rows().entries.iter().skip(from).take(limit as usize).cloned().collect())
     }
 
     fn old_frontier(&self, size: u64) -> Result<Option<Vec<u8>>, StoreError> {
@@ -138,17 +138,17 @@ impl Store for JournalStore {
 }
 
 impl Approvals for JournalStore {
-    fn waiting(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError> {
-        Ok(self.rows().still_waiting(&request_key((tenant, request))).cloned())
+    fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError> {
+        Ok(self.rows().still_pending(&request_key((tenant, request))).cloned())
     }
 
-    fn all_waiting(&self) -> Result<Vec<WaitingRow>, StoreError> {
-        let mut found: Vec<_> = self.rows().waiting.values().filter(|row| !has_ended(row)).cloned().collect();
+    fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError> {
+        let mut found: Vec<_> = self.rows().pending.values().filter(|row| !has_ended(row)).cloned().collect();
         found.sort_by_key(|row| row.expires_at);
         Ok(found)
     }
 
-    fn ended_waiting(&self, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError> {
+    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError> {
         Ok(self.rows().ended(tenant).into_iter().cloned().collect())
     }
 
@@ -180,7 +180,7 @@ impl Bundles for JournalStore {
         let rows = self.rows();
         let with_votes = rows.bundles.values().map(|(row, _)| {
             let vote = rows.bundle_votes.values().find(|(successor, _)| *successor == row.bundle.digest);
-            BundleRow { vote: vote.map(|(_, statement)| statement.clone()), ..row.clone() }
+            BundleRow { vote: vote.map(|(_, message)| message.clone()), ..row.clone() }
         });
         Ok(with_votes.collect())
     }

@@ -4,22 +4,22 @@ use super::RequestKey;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::activation::BundleName;
 use tally_domain::approval::Verdict;
-use tally_domain::bound::BoundRequest;
-use tally_domain::claim::LineMemory;
+use tally_domain::bound::InheritedRequest;
+use tally_domain::claim::BucketLedger;
 use tally_domain::detached::ContentId;
-use tally_domain::key::end::EndState;
+use tally_domain::key::end::RetirementState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
-    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, Stops, StoredAttempt, Tables,
+    ActiveBundle, Activity, Objections, Progress, Read, RequestRef, KeyBlockers, StoredAttempt, Tables,
 };
 use tally_domain::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, BanRow, BundleRow, CancellationRow, CheckpointRow, EpochRow, FreezeState,
-    HandOverRow, HsmKeyRow, InterruptedCheck, KekVersionRow, KeyEndRow, KeyRow, NamedLine, PeerHead, PendingCheck,
-    RequestRow, RequestState, TellerRow, ToldName, UnfreezeRow, VetoRow, WaitingRow,
+    StateSyncRow, HsmKeyRow, InterruptedCheck, KekVersionRow, RetirementRow, KeyRow, NamedBucket, PeerHead, PendingCheck,
+    RequestRow, RequestState, SyncSourceRow, SyncedKeyName, UnfreezeRow, VetoRow, PendingApprovalRow,
 };
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{
-    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, LineId, NodeName, PersonName, Tenant,
+    Attempt, Digest, Epoch, FreezeName, Incarnation, KekNumber, KekState, KeyName, BucketId, NodeName, ApproverName, Tenant,
 };
 
 /// SQLite's tables as maps, without the vault.
@@ -30,23 +30,23 @@ pub(super) struct Rows {
     /// The requests whose limit reservations this node has voted for.
     pub voted: BTreeSet<RequestKey>,
     /// Hides `voted` from the rules: a fault that the simulation must find.
-    pub careless: bool,
-    pub waiting: BTreeMap<RequestKey, WaitingRow>,
-    pub verdicts: BTreeMap<RequestKey, BTreeMap<(PersonName, u32), ApprovalRow>>,
+    pub forgets_votes: bool,
+    pub pending: BTreeMap<RequestKey, PendingApprovalRow>,
+    pub verdicts: BTreeMap<RequestKey, BTreeMap<(ApproverName, u32), ApprovalRow>>,
     pub cancellations: BTreeMap<RequestKey, CancellationRow>,
-    pub lines: BTreeMap<LineId, LineMemory>,
-    pub line_names: BTreeMap<LineId, NamedLine>,
+    pub buckets: BTreeMap<BucketId, BucketLedger>,
+    pub bucket_names: BTreeMap<BucketId, NamedBucket>,
     pub keys: BTreeMap<KeyName, KeyRow>,
     pub epochs: BTreeMap<(KeyName, Epoch), EpochRow>,
     pub hsm_keys: BTreeMap<KeyName, HsmKeyRow>,
-    pub key_ends: BTreeMap<KeyName, KeyEndRow>,
+    pub retirements: BTreeMap<KeyName, RetirementRow>,
     pub keks: BTreeMap<(KeyName, KekNumber), KekVersionRow>,
     pub freezes: BTreeMap<FreezeName, FreezeState>,
     pub unfreezes: BTreeMap<Digest, UnfreezeRow>,
-    pub hand_over: Option<HandOverRow>,
-    pub tellers: BTreeMap<NodeName, TellerRow>,
-    pub bound: BTreeMap<RequestKey, BoundRequest>,
-    pub told_names: BTreeMap<KeyName, BTreeMap<NodeName, ToldName>>,
+    pub state_sync: Option<StateSyncRow>,
+    pub tellers: BTreeMap<NodeName, SyncSourceRow>,
+    pub inherited: BTreeMap<RequestKey, InheritedRequest>,
+    pub synced_names: BTreeMap<KeyName, BTreeMap<NodeName, SyncedKeyName>>,
     pub active_bundle: Option<ActiveBundle>,
     /// Bundles with their envelopes, by number.
     pub bundles: BTreeMap<u64, (BundleRow, Vec<u8>)>,
@@ -59,11 +59,11 @@ pub(super) struct Rows {
     /// Each node's latest start. This node's own has the key `None`.
     pub incarnations: BTreeMap<Option<NodeName>, Incarnation>,
     pub peer_heads: BTreeMap<NodeName, PeerHead>,
-    pub peers_kept: BTreeMap<NodeName, Vec<u8>>,
+    pub peer_records: BTreeMap<NodeName, Vec<u8>>,
     pub checkpoint: Option<CheckpointRow>,
     /// The first checkpoint in each part of the log.
     pub old_checkpoints: BTreeMap<u64, CheckpointRow>,
-    pub leaves: Vec<Vec<u8>>,
+    pub entries: Vec<Vec<u8>>,
     pub contents: BTreeMap<ContentId, u64>,
     pub spent: BTreeSet<Digest>,
 }
@@ -76,7 +76,7 @@ pub(super) fn attempt_key(id: &AttemptId) -> (RequestKey, Attempt) {
     ((id.tenant.clone(), id.request), id.attempt)
 }
 
-pub(super) fn has_ended(row: &WaitingRow) -> bool {
+pub(super) fn has_ended(row: &PendingApprovalRow) -> bool {
     row.at > row.expires_at.plus(CLOCK_TOLERANCE_MS)
 }
 
@@ -89,17 +89,17 @@ impl Rows {
         self.verdicts.get(key).into_iter().flat_map(BTreeMap::values)
     }
 
-    pub fn rejected_by(&self, key: &RequestKey) -> Option<PersonName> {
-        self.verdicts_on(key).find(|row| row.verdict == Verdict::Reject).map(|row| row.person.clone())
+    pub fn rejected_by(&self, key: &RequestKey) -> Option<ApproverName> {
+        self.verdicts_on(key).find(|row| row.verdict == Verdict::Reject).map(|row| row.approver.clone())
     }
 
-    pub fn still_waiting(&self, key: &RequestKey) -> Option<&WaitingRow> {
-        self.waiting.get(key).filter(|row| !has_ended(row))
+    pub fn still_pending(&self, key: &RequestKey) -> Option<&PendingApprovalRow> {
+        self.pending.get(key).filter(|row| !has_ended(row))
     }
 
     /// A tenant's requests that have ended, the last one first.
-    pub fn ended(&self, tenant: &Tenant) -> Vec<&WaitingRow> {
-        let mut ended: Vec<_> = self.waiting.values().filter(|row| has_ended(row) && row.tenant == *tenant).collect();
+    pub fn ended(&self, tenant: &Tenant) -> Vec<&PendingApprovalRow> {
+        let mut ended: Vec<_> = self.pending.values().filter(|row| has_ended(row) && row.tenant == *tenant).collect();
         ended.sort_by_key(|row| std::cmp::Reverse(row.at));
         ended
     }
@@ -114,17 +114,17 @@ impl Tables for Rows {
         let key = request_key(request);
         Ok(self.requests.get(&key).map(|row| {
             let result = if let RequestState::Completed(result) = &row.state { Some(result.clone()) } else { None };
-            Progress { result, waited: self.waiting.contains_key(&key) }
+            Progress { result, waited: self.pending.contains_key(&key) }
         }))
     }
 
     fn activity(&self, request: RequestRef<'_>) -> Read<Activity> {
         let key = request_key(request);
         Ok(Activity {
-            voted: self.voted.contains(&key) && !self.careless,
+            voted: self.voted.contains(&key) && !self.forgets_votes,
             attempted: self.attempts_at(&key).next().is_some(),
-            waited: self.waiting.contains_key(&key),
-            judged: self.verdicts.contains_key(&key),
+            awaited_approval: self.pending.contains_key(&key),
+            has_verdict: self.verdicts.contains_key(&key),
         })
     }
 
@@ -157,8 +157,8 @@ impl Tables for Rows {
         Ok(self.hsm_keys.get(name).cloned())
     }
 
-    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>> {
-        Ok(self.key_ends.get(name).map(|row| row.state))
+    fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>> {
+        Ok(self.retirements.get(name).map(|row| row.state))
     }
 
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
@@ -177,28 +177,28 @@ impl Tables for Rows {
         Ok(self.freezes.contains_key(name))
     }
 
-    fn stops(&self, key: &KeyName) -> Read<Stops> {
+    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers> {
         let in_force = self.freezes.iter().filter_map(|(name, state)| match state {
             FreezeState::InForce { scope, .. } => Some((name.clone(), scope.clone())),
             FreezeState::Lifted => None,
         });
-        Ok(Stops { freezes: in_force.collect(), retired: self.key_ends.contains_key(key) })
+        Ok(KeyBlockers { freezes: in_force.collect(), retired: self.retirements.contains_key(key) })
     }
 
-    fn hand_over(&self) -> Read<Option<HandOverRow>> {
-        Ok(self.hand_over)
+    fn state_sync(&self) -> Read<Option<StateSyncRow>> {
+        Ok(self.state_sync)
     }
 
-    fn tellers(&self) -> Read<Vec<TellerRow>> {
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
         Ok(self.tellers.values().cloned().collect())
     }
 
-    fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>> {
-        Ok(self.bound.get(&request_key(request)).cloned())
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+        Ok(self.inherited.get(&request_key(request)).cloned())
     }
 
-    fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>> {
-        Ok(self.told_names.get(name).into_iter().flat_map(BTreeMap::values).cloned().collect())
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {
+        Ok(self.synced_names.get(name).into_iter().flat_map(BTreeMap::values).cloned().collect())
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {

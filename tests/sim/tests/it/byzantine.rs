@@ -51,16 +51,16 @@ struct Run<'a> {
     genesis: &'a Genesis,
     cluster: Cluster,
     behaviour: Behaviour,
-    cheat: NodeName,
+    malicious: NodeName,
     requests: Vec<Envelope>,
-    what: String,
+    label: String,
 }
 
 impl<'a> Run<'a> {
     /// The first request succeeds, so that the malicious member can record honest messages. It misbehaves on the
     /// second.
     fn new(genesis: &'a Genesis, behaviour: Behaviour, seed: u64) -> Self {
-        let cheat = genesis.world.names[1 + usize::try_from(seed).unwrap() % 2].clone();
+        let malicious = genesis.world.names[1 + usize::try_from(seed).unwrap() % 2].clone();
         let requests: Vec<_> = (1..=2)
             .map(|id| match genesis.created.record.scheme {
                 Scheme::Ed25519 | Scheme::Taproot => genesis.world.note(id, "text"),
@@ -68,53 +68,53 @@ impl<'a> Run<'a> {
             })
             .collect();
         let mut cluster = Cluster::new(genesis, seed, Faults::NONE);
-        cluster.corrupt(&cheat);
-        let what = format!("{behaviour:?} of {cheat}, seed {seed}");
+        cluster.corrupt(&malicious);
+        let label = format!("{behaviour:?} of {malicious}, seed {seed}");
         for (request, behaviour) in requests.iter().zip([Behaviour::Watch, behaviour]) {
             cluster.misbehave(behaviour);
-            let leader = if seed % 5 == 4 { &cheat } else { &genesis.world.names[0] };
+            let leader = if seed % 5 == 4 { &malicious } else { &genesis.world.names[0] };
             cluster.call(leader, request);
             cluster.run();
         }
-        Self { genesis, cluster, behaviour, cheat, requests, what }
+        Self { genesis, cluster, behaviour, malicious, requests, label }
     }
 
     fn honest(&self) -> impl Fn(&NodeName) -> bool + use<> {
-        let cheat = self.cheat.clone();
-        move |name| *name != cheat
+        let malicious = self.malicious.clone();
+        move |name| *name != malicious
     }
 
     /// Checks the invariants, who is blamed, and that the cluster recovers once the misbehaviour stops.
-    fn judge(mut self, blame: Blame, says: &str) {
+    fn assert_outcome(mut self, blame: Blame, expected_text: &str) {
         let (honest, requests) = (self.honest(), self.requests.clone());
         self.cluster.verify(self.genesis, &requests, &honest);
         self.cluster.verify_logs(&honest);
         let failures: Vec<_> = self.cluster.history.failures.iter().filter(|f| honest(&f.node)).cloned().collect();
         // A duplicate message may arrive after the session has ended.
         let harmless = self.behaviour == Behaviour::Twice && failures.is_empty();
-        assert!(harmless || !failures.is_empty(), "{}: nobody noticed", self.what);
+        assert!(harmless || !failures.is_empty(), "{}: nobody noticed", self.label);
         for failure in &failures {
-            assert!(failure.culprits.iter().all(|c| *c == self.cheat), "{}: {failure:?}", self.what);
+            assert!(failure.culprits.iter().all(|c| *c == self.malicious), "{}: {failure:?}", self.label);
         }
         let named = failures.iter().any(|f| !f.culprits.is_empty());
-        assert_eq!(named, matches!(blame, Named | Banned) && !harmless, "{}: {failures:#?}", self.what);
-        let missed = failures.iter().any(|f| f.missing.contains(&self.cheat));
-        assert!(missed || blame != Missing, "{}: {failures:#?}", self.what);
+        assert_eq!(named, matches!(blame, Named | Banned) && !harmless, "{}: {failures:#?}", self.label);
+        let missed = failures.iter().any(|f| f.missing.contains(&self.malicious));
+        assert!(missed || blame != Missing, "{}: {failures:#?}", self.label);
         // The malicious node's inner, correct state machine may be the first to see that the handshakes differ. The
         // others then see only its abort.
-        let left = self.behaviour == Behaviour::EquivocateHello
-            && failures.iter().all(|f| f.trouble.contains("PeerAborted") && f.trouble.contains("SESSION_ABORTED"));
-        let said = left || failures.iter().any(|f| f.trouble.contains(says));
-        assert!(harmless || said, "{}: {failures:#?}", self.what);
+        let aborted = self.behaviour == Behaviour::EquivocateHello
+            && failures.iter().all(|f| f.error.contains("PeerAborted") && f.error.contains("SESSION_ABORTED"));
+        let has_text = aborted || failures.iter().any(|f| f.error.contains(expected_text));
+        assert!(harmless || has_text, "{}: {failures:#?}", self.label);
         let banned = self.genesis.world.names.iter().any(|n| honest(n) && self.cluster.journal(n).bans().count() > 0);
-        assert_eq!(banned, blame == Banned, "{}: {failures:#?}", self.what);
+        assert_eq!(banned, blame == Banned, "{}: {failures:#?}", self.label);
 
         self.cluster.misbehave(Behaviour::Watch);
         self.cluster.settle(&requests, None);
         self.cluster.verify(self.genesis, &requests, &honest);
         self.cluster.verify_logs(&honest);
-        let broken = &self.cluster.history.violations;
-        assert!(broken.is_empty(), "{}:\n{}", self.what, broken.join("\n"));
+        let violations = &self.cluster.history.violations;
+        assert!(violations.is_empty(), "{}:\n{}", self.label, violations.join("\n"));
     }
 }
 
@@ -135,19 +135,19 @@ fn behaviours() -> Vec<(Behaviour, Blame, &'static str)> {
 
 #[test]
 fn malicious_signer_of_two_breaks_no_invariant_and_is_identified_where_possible() {
-    for (behaviour, blame, says) in behaviours() {
+    for (behaviour, blame, expected_text) in behaviours() {
         for seed in 0..runs(5) {
-            Run::new(&TWO_OF_THREE, behaviour, seed).judge(blame, says);
+            Run::new(&TWO_OF_THREE, behaviour, seed).assert_outcome(blame, expected_text);
         }
     }
 }
 
 #[test]
 fn malicious_signer_of_three_breaks_no_invariant_and_is_identified_where_possible() {
-    for (behaviour, blame, says) in behaviours() {
+    for (behaviour, blame, expected_text) in behaviours() {
         // The malicious node leads with the last seed.
         for seed in 3..3 + runs(2) {
-            Run::new(&THREE_OF_FIVE, behaviour, seed).judge(blame, says);
+            Run::new(&THREE_OF_FIVE, behaviour, seed).assert_outcome(blame, expected_text);
         }
     }
 }
@@ -156,39 +156,39 @@ fn malicious_signer_of_three_breaks_no_invariant_and_is_identified_where_possibl
 fn malicious_ecdsa_signer_breaks_no_invariant_and_is_identified_where_possible() {
     // A flipped bit in an OT message is a failed check, not a parse error. A bad partial signature cannot be attributed
     // to a signer.
-    let of_ecdsa = |(behaviour, blame, says)| match behaviour {
+    let of_ecdsa = |(behaviour, blame, expected_text)| match behaviour {
         Behaviour::FlipPartial => (behaviour, Nobody, "Signature"),
         Behaviour::FlipProtocol => (behaviour, Banned, "Malicious"),
-        _ => (behaviour, blame, says),
+        _ => (behaviour, blame, expected_text),
     };
-    for (behaviour, blame, says) in behaviours().into_iter().map(of_ecdsa) {
-        Run::new(&ECDSA, behaviour, 0).judge(blame, says);
+    for (behaviour, blame, expected_text) in behaviours().into_iter().map(of_ecdsa) {
+        Run::new(&ECDSA, behaviour, 0).assert_outcome(blame, expected_text);
     }
 }
 
 #[test]
 fn malicious_taproot_signer_breaks_no_invariant_and_is_identified_where_possible() {
-    for (behaviour, blame, says) in behaviours() {
-        Run::new(&TAPROOT, behaviour, 0).judge(blame, says);
+    for (behaviour, blame, expected_text) in behaviours() {
+        Run::new(&TAPROOT, behaviour, 0).assert_outcome(blame, expected_text);
     }
 }
 
 /// Runs a malicious member in eight concurrent sessions, each of which could leak one bit of a long-lived pairwise
 /// secret. Returns the number of sessions that a ban ended, and the violations.
-fn cheat_in_all_at_once(seed: u64, lax_bans: bool) -> (usize, Vec<String>) {
+fn attack_concurrent_sessions(seed: u64, lax_bans: bool) -> (usize, Vec<String>) {
     let genesis = &*ECDSA;
-    let [first, cheat, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
+    let [first, malicious, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let mut cluster = Cluster::new(genesis, seed, Faults { lax_bans, ..Faults::NONE });
     // Take the third node down, so that the malicious one is in every signer set.
-    cluster.mend(Some(third));
-    cluster.corrupt(cheat);
+    cluster.heal(Some(third));
+    cluster.corrupt(malicious);
     cluster.misbehave(Behaviour::FlipProtocol);
     for id in 1..=8 {
         cluster.call(first, &genesis.world.payout(id, 0));
     }
     cluster.run();
-    assert!(cluster.journal(first).bans().eq([cheat]), "seed {seed}");
-    let ended = cluster.history.failures.iter().filter(|f| f.trouble.starts_with("Banned")).count();
+    assert!(cluster.journal(first).bans().eq([malicious]), "seed {seed}");
+    let ended = cluster.history.failures.iter().filter(|f| f.error.starts_with("Banned")).count();
     (ended, cluster.history.violations.clone())
 }
 
@@ -196,11 +196,11 @@ fn cheat_in_all_at_once(seed: u64, lax_bans: bool) -> (usize, Vec<String>) {
 fn s_3_15_ban_aborts_every_open_session_and_disabling_that_is_detected() {
     let (mut ended, mut found) = (0, 0);
     for seed in 0..runs(5) {
-        let (sessions, broken) = cheat_in_all_at_once(seed, false);
-        assert!(broken.is_empty(), "seed {seed}:\n{}", broken.join("\n"));
+        let (sessions, violations) = attack_concurrent_sessions(seed, false);
+        assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
         ended += sessions;
-        let (_, broken) = cheat_in_all_at_once(seed, true);
-        found += broken.iter().filter(|what| what.starts_with("S-3.15")).count();
+        let (_, violations) = attack_concurrent_sessions(seed, true);
+        found += violations.iter().filter(|label| label.starts_with("S-3.15")).count();
     }
     assert!(ended > 0 && found > 0, "{ended} sessions were ended, {found} faults found");
 }
@@ -209,12 +209,12 @@ fn s_3_15_ban_aborts_every_open_session_and_disabling_that_is_detected() {
 #[test]
 fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
     let genesis = &*TWO_OF_THREE;
-    let [cheat, second, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
+    let [malicious, second, third] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let mut hung = 0;
     for seed in 0..200 {
         let mut cluster = Cluster::new(genesis, seed, Faults { drop: 0.3, drop_partial: 1.0, ..Faults::NONE });
         let requests = [genesis.world.note(1, "once")];
-        cluster.mend(Some(cheat));
+        cluster.heal(Some(malicious));
         cluster.call(second, &requests[0]);
         cluster.run();
         let key = (Tenant::parse("acme").unwrap(), RequestId([1; 16]));
@@ -227,19 +227,19 @@ fn leader_that_retries_without_an_abandonment_gets_no_second_partial() {
         }
         hung += 1;
         cluster.set_faults(Faults::NONE);
-        cluster.mend(None);
-        cluster.corrupt(cheat);
+        cluster.heal(None);
+        cluster.corrupt(malicious);
         cluster.misbehave(Behaviour::StartAnew);
-        let call = cluster.call(cheat, &requests[0]);
+        let call = cluster.call(malicious, &requests[0]);
         cluster.run();
-        let refusal = cluster.answer(call).unwrap().as_ref().unwrap_err();
+        let refusal = cluster.response(call).unwrap().as_ref().unwrap_err();
         assert_eq!(refusal.reason, Reason::SessionAborted, "seed {seed}");
         cluster.misbehave(Behaviour::Watch);
         cluster.settle(&requests, None);
-        cluster.verify(genesis, &requests, |name| name != cheat);
-        cluster.verify_logs(|name| name != cheat);
-        let broken = &cluster.history.violations;
-        assert!(broken.is_empty(), "seed {seed}:\n{}", broken.join("\n"));
+        cluster.verify(genesis, &requests, |name| name != malicious);
+        cluster.verify_logs(|name| name != malicious);
+        let violations = &cluster.history.violations;
+        assert!(violations.is_empty(), "seed {seed}:\n{}", violations.join("\n"));
     }
     assert!(hung > 0, "no attempt stalled between releasing its partials and storing a result");
 }

@@ -4,7 +4,7 @@
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, Refusal, Scheme};
 use tally_sim::world::Limit;
-use tally_sim::{Cluster, Faults, Genesis, Lie, World};
+use tally_sim::{Cluster, Faults, Genesis, Attack, World};
 
 const FIRST: &str = "nine byte";
 const SECOND: &str = "nine else";
@@ -15,7 +15,7 @@ fn genesis(max: u128) -> Genesis {
 }
 
 /// Runs the schedule. Returns the cluster and the response to the second intent.
-fn play(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8>, Refusal>) {
+fn run_schedule(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8>, Refusal>) {
     let [m, a, b, w] = [0, 1, 2, 3].map(|i: usize| genesis.world.names[i].clone());
     let (first, second) = (genesis.world.note(2, FIRST), genesis.world.note(2, SECOND));
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
@@ -28,23 +28,23 @@ fn play(genesis: &Genesis, votes_are_forgotten: bool) -> (Cluster, Result<Vec<u8
     // signature.
     cluster.corrupt_leader(&m, vec![first.clone(), second.clone()]);
     cluster.crash(&w);
-    cluster.lie(Some(Lie::PartialWithheld));
-    asked(&mut cluster, &m, &first).expect("the first signature");
+    cluster.set_attack(Some(Attack::PartialWithheld));
+    submit(&mut cluster, &m, &first).expect("the first signature");
     assert!(cluster.journal(&b).attempts(&key(&first)).is_empty(), "B voted outside the session");
 
     // B leads the first intent while A is unreachable, and M replies that the ID belongs to another intent.
     cluster.restore(&m, disk);
-    cluster.lie(None);
+    cluster.set_attack(None);
     cluster.crash(&a);
     cluster.crash(&b);
-    let alone = asked(&mut cluster, &m, &second).unwrap_err();
+    let alone = submit(&mut cluster, &m, &second).unwrap_err();
     assert_eq!(alone.reason, Reason::Signers);
-    cluster.mend(Some(&a));
-    assert_eq!(asked(&mut cluster, &b, &first).unwrap_err().reason, Reason::RequestIdConflict);
+    cluster.heal(Some(&a));
+    assert_eq!(submit(&mut cluster, &b, &first).unwrap_err().reason, Reason::RequestIdConflict);
 
     // M leads the second intent with B, and has the witness's vote.
-    let answer = asked(&mut cluster, &m, &second);
-    (cluster, answer)
+    let response = submit(&mut cluster, &m, &second);
+    (cluster, response)
 }
 
 fn key(envelope: &Envelope) -> (tally_domain::Tenant, tally_domain::RequestId) {
@@ -52,14 +52,14 @@ fn key(envelope: &Envelope) -> (tally_domain::Tenant, tally_domain::RequestId) {
     (intent.tenant, intent.request_id)
 }
 
-fn asked(cluster: &mut Cluster, at: &NodeName, envelope: &Envelope) -> Result<Vec<u8>, Refusal> {
+fn submit(cluster: &mut Cluster, at: &NodeName, envelope: &Envelope) -> Result<Vec<u8>, Refusal> {
     let call = cluster.call(at, envelope);
     cluster.run();
-    cluster.answer(call).expect("an answer").clone()
+    cluster.response(call).expect("an answer").clone()
 }
 
 /// Returns the violations found in the disks and audit logs of all nodes except M.
-fn found(mut cluster: Cluster, genesis: &Genesis) -> String {
+fn violations(mut cluster: Cluster, genesis: &Genesis) -> String {
     let honest = |name: &NodeName| *name != genesis.world.names[0];
     let requests = [genesis.world.note(2, FIRST), genesis.world.note(2, SECOND)];
     cluster.verify(genesis, &requests, honest);
@@ -70,25 +70,25 @@ fn found(mut cluster: Cluster, genesis: &Genesis) -> String {
 #[test]
 fn one_request_id_gets_one_signature() {
     let genesis = genesis(18);
-    let (cluster, answer) = play(&genesis, false);
-    assert_eq!(answer.unwrap_err().reason, Reason::RequestIdConflict);
-    assert_eq!(found(cluster, &genesis), "");
+    let (cluster, response) = run_schedule(&genesis, false);
+    assert_eq!(response.unwrap_err().reason, Reason::RequestIdConflict);
+    assert_eq!(violations(cluster, &genesis), "");
 }
 
 #[test]
 fn the_checks_find_two_signatures_when_votes_are_forgotten() {
     let genesis = genesis(18);
-    let (cluster, answer) = play(&genesis, true);
-    answer.unwrap();
-    let found = found(cluster, &genesis);
-    assert!(found.contains("is certified for two digests"), "{found}");
+    let (cluster, response) = run_schedule(&genesis, true);
+    response.unwrap();
+    let violations = violations(cluster, &genesis);
+    assert!(violations.contains("is certified for two digests"), "{violations}");
 }
 
 /// Another intent's reserved ranges conflict even under the same request ID.
 #[test]
 fn a_limit_is_not_spent_twice_even_when_votes_are_forgotten() {
     let genesis = genesis(9);
-    let (cluster, answer) = play(&genesis, true);
-    assert!(matches!(answer.unwrap_err().reason, Reason::VelocityLimit | Reason::Contention));
-    assert_eq!(found(cluster, &genesis), "");
+    let (cluster, response) = run_schedule(&genesis, true);
+    assert!(matches!(response.unwrap_err().reason, Reason::VelocityLimit | Reason::Contention));
+    assert_eq!(violations(cluster, &genesis), "");
 }

@@ -1,6 +1,6 @@
 //! A node makes no presignature with a peer whose checks were interrupted too often, in any role.
 
-use crate::{ECDSA, fail_if_broken};
+use crate::{ECDSA, assert_no_violations};
 use tally_domain::ports::store::INTERRUPTIONS_MAX;
 use tally_domain::{NodeName, Reason, Refusal};
 use tally_sim::{Cluster, Faults};
@@ -16,7 +16,7 @@ fn interrupted(times: u32, seed: u64) -> Cluster {
 fn sign(cluster: &mut Cluster, leader: &NodeName, id: u8) -> Result<Vec<u8>, Refusal> {
     let call = cluster.call(leader, &ECDSA.world.payout(id, id.into()));
     cluster.run();
-    cluster.answer(call).unwrap().clone()
+    cluster.response(call).unwrap().clone()
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn s_3_16_two_nodes_sign_together_below_the_bound_and_not_at_it() {
     let names = &ECDSA.world.names;
     for times in [INTERRUPTIONS_MAX - 1, INTERRUPTIONS_MAX] {
         let mut cluster = interrupted(times, 1);
-        cluster.mend(Some(&names[2]));
+        cluster.heal(Some(&names[2]));
         for (id, leader) in [(1, &names[0]), (2, &names[1])] {
             let outcome = sign(&mut cluster, leader, id);
             assert_eq!(outcome.is_ok(), times < INTERRUPTIONS_MAX, "{times} times, led by {leader}: {outcome:?}");
@@ -38,7 +38,7 @@ fn s_3_16_two_nodes_sign_together_below_the_bound_and_not_at_it() {
             assert_eq!(cluster.presignatures(name) == (0, 0), times == INTERRUPTIONS_MAX, "{times} times, {name}");
         }
         assert_eq!(cluster.journal(&names[0]).bans().count(), 0);
-        fail_if_broken(&cluster, 1);
+        assert_no_violations(&cluster, 1);
     }
 }
 
@@ -51,6 +51,6 @@ fn s_3_16_key_signs_with_the_third_node_under_any_leader() {
         sign(&mut cluster, &names[1], 2).unwrap();
         let votes: Vec<_> = names.iter().map(|name| cluster.journal(name).all_attempts().count()).collect();
         assert_eq!(votes, [1, 1, 2], "seed {seed}");
-        fail_if_broken(&cluster, seed);
+        assert_no_violations(&cluster, seed);
     }
 }

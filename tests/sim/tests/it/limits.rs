@@ -26,7 +26,7 @@ fn genesis(signers: u8, witnesses: u8, t: u32) -> Genesis {
 
 /// The faulty nodes in a run.
 #[derive(Clone, Copy, PartialEq)]
-enum Bad {
+enum Faulty {
     Nobody,
     /// A signer votes for everything and remembers nothing of it, and a witness is restored from an older copy of its
     /// disk, again and again: one bad and one restored voter, which is what four votes of five withstand.
@@ -36,15 +36,15 @@ enum Bad {
 struct Run<'a> {
     genesis: &'a Genesis,
     cluster: Cluster,
-    bad: Bad,
+    faulty: Faulty,
     seed: u64,
 }
 
 impl Run<'_> {
     fn honest(&self) -> impl Fn(&NodeName) -> bool + use<> {
-        let names = match self.bad {
-            Bad::Nobody => Vec::new(),
-            Bad::SignerAndWitness => [1, 4].map(|i| self.genesis.world.names[i].clone()).to_vec(),
+        let names = match self.faulty {
+            Faulty::Nobody => Vec::new(),
+            Faulty::SignerAndWitness => [1, 4].map(|i| self.genesis.world.names[i].clone()).to_vec(),
         };
         move |name| !names.contains(name)
     }
@@ -52,18 +52,18 @@ impl Run<'_> {
     fn check(&mut self, requests: &[Envelope]) {
         let honest = self.honest();
         self.cluster.verify(self.genesis, requests, honest);
-        let broken = &self.cluster.history.violations;
+        let violations = &self.cluster.history.violations;
         assert!(
-            broken.is_empty(),
+            violations.is_empty(),
             "SIM_SEED={}:\n{}\n{:#?}",
             self.seed,
-            broken.join("\n"),
+            violations.join("\n"),
             self.cluster.history.failures
         );
     }
 
     /// Sends each request to one or more signers, under faults.
-    fn storm(&mut self, requests: &[Envelope], rng: &mut StdRng) {
+    fn send_requests(&mut self, requests: &[Envelope], rng: &mut StdRng) {
         for request in requests {
             for _ in 0..rng.random_range(1..3) {
                 let leader = self.genesis.world.names[rng.random_range(0..self.genesis.world.signers)].clone();
@@ -75,39 +75,39 @@ impl Run<'_> {
 }
 
 /// How many requests are done.
-fn done(cluster: &mut Cluster, requests: &[Envelope], at: &NodeName) -> usize {
+fn count_completed(cluster: &mut Cluster, requests: &[Envelope], at: &NodeName) -> usize {
     let calls: Vec<_> = requests.iter().map(|request| cluster.call(at, request)).collect();
     cluster.run();
-    let answers = calls.iter().map(|call| cluster.answer(*call));
-    answers.filter(|answer| matches!(answer, Some(Ok(_)))).count()
+    let responses = calls.iter().map(|call| cluster.response(*call));
+    responses.filter(|response| matches!(response, Some(Ok(_)))).count()
 }
 
-fn play(genesis: &Genesis, bad: Bad, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
+fn run_schedule(genesis: &Genesis, faulty: Faulty, seed: u64, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x11a1);
-    let mut run = Run { genesis, cluster: crate::cluster_of(genesis, seed, Faults::drawn(&mut rng)), bad, seed };
+    let mut run = Run { genesis, cluster: crate::cluster_of(genesis, seed, Faults::random(&mut rng)), faulty, seed };
     let last = genesis.world.names.last().unwrap();
     let copy = run.cluster.copy_of(last);
-    if bad == Bad::SignerAndWitness {
+    if faulty == Faulty::SignerAndWitness {
         run.cluster.corrupt(&genesis.world.names[1]);
         run.cluster.misbehave(Behaviour::VoteForAll);
     }
     let requests: Vec<_> = (1..=9).map(|id| genesis.world.note(id, &"x".repeat(rng.random_range(6..20)))).collect();
     for some in requests.chunks(3) {
-        run.storm(some, &mut rng);
+        run.send_requests(some, &mut rng);
         run.check(&requests);
-        if bad == Bad::SignerAndWitness {
+        if faulty == Faulty::SignerAndWitness {
             run.cluster.restore(last, copy.clone());
         }
     }
     run.cluster.settle(&requests, None);
     run.check(&requests);
     let first = &genesis.world.names[0];
-    let before = done(&mut run.cluster, &requests, first);
+    let before = count_completed(&mut run.cluster, &requests, first);
     // One horizon later, the limit bucket has budget again for the requests that did not fit.
     run.cluster.skip_to(run.cluster.now().plus(horizon_ms(LIMIT.window_ms)));
     run.cluster.settle(&requests, None);
     run.check(&requests);
-    let after = done(&mut run.cluster, &requests, first);
+    let after = count_completed(&mut run.cluster, &requests, first);
     let honest = run.honest();
     run.cluster.verify_logs(honest);
     run.check(&requests);
@@ -118,15 +118,15 @@ fn play(genesis: &Genesis, bad: Bad, seed: u64, counts: &mut BTreeMap<&'static s
     }
 }
 
-fn play_all(genesis: &Genesis, bad: Bad, runs: u64) {
+fn run_schedules(genesis: &Genesis, faulty: Faulty, runs: u64) {
     let mut counts = BTreeMap::new();
     for seed in seeds(runs) {
-        let played = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let mut of_run = BTreeMap::new();
-            play(genesis, bad, seed, &mut of_run);
+            run_schedule(genesis, faulty, seed, &mut of_run);
             of_run
         }));
-        match played {
+        match outcome {
             Ok(of_run) => of_run.into_iter().for_each(|(what, n)| *counts.entry(what).or_insert(0) += n),
             Err(panic) => {
                 println!("SIM_SEED={seed}");
@@ -141,17 +141,17 @@ fn play_all(genesis: &Genesis, bad: Bad, runs: u64) {
 
 #[test]
 fn i4_i5_three_leaders_share_a_limit_among_three_signers() {
-    play_all(&PLAIN, Bad::Nobody, 16);
+    run_schedules(&PLAIN, Faulty::Nobody, 16);
 }
 
 #[test]
 fn i4_i5_three_leaders_share_a_limit_with_two_witnesses() {
-    play_all(&WITNESSED, Bad::Nobody, 16);
+    run_schedules(&WITNESSED, Faulty::Nobody, 16);
 }
 
 #[test]
 fn i4_i5_limit_holds_with_a_malicious_signer_and_a_witness_that_loses_state() {
-    play_all(&WITNESSED, Bad::SignerAndWitness, 24);
+    run_schedules(&WITNESSED, Faulty::SignerAndWitness, 24);
 }
 
 /// The limit still works with one of five voters unreachable. With two it does not, and the error says so.
@@ -161,17 +161,17 @@ fn quorum_tolerates_one_unreachable_witness_but_not_two() {
     let mut cluster = Cluster::new(genesis, 1, Faults::NONE);
     let names = &genesis.world.names;
     let requests = [1, 2].map(|id| genesis.world.note(id, "nine byte"));
-    let ask = |cluster: &mut Cluster, request: usize| {
+    let submit = |cluster: &mut Cluster, request: usize| {
         let call = cluster.call(&names[0], &requests[request]);
         cluster.run();
-        cluster.answer(call).cloned().unwrap()
+        cluster.response(call).cloned().unwrap()
     };
     cluster.crash(&names[4]);
-    assert!(ask(&mut cluster, 0).is_ok());
+    assert!(submit(&mut cluster, 0).is_ok());
     cluster.crash(&names[3]);
-    assert_eq!(ask(&mut cluster, 1).map_err(|refusal| refusal.reason), Err(Reason::Voters));
+    assert_eq!(submit(&mut cluster, 1).map_err(|refusal| refusal.reason), Err(Reason::Voters));
     cluster.verify(genesis, &requests, |_| true);
     assert!(cluster.history.violations.is_empty());
-    cluster.mend(None);
-    assert!(ask(&mut cluster, 1).is_ok(), "the same request goes through once they are back");
+    cluster.heal(None);
+    assert!(submit(&mut cluster, 1).is_ok(), "the same request goes through once they are back");
 }

@@ -50,7 +50,7 @@ fn cluster_of(genesis: &Genesis, seed: u64, faults: Faults) -> Cluster {
     cluster
 }
 
-fn fail_if_broken(cluster: &Cluster, seed: u64) {
-    let broken = &cluster.history.violations;
-    assert!(broken.is_empty(), "SIM_SEED={seed}:\n{}\n{:#?}", broken.join("\n"), cluster.history.failures);
+fn assert_no_violations(cluster: &Cluster, seed: u64) {
+    let violations = &cluster.history.violations;
+    assert!(violations.is_empty(), "SIM_SEED={seed}:\n{}\n{:#?}", violations.join("\n"), cluster.history.failures);
 }

@@ -8,14 +8,14 @@ use tally_sim::{Cluster, Faults};
 const RUNS: u64 = 12;
 
 fn names() -> [&'static NodeName; 3] {
-    let [away, restored, third] = TWO_OF_THREE.world.names.as_slice() else { panic!("three nodes") };
-    [away, restored, third]
+    let [unreachable, restored, third] = TWO_OF_THREE.world.names.as_slice() else { panic!("three nodes") };
+    [unreachable, restored, third]
 }
 
 fn signs(cluster: &mut Cluster, at: &NodeName, id: u8, text: &str) -> bool {
     let call = cluster.call(at, &TWO_OF_THREE.world.note(id, text));
     cluster.run();
-    matches!(cluster.answer(call), Some(Ok(_)))
+    matches!(cluster.response(call), Some(Ok(_)))
 }
 
 /// Whether one request ID gets signed for two digests (I1), which a node that has lost its vote makes possible.
@@ -23,30 +23,30 @@ fn signed_twice(mut cluster: Cluster) -> bool {
     let third = names()[2];
     signs(&mut cluster, third, 99, "that");
     cluster.verify(&TWO_OF_THREE, &[], |_| true);
-    cluster.history.violations.iter().any(|broken| broken.starts_with("I1: "))
+    cluster.history.violations.iter().any(|violations| violations.starts_with("I1: "))
 }
 
 /// The third node is down from before the disk copy. The first two sign. The first then goes down and the second is
 /// restored. With the third, it grows its log beyond the length that the first remembers. Then the first returns.
 fn outgrown(seed: u64, checks: bool) -> Cluster {
-    let [away, restored, third] = names();
+    let [unreachable, restored, third] = names();
     let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);
-    cluster.mend(Some(third));
+    cluster.heal(Some(third));
     let copy = cluster.copy_of(restored);
-    assert!(signs(&mut cluster, away, 99, "this"));
+    assert!(signs(&mut cluster, unreachable, 99, "this"));
     if checks {
-        cluster.greet();
+        cluster.enable_heartbeats();
     }
-    let known = cluster.journal(restored).leaves().len();
-    cluster.mend(Some(away));
+    let known = cluster.journal(restored).entries().len();
+    cluster.heal(Some(unreachable));
     cluster.restore(restored, copy);
     for id in 1..9 {
         assert!(signs(&mut cluster, third, id, "more"));
     }
-    assert!(cluster.journal(restored).leaves().len() > known);
-    cluster.mend(None);
+    assert!(cluster.journal(restored).entries().len() > known);
+    cluster.heal(None);
     if checks {
-        cluster.greet();
+        cluster.enable_heartbeats();
     }
     cluster
 }
@@ -56,16 +56,16 @@ fn outgrown(seed: u64, checks: bool) -> Cluster {
 fn lost_second(seed: u64, checks: bool) -> Cluster {
     let [first, restored, third] = names();
     let mut cluster = Cluster::new(&TWO_OF_THREE, seed, Faults::NONE);
-    cluster.mend(Some(third));
+    cluster.heal(Some(third));
     if checks {
-        cluster.greet();
+        cluster.enable_heartbeats();
     }
     let copy = cluster.copy_of(restored);
     assert!(signs(&mut cluster, first, 99, "this"));
     cluster.restore(restored, copy);
-    cluster.mend(None);
+    cluster.heal(None);
     if checks {
-        cluster.greet();
+        cluster.enable_heartbeats();
     }
     cluster
 }

@@ -3,7 +3,7 @@
 mod counterexamples;
 mod tellers;
 
-use crate::{fail_if_broken, seeds};
+use crate::{assert_no_violations, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tally_domain::claim::horizon_ms;
@@ -20,18 +20,18 @@ fn limited(witnesses: u8, max: u128) -> Genesis {
 }
 
 /// Only these nodes are up from now on.
-fn only(cluster: &mut Cluster, up: &[u8]) {
-    cluster.mend(None);
+fn run_only(cluster: &mut Cluster, up: &[u8]) {
+    cluster.heal(None);
     let names = cluster.world.names.clone();
     names.iter().filter(|name| !up.iter().any(|i| n(*i) == **name)).for_each(|name| cluster.crash(name));
 }
 
 /// Asks the first of these nodes, while all others are down.
-fn ask(cluster: &mut Cluster, up: &[u8], request: &Envelope) -> Result<Vec<u8>, Reason> {
-    only(cluster, up);
+fn submit(cluster: &mut Cluster, up: &[u8], request: &Envelope) -> Result<Vec<u8>, Reason> {
+    run_only(cluster, up);
     let call = cluster.call(&n(up[0]), request);
     cluster.run();
-    cluster.answer(call).cloned().unwrap_or(Err(Reason::Deadline.into())).map_err(|refusal| refusal.reason)
+    cluster.response(call).cloned().unwrap_or(Err(Reason::Deadline.into())).map_err(|refusal| refusal.reason)
 }
 
 /// Every node changes to the newest bundle that lists it.
@@ -42,21 +42,21 @@ fn activate(cluster: &mut Cluster) {
 }
 
 /// Replaces a node with a new machine, which syncs state from all others.
-fn replace(cluster: &mut Cluster, seat: u8) {
-    cluster.seat(&n(seat)).unwrap();
-    finish_learning(cluster, seat);
+fn replace(cluster: &mut Cluster, node: u8) {
+    cluster.assign_machine(&n(node)).unwrap();
+    finish_sync(cluster, node);
 }
 
-fn finish_learning(cluster: &mut Cluster, seat: u8) {
+fn finish_sync(cluster: &mut Cluster, node: u8) {
     cluster.set_faults(Faults::NONE);
-    cluster.mend(None);
+    cluster.heal(None);
     activate(cluster);
     // The first round may have begun among the faults.
-    assert!(cluster.learn(&n(seat)) || cluster.learn(&n(seat)), "node-{seat} does not finish state sync");
+    assert!(cluster.sync_state(&n(node)) || cluster.sync_state(&n(node)), "node-{node} does not finish state sync");
 }
 
 /// Makes the first node malicious. It votes for every reservation and stores none, so it reports none in state sync.
-fn with_liar(genesis: &Genesis, seed: u64) -> Cluster {
+fn with_malicious_node(genesis: &Genesis, seed: u64) -> Cluster {
     let mut cluster = crate::cluster_of(genesis, seed, Faults::NONE);
     cluster.corrupt(&n(1));
     cluster.misbehave(Behaviour::VoteForAll);
@@ -65,13 +65,13 @@ fn with_liar(genesis: &Genesis, seed: u64) -> Cluster {
 
 #[derive(Clone, Copy)]
 enum Change {
-    Seat(u8),
-    Unseat(u8),
+    Assign(u8),
+    Remove(u8),
 }
 
 /// Sends three new requests and repeats some earlier ones, each to a random signer.
-fn storm(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut StdRng) {
-    cluster.set_faults(Faults::drawn(rng));
+fn send_requests(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut StdRng) {
+    cluster.set_faults(Faults::random(rng));
     for _ in 0..3 {
         let id = u8::try_from(requests.len() + 1).unwrap();
         requests.push(cluster.world.note(id, &"x".repeat(rng.random_range(6..20))));
@@ -84,34 +84,34 @@ fn storm(cluster: &mut Cluster, requests: &mut Vec<Envelope>, rng: &mut StdRng) 
 
 /// Makes the changes one after the other, each in the middle of requests and faults. The disk of `restored` goes back to
 /// its first state before each.
-fn play(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
+fn run_schedule(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
     let (mut releases, mut pages) = (0, 0);
     for seed in seeds(8) {
         println!("SIM_SEED={seed}");
-        let (mut cluster, mut rng, mut requests) = (with_liar(genesis, seed), StdRng::seed_from_u64(!seed), Vec::new());
-        cluster.catch_up_by_chance();
-        storm(&mut cluster, &mut requests, &mut rng);
+        let (mut cluster, mut rng, mut requests) = (with_malicious_node(genesis, seed), StdRng::seed_from_u64(!seed), Vec::new());
+        cluster.enable_catch_up();
+        send_requests(&mut cluster, &mut requests, &mut rng);
         for change in changes {
             restored.into_iter().for_each(|i| cluster.restore(&n(i), genesis.journals[&n(i)].clone()));
             match *change {
-                Change::Seat(i) => cluster.seat(&n(i)).unwrap(),
-                Change::Unseat(i) => cluster.unseat(&n(i)).unwrap(),
+                Change::Assign(i) => cluster.assign_machine(&n(i)).unwrap(),
+                Change::Remove(i) => cluster.remove_node(&n(i)).unwrap(),
             }
-            storm(&mut cluster, &mut requests, &mut rng);
-            let (Change::Seat(i) | Change::Unseat(i)) = *change;
-            finish_learning(&mut cluster, i);
+            send_requests(&mut cluster, &mut requests, &mut rng);
+            let (Change::Assign(i) | Change::Remove(i)) = *change;
+            finish_sync(&mut cluster, i);
             if i <= 3 {
-                cluster.give_share(&n(i), genesis);
+                cluster.install_share(&n(i), genesis);
             }
-            storm(&mut cluster, &mut requests, &mut rng);
+            send_requests(&mut cluster, &mut requests, &mut rng);
         }
         // Once all reservations have expired, the bucket is free and the new roster can sign.
         cluster.set_faults(Faults::NONE);
         cluster.skip_to(cluster.now().plus(horizon_ms(WINDOW_MS)));
         requests.push(genesis.world.note(200, "at last"));
-        ask(&mut cluster, &[3, 1, 2, 4, 5, 6], requests.last().unwrap()).unwrap();
+        submit(&mut cluster, &[3, 1, 2, 4, 5, 6], requests.last().unwrap()).unwrap();
         cluster.verify(genesis, &requests, |name| *name != n(1) && restored.is_none_or(|i| *name != n(i)));
-        fail_if_broken(&cluster, seed);
+        assert_no_violations(&cluster, seed);
         releases += cluster.history.counts["limited release"] - 1;
         pages += cluster.history.counts.get("page with reservations").unwrap_or(&0);
     }
@@ -120,20 +120,20 @@ fn play(genesis: &Genesis, changes: &[Change], restored: Option<u8>) {
 
 #[test]
 fn i4_i5_both_honest_signers_of_three_are_replaced_in_turn() {
-    play(&limited(0, 70), &[Change::Seat(3), Change::Seat(2)], None);
+    run_schedule(&limited(0, 70), &[Change::Assign(3), Change::Assign(2)], None);
 }
 
 #[test]
 fn i4_i5_witnesses_join_and_leave_around_a_replacement() {
-    play(&limited(0, 100), &[Change::Seat(4), Change::Seat(5), Change::Unseat(4), Change::Seat(3)], None);
+    run_schedule(&limited(0, 100), &[Change::Assign(4), Change::Assign(5), Change::Remove(4), Change::Assign(3)], None);
 }
 
 #[test]
 fn i4_i5_five_nodes_replace_two_despite_a_malicious_node_and_a_restored_disk() {
-    play(&limited(2, 70), &[Change::Seat(3), Change::Seat(4)], Some(5));
+    run_schedule(&limited(2, 70), &[Change::Assign(3), Change::Assign(4)], Some(5));
 }
 
 #[test]
 fn i4_i5_five_nodes_replace_a_signer_despite_a_malicious_node_and_a_restored_signer() {
-    play(&limited(2, 70), &[Change::Seat(3)], Some(2));
+    run_schedule(&limited(2, 70), &[Change::Assign(3)], Some(2));
 }

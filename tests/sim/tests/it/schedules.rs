@@ -1,7 +1,7 @@
 //! Honest nodes under seeded schedules with crashes, lost and repeated packets, partitions and races. `SIM_SEED=n`
 //! replays one schedule, and `SIM_RUNS=n` runs n of each kind.
 
-use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE, fail_if_broken, seeds};
+use crate::{ECDSA, TAPROOT, THREE_OF_FIVE, TWO_OF_THREE, assert_no_violations, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
@@ -28,8 +28,8 @@ fn rerandomisation_entropy_is_fixed_only_after_the_digest() {
         cluster.run();
         let (_, row) = cluster.journal(first).all_attempts().next().unwrap();
         let vote = VoteBody::from_bytes(row.vote_body.as_deref().unwrap()).unwrap();
-        let opened = admit::open(&genesis.world.bundle, request).unwrap();
-        let subject = admit::subject(opened, Some((&genesis.created.record, KeyState::Active))).unwrap();
+        let verified = admit::verify_intent(&genesis.world.bundle, request).unwrap();
+        let subject = admit::subject(verified, Some((&genesis.created.record, KeyState::Active))).unwrap();
         (vote.digest, sign_inputs(&subject, &vote.session, &vote.nonce_binding)[0].entropy)
     };
     let (one, other) = (signed("pay one"), signed("pay two"));
@@ -53,14 +53,14 @@ fn any_node(genesis: &Genesis, rng: &mut StdRng) -> NodeName {
 fn around_nightfall(cluster: &mut Cluster, rng: &mut StdRng) {
     cluster.skip_to(NIGHT.minus(rng.random_range(0..1_500)));
     for name in cluster.world.names.clone() {
-        cluster.set_ahead(&name, rng.random_range(0..1_000));
+        cluster.set_clock_ahead(&name, rng.random_range(0..1_000));
     }
 }
 
 /// Runs one schedule. Each request is sent to one or more nodes under faults, and then the cluster is healed.
-fn play(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMap<&'static str, u64>) {
+fn run_schedule(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMap<&'static str, u64>) {
     let mut rng = StdRng::seed_from_u64(seed ^ 0x5eed);
-    let mut cluster = crate::cluster_of(genesis, seed, Faults::drawn(&mut rng));
+    let mut cluster = crate::cluster_of(genesis, seed, Faults::random(&mut rng));
     if seed % 5 == 1 {
         around_nightfall(&mut cluster, &mut rng);
     }
@@ -81,31 +81,31 @@ fn play(genesis: &Genesis, seed: u64, requests: u8, counts: &mut BTreeMap<&'stat
     cluster.run();
     let all: Vec<_> = envelopes.iter().chain(&twins).cloned().collect();
     cluster.verify(genesis, &all, |_| true);
-    fail_if_broken(&cluster, seed);
+    assert_no_violations(&cluster, seed);
     if seed.is_multiple_of(3) {
         let down = any_node(genesis, &mut rng);
         cluster.settle(&envelopes, Some(&down));
         cluster.verify(genesis, &all, |_| true);
-        fail_if_broken(&cluster, seed);
+        assert_no_violations(&cluster, seed);
     }
     cluster.settle(&envelopes, None);
     cluster.verify(genesis, &all, |_| true);
     cluster.verify_logs(|_| true);
-    fail_if_broken(&cluster, seed);
+    assert_no_violations(&cluster, seed);
     for (what, n) in &cluster.history.counts {
         *counts.entry(what).or_default() += n;
     }
 }
 
-fn play_all(genesis: &Genesis, runs: u64, requests: u8) {
+fn run_schedules(genesis: &Genesis, runs: u64, requests: u8) {
     let mut counts = BTreeMap::new();
     for seed in seeds(runs) {
-        let played = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let mut of_run = BTreeMap::new();
-            play(genesis, seed, requests, &mut of_run);
+            run_schedule(genesis, seed, requests, &mut of_run);
             of_run
         }));
-        match played {
+        match outcome {
             Ok(of_run) => of_run.into_iter().for_each(|(what, n)| *counts.entry(what).or_insert(0) += n),
             Err(panic) => {
                 println!("SIM_SEED={seed}");
@@ -118,27 +118,27 @@ fn play_all(genesis: &Genesis, runs: u64, requests: u8) {
 
 #[test]
 fn ed25519_by_two_of_three_survives_every_schedule() {
-    play_all(&TWO_OF_THREE, 250, 3);
+    run_schedules(&TWO_OF_THREE, 250, 3);
 }
 
 #[test]
 fn ed25519_by_three_of_five_survives_every_schedule() {
-    play_all(&THREE_OF_FIVE, 80, 3);
+    run_schedules(&THREE_OF_FIVE, 80, 3);
 }
 
 #[test]
 fn taproot_by_two_of_three_survives_every_schedule() {
-    play_all(&TAPROOT, 40, 3);
+    run_schedules(&TAPROOT, 40, 3);
 }
 
 #[test]
 fn several_signatures_under_one_request_survive_every_schedule() {
-    play_all(&Genesis::of(World::of_lists(3), Scheme::Taproot, 2, 1), 24, 2);
+    run_schedules(&Genesis::of(World::of_lists(3), Scheme::Taproot, 2, 1), 24, 2);
 }
 
 #[test]
 fn ecdsa_by_two_of_three_survives_every_schedule() {
-    play_all(&ECDSA, 10, 2);
+    run_schedules(&ECDSA, 10, 2);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn without_faults_every_call_is_answered_with_one_attempt_for_each_request() {
         let calls = envelopes.each_ref().map(|e| cluster.call(&genesis.world.names[0], e));
         cluster.run();
         for call in calls {
-            assert!(matches!(cluster.answer(call), Some(Ok(_))), "{:?}", cluster.answer(call));
+            assert!(matches!(cluster.response(call), Some(Ok(_))), "{:?}", cluster.response(call));
         }
         // Each member sends its vote and its partial to each of the others, once.
         assert_eq!(cluster.history.counts["vote"], 2 * t * (t - 1));
@@ -158,7 +158,7 @@ fn without_faults_every_call_is_answered_with_one_attempt_for_each_request() {
         assert!(cluster.history.failures.is_empty());
         cluster.verify(genesis, &envelopes, |_| true);
         let reports = cluster.verify_logs(|_| true);
-        fail_if_broken(&cluster, 7);
+        assert_no_violations(&cluster, 7);
         assert!(reports.iter().all(|r| r.signatures == 2 && r.keys == 1 && r.warnings.is_empty()));
         assert_eq!(reports.iter().map(|r| r.releases).sum::<u64>(), 2 * t);
     }
@@ -170,18 +170,18 @@ fn members_that_match_different_rules_due_to_clock_skew_do_not_sign_together() {
     let mut cluster = Cluster::new(genesis, 3, Faults::NONE);
     cluster.skip_to(NIGHT.minus(400));
     for name in &genesis.world.names[1..] {
-        cluster.set_ahead(name, 900);
+        cluster.set_clock_ahead(name, 900);
     }
     let note = request(genesis, 1);
     let call = cluster.call(&genesis.world.names[0], &note);
     cluster.run();
-    let refusal = cluster.answer(call).unwrap().as_ref().unwrap_err();
+    let refusal = cluster.response(call).unwrap().as_ref().unwrap_err();
     assert_eq!((refusal.reason, &*refusal.metadata["round"]), (Reason::SessionAborted, "hello"));
     assert!(cluster.history.failures.iter().all(|f| f.culprits.is_empty()));
     cluster.skip_to(NIGHT);
     cluster.settle(std::slice::from_ref(&note), None);
     cluster.verify(genesis, &[note], |_| true);
-    fail_if_broken(&cluster, 3);
+    assert_no_violations(&cluster, 3);
 }
 
 /// Two leaders, unaware of each other, use one attempt number for two signer sets. Node 1 votes with node 3, which
@@ -196,7 +196,7 @@ fn vote_of_a_failed_attempt_does_not_block_the_request() {
     let mut met = 0;
     for seed in 0..2_000 {
         let mut cluster = Cluster::new(genesis, seed, Faults { crash_at_write: 0.2, ..Faults::NONE });
-        cluster.mend(Some(two));
+        cluster.heal(Some(two));
         cluster.call(one, &note);
         cluster.run();
         let rows = |cluster: &Cluster, name| cluster.journal(name).attempts(&key);
@@ -204,7 +204,7 @@ fn vote_of_a_failed_attempt_does_not_block_the_request() {
             continue;
         }
         cluster.set_faults(Faults { drop: 0.15, drop_partial: 1.0, ..Faults::NONE });
-        cluster.mend(Some(one));
+        cluster.heal(Some(one));
         cluster.call(two, &note);
         cluster.run();
         let hangs = |name| {
@@ -218,7 +218,7 @@ fn vote_of_a_failed_attempt_does_not_block_the_request() {
         cluster.settle(std::slice::from_ref(&note), None);
         cluster.verify(genesis, std::slice::from_ref(&note), |_| true);
         cluster.verify_logs(|_| true);
-        fail_if_broken(&cluster, seed);
+        assert_no_violations(&cluster, seed);
         if met == 3 {
             return;
         }
@@ -228,10 +228,10 @@ fn vote_of_a_failed_attempt_does_not_block_the_request() {
 
 #[test]
 fn the_same_seed_gives_the_same_history() {
-    let played = || {
+    let outcome = || {
         let mut counts = BTreeMap::new();
-        play(&TWO_OF_THREE, 5, 3, &mut counts);
+        run_schedule(&TWO_OF_THREE, 5, 3, &mut counts);
         counts
     };
-    assert_eq!(played(), played());
+    assert_eq!(outcome(), outcome());
 }

@@ -2,7 +2,7 @@
 
 use crate::seeds;
 use tally_domain::Scheme;
-use tally_sim::shares::Changes;
+use tally_sim::shares::ShareChangeRun;
 use tally_sim::{Genesis, World};
 
 const EVENTS: usize = 24;
@@ -16,7 +16,7 @@ fn latest_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     let clusters = [genesis(3, 0, Scheme::Taproot), genesis(3, 2, Scheme::Ed25519), genesis(5, 0, Scheme::Taproot)];
     let (mut runs, mut certified) = (0, 0);
     for seed in seeds(15) {
-        let mut changes = Changes::new(&clusters[seed as usize % clusters.len()], seed);
+        let mut changes = ShareChangeRun::new(&clusters[seed as usize % clusters.len()], seed);
         assert_eq!(changes.run(EVENTS), Ok(()), "SIM_SEED={seed}");
         (runs, certified) = (runs + 1, certified + changes.certified.len());
     }
@@ -26,18 +26,18 @@ fn latest_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
 #[test]
 fn latest_ecdsa_epoch_always_has_its_shares_and_a_healed_cluster_resumes() {
     // One seed: each change sets up all oblivious transfers anew.
-    let mut changes = Changes::new(&genesis(3, 0, Scheme::EcdsaSecp256k1), 0);
+    let mut changes = ShareChangeRun::new(&genesis(3, 0, Scheme::EcdsaSecp256k1), 0);
     assert_eq!(changes.run(EVENTS), Ok(()));
 }
 
 #[test]
 fn without_durable_votes_a_share_is_lost_or_an_epoch_has_two_records() {
     let genesis = genesis(3, 0, Scheme::Taproot);
-    let broken = (0..15).find_map(|seed| {
-        let mut changes = Changes::new(&genesis, seed);
+    let violations = (0..15).find_map(|seed| {
+        let mut changes = ShareChangeRun::new(&genesis, seed);
         changes.forgets_votes = true;
         changes.run(EVENTS).err()
     });
-    let broken = broken.unwrap();
-    assert!(broken.contains("lost its share") || broken.contains("two records"), "{broken}");
+    let violations = violations.unwrap();
+    assert!(violations.contains("lost its share") || violations.contains("two records"), "{violations}");
 }

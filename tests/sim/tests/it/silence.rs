@@ -10,39 +10,39 @@ use tally_sim::byzantine::Stage;
 use tally_sim::{Behaviour, Cluster, Faults, Genesis, Silence};
 
 /// Rounds of key generation: DKLs23 has phases 1 to 3 with messages, FROST two.
-const MAKING: [(Scheme, u8); 3] = [(Scheme::EcdsaSecp256k1, 3), (Scheme::Ed25519, 2), (Scheme::Taproot, 2)];
+const KEYGEN: [(Scheme, u8); 3] = [(Scheme::EcdsaSecp256k1, 3), (Scheme::Ed25519, 2), (Scheme::Taproot, 2)];
 
 /// Rounds before anything is signed: two of a DKLs23 presignature, one of FROST commitments.
 const OFFLINE: [(Scheme, u8); 3] = [(Scheme::EcdsaSecp256k1, 2), (Scheme::Ed25519, 1), (Scheme::Taproot, 1)];
 
-fn silence_in_making(scheme: Scheme, round: Option<u8>, stage: &str, seed: u64) {
-    let what = format!("{scheme} from round {round:?}, seed {seed}");
+fn silence_in_keygen(scheme: Scheme, round: Option<u8>, stage: &str, seed: u64) {
+    let label = format!("{scheme} from round {round:?}, seed {seed}");
     let node = NodeName::parse(&format!("node-{}", 1 + seed % 3)).unwrap();
-    let (told, genesis) = Genesis::after(Silence { node: node.clone(), round }, scheme, 2, 3, seed);
-    assert_eq!(told.len(), 2, "{what}: both others wait for it");
-    for (at, told) in &told {
-        assert_eq!(told.refusal.reason, Reason::Signers, "{what} at {at}");
-        let facts = &told.refusal.metadata;
+    let (reported, genesis) = Genesis::after_silence(Silence { node: node.clone(), round }, scheme, 2, 3, seed);
+    assert_eq!(reported.len(), 2, "{label}: both others wait for it");
+    for (at, reported) in &reported {
+        assert_eq!(reported.refusal.reason, Reason::Signers, "{label} at {at}");
+        let facts = &reported.refusal.metadata;
         let fact = |name: &str| facts.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
-        assert_eq!((fact("node").as_deref(), fact("round").as_deref()), (Some(node.as_str()), Some(stage)), "{what}");
-        assert_eq!((&told.missing, &told.culprits), (&vec![node.clone()], &vec![]), "{what} at {at}");
+        assert_eq!((fact("node").as_deref(), fact("round").as_deref()), (Some(node.as_str()), Some(stage)), "{label}");
+        assert_eq!((&reported.missing, &reported.culprits), (&vec![node.clone()], &vec![]), "{label} at {at}");
     }
     // The key signs, despite the messages of the failed attempt.
     let request = request(&genesis, 2);
     let mut cluster = Cluster::new(&genesis, seed, Faults::NONE);
     let call = cluster.call(&genesis.world.names[0], &request);
     cluster.run();
-    assert!(cluster.answer(call).is_some_and(Result::is_ok), "{what}: {:?}", cluster.answer(call));
+    assert!(cluster.response(call).is_some_and(Result::is_ok), "{label}: {:?}", cluster.response(call));
 }
 
 #[test]
 fn node_that_stalls_in_key_generation_is_reported_and_the_key_is_created_on_its_return() {
-    for (scheme, rounds) in MAKING {
-        silence_in_making(scheme, Some(0), "hello", 0);
+    for (scheme, rounds) in KEYGEN {
+        silence_in_keygen(scheme, Some(0), "hello", 0);
         for round in 1..=rounds {
-            silence_in_making(scheme, Some(round), "keygen", u64::from(round));
+            silence_in_keygen(scheme, Some(round), "keygen", u64::from(round));
         }
-        silence_in_making(scheme, None, "certify", 4);
+        silence_in_keygen(scheme, None, "certify", 4);
     }
 }
 
@@ -61,42 +61,42 @@ fn signers(genesis: &Genesis, result: &[u8]) -> BTreeSet<NodeName> {
 }
 
 fn silence_in_signing(genesis: &Genesis, behaviour: Behaviour, stage: &str, id: u8) {
-    let what = format!("{} {behaviour:?}, request {id}", genesis.created.record.scheme);
-    let [leader, cheat, other] = genesis.world.names.as_slice() else { panic!("three nodes") };
+    let label = format!("{} {behaviour:?}, request {id}", genesis.created.record.scheme);
+    let [leader, malicious, other] = genesis.world.names.as_slice() else { panic!("three nodes") };
     let without = BTreeSet::from([leader.clone(), other.clone()]);
     let mut cluster = Cluster::new(genesis, u64::from(id), Faults::NONE);
-    cluster.corrupt(cheat);
+    cluster.corrupt(malicious);
     cluster.misbehave(behaviour);
     let requests = [request(genesis, id), request(genesis, id + 2)];
     let call = cluster.call(leader, &requests[0]);
     cluster.run();
     let failures: Vec<_> = cluster.history.failures.iter().filter(|f| f.node == *leader).cloned().collect();
-    assert!(!failures.is_empty(), "{what}: nobody noticed");
+    assert!(!failures.is_empty(), "{label}: nobody noticed");
     for failure in &failures {
-        assert_eq!(failure.refusal.reason, Reason::Signers, "{what}: {failure:?}");
+        assert_eq!(failure.refusal.reason, Reason::Signers, "{label}: {failure:?}");
         assert!(
-            failure.trouble.contains("Silent") && failure.trouble.contains(&format!("stage: \"{stage}\"")),
-            "{what}"
+            failure.error.contains("Silent") && failure.error.contains(&format!("stage: \"{stage}\"")),
+            "{label}"
         );
-        assert_eq!((&failure.missing, &failure.culprits), (&vec![cheat.clone()], &vec![]), "{what}");
+        assert_eq!((&failure.missing, &failure.culprits), (&vec![malicious.clone()], &vec![]), "{label}");
     }
-    let result = cluster.answer(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{what}: {refusal:?}"));
+    let result = cluster.response(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{label}: {refusal:?}"));
     // Once both have released their partials, the signature exists. It is recovered, and no new attempt starts.
-    let both = BTreeSet::from([leader.clone(), cheat.clone()]);
-    assert_eq!(signers(genesis, result), if stage == "combine" { both } else { without.clone() }, "{what}");
+    let both = BTreeSet::from([leader.clone(), malicious.clone()]);
+    assert_eq!(signers(genesis, result), if stage == "combine" { both } else { without.clone() }, "{label}");
     // It stays silent, and the next request does not need it.
     cluster.misbehave(Behaviour::SilentAt(Stage::Hello));
     let call = cluster.call(leader, &requests[1]);
     cluster.run();
-    let result = cluster.answer(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{what}: {refusal:?}"));
-    assert_eq!(signers(genesis, result), without, "{what}");
+    let result = cluster.response(call).unwrap().as_ref().unwrap_or_else(|refusal| panic!("{label}: {refusal:?}"));
+    assert_eq!(signers(genesis, result), without, "{label}");
 
     // It is back, and the first request has its one result.
     cluster.misbehave(Behaviour::Watch);
     cluster.settle(&requests, None);
     cluster.verify(genesis, &requests, |_| true);
-    let broken = &cluster.history.violations;
-    assert!(broken.is_empty(), "{what}:\n{}", broken.join("\n"));
+    let violations = &cluster.history.violations;
+    assert!(violations.is_empty(), "{label}:\n{}", violations.join("\n"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Queries the solver for each kind of request in turn.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::{Context as _, bail};
 use cedar_policy::{Authorizer, Decision, Policy, PolicySet, RequestEnv, Schema};
 use cedar_policy_symcc::solver::LocalSolver;
@@ -8,10 +8,10 @@ use cedar_policy_symcc::{CedarSymCompiler, CompiledPolicy, CompiledPolicySet, En
 use tally_policy::Bundle;
 
 /// The time limit for one query. Queries about typical rules take milliseconds.
-const QUESTION: &str = "--tlimit-per=20000";
+const QUERY_TIME_LIMIT: &str = "--tlimit-per=20000";
 
 /// A counterexample request, as text.
-pub struct Example {
+pub struct Counterexample {
     pub lines: Vec<String>,
 }
 
@@ -24,15 +24,15 @@ pub struct Prover {
 impl Prover {
     pub fn new(bundle: &Bundle) -> anyhow::Result<Self> {
         let (schema, _) = Schema::from_cedarschema_str(bundle.schema()).context("the schema cannot be read")?;
-        let solver = LocalSolver::cvc5_with_args([QUESTION]).map_err(|e| {
+        let solver = LocalSolver::cvc5_with_args([QUERY_TIME_LIMIT]).map_err(|e| {
             let install = "install it (Debian, Ubuntu: apt-get install cvc5), or set CVC5 to its path";
-            Usage(format!("cannot run the solver cvc5: {e}; {install}"))
+            UsageError(format!("cannot run the solver cvc5: {e}; {install}"))
         })?;
         Ok(Self { schema, compiler: CedarSymCompiler::new(solver).context("cannot communicate with the cvc5 solver")? })
     }
 
     /// Finds a request for which the policy fails to evaluate.
-    pub async fn fails(&mut self, policy: &Policy) -> anyhow::Result<Option<Example>> {
+    pub async fn find_failure(&mut self, policy: &Policy) -> anyhow::Result<Option<Counterexample>> {
         for env in self.requests() {
             let compiled = CompiledPolicy::compile(policy, &env, &self.schema)?;
             let found = self.compiler.check_never_errors_with_counterexample_opt(&compiled).await;
@@ -44,7 +44,7 @@ impl Prover {
     }
 
     /// Finds a request that `new` permits and `old` does not.
-    pub async fn permits_more(&mut self, new: &PolicySet, old: &PolicySet) -> anyhow::Result<Option<Example>> {
+    pub async fn permits_more(&mut self, new: &PolicySet, old: &PolicySet) -> anyhow::Result<Option<Counterexample>> {
         for env in self.requests() {
             let new_compiled = CompiledPolicySet::compile(new, &env, &self.schema)?;
             let old_compiled = CompiledPolicySet::compile(old, &env, &self.schema)?;
@@ -67,11 +67,11 @@ impl Prover {
 }
 
 /// Describes a counterexample: its principal, action, resource and context, and the entities that have ancestors.
-fn example(env: &Env) -> Example {
+fn example(env: &Env) -> Counterexample {
     let request = &env.request;
-    let shown = |uid: Option<&cedar_policy::EntityUid>| uid.map(ToString::to_string).unwrap_or_default();
+    let uid_text = |uid: Option<&cedar_policy::EntityUid>| uid.map(ToString::to_string).unwrap_or_default();
     let (principal, action, resource) =
-        (shown(request.principal()), shown(request.action()), shown(request.resource()));
+        (uid_text(request.principal()), uid_text(request.action()), uid_text(request.resource()));
     let mut lines = vec![format!("{principal} requests {action} with {resource}")];
     lines.extend(request.context().map(|context| format!("context {context}")));
     for entity in env.entities.iter() {
@@ -81,5 +81,5 @@ fn example(env: &Env) -> Example {
             lines.push(format!("{} is in {}", entity.uid(), ancestors.join(", ")));
         }
     }
-    Example { lines }
+    Counterexample { lines }
 }

@@ -1,7 +1,7 @@
 //! The two files that an import writes: card tokens and rejected lines. In each, the first line identifies the import,
 //! and the last line shows its progress.
 
-use crate::output::Usage;
+use crate::output::UsageError;
 use anyhow::Context as _;
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -10,7 +10,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 /// Quotes text as a CSV cell, and prevents spreadsheets from treating it as a formula.
-pub fn quoted(text: &str) -> String {
+pub fn csv_cell(text: &str) -> String {
     let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let guard = if text.starts_with(['=', '+', '-', '@']) { "'" } else { "" };
     format!("\"{guard}{}\"", text.replace('"', "\"\""))
@@ -18,8 +18,8 @@ pub fn quoted(text: &str) -> String {
 
 /// Opens a result file that begins with `heading`, to append to it. Returns the file, the last input line that it
 /// covers, and its number of entries. Removes an incomplete final line, and all entries for input lines after `last`.
-pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<(File, u64, u64)> {
-    let shown = path.display();
+pub fn open_for_resume(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<(File, u64, u64)> {
+    let path_text = path.display();
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
@@ -27,33 +27,33 @@ pub fn resumed(path: &Path, heading: &str, last: Option<u64>) -> anyhow::Result<
         .truncate(false)
         .mode(0o600)
         .open(path)
-        .with_context(|| format!("cannot write {shown}"))?;
+        .with_context(|| format!("cannot write {path_text}"))?;
     let mut text = Zeroizing::new(String::new());
     // An unrelated file may contain card numbers, so neither change it nor show its content.
-    let others = || Usage(format!("{shown} does not belong to an import of this file into this domain; choose a new file"));
-    file.read_to_string(&mut text).map_err(|_| others())?;
+    let unrelated_file = || UsageError(format!("{path_text} does not belong to an import of this file into this domain; choose a new file"));
+    file.read_to_string(&mut text).map_err(|_| unrelated_file())?;
     let Some(lines) = text.strip_prefix(heading) else {
         // An import that failed immediately leaves only a heading. The next import may reuse the file with other
         // options.
         let is_only_begun =
             text.starts_with("import,") && text.len() == heading.len() && text.find('\n') == Some(text.len() - 1);
         if !heading.starts_with(text.as_str()) && !is_only_begun {
-            return Err(others().into());
+            return Err(unrelated_file().into());
         }
         file.set_len(0)?;
         file.seek(SeekFrom::Start(0))?;
-        file.write_all(heading.as_bytes()).with_context(|| format!("cannot write {shown}"))?;
+        file.write_all(heading.as_bytes()).with_context(|| format!("cannot write {path_text}"))?;
         return Ok((file, 0, 0));
     };
-    let (mut kept, mut known, mut count) = (heading.len(), 0, 0);
+    let (mut valid_bytes, mut last_line, mut count) = (heading.len(), 0, 0);
     for line in lines.split_inclusive('\n').filter(|line| line.ends_with('\n')) {
-        let number = line.split(',').next().and_then(|number| number.parse::<u64>().ok()).ok_or_else(others)?;
+        let number = line.split(',').next().and_then(|number| number.parse::<u64>().ok()).ok_or_else(unrelated_file)?;
         if last.is_some_and(|last| number > last) {
             break;
         }
-        (kept, known, count) = (kept + line.len(), number, count + 1);
+        (valid_bytes, last_line, count) = (valid_bytes + line.len(), number, count + 1);
     }
-    file.set_len(kept as u64)?;
+    file.set_len(valid_bytes as u64)?;
     file.seek(SeekFrom::End(0))?;
-    Ok((file, known, count))
+    Ok((file, last_line, count))
 }

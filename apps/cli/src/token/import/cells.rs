@@ -1,9 +1,9 @@
 //! Splits a line into cells, strips spreadsheet quoting, and classifies the content of a cell.
 
-use super::names::plain;
+use super::names::normalized;
 use tally_domain::SecretBytes;
 use tally_tokenization::Pan;
-use tally_tokenization::pan::{BadPan, DIGITS_MIN, is_between};
+use tally_tokenization::pan::{BadPan, DIGITS_MIN, is_separator};
 use zeroize::Zeroizing;
 
 /// The column separators in common exports.
@@ -18,10 +18,10 @@ const EXACT_BELOW: u64 = 1 << 53;
 
 /// The minimum number of digits for a mostly numeric cell to count as an intended card number. It is two fewer than in
 /// the shortest PAN.
-const MEANT_DIGITS: usize = DIGITS_MIN as usize - 2;
+const PAN_LIKE_DIGITS_MIN: usize = DIGITS_MIN as usize - 2;
 
 /// The maximum number of other characters in such a cell, to allow for letters that resemble digits.
-const MEANT_OTHERS_MAX: usize = 2;
+const PAN_LIKE_OTHERS_MAX: usize = 2;
 
 /// The minimum number of visible digits in a masked card number, and also of mask characters.
 const MASKED_PART: usize = 4;
@@ -30,18 +30,18 @@ const MASKED_PART: usize = 4;
 const THOUSANDS_MIN: usize = 3;
 
 /// A cell in the column of card numbers.
-pub enum Number {
+pub enum PanCell {
     /// A valid card number. Only its digits are sent, which nodes of every release accept.
     Card(Pan),
     /// A program treated the number as a numeric value, and digits were lost.
-    Shortened,
+    Truncated,
     /// Not a valid card number, for this reason. It is still sent, and the node reports the error.
-    Not(SecretBytes, BadPan),
+    Invalid(SecretBytes, BadPan),
 }
 
 /// The apparent content of a cell that is assumed to be a customer number only because of its position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Look {
+pub enum CellKind {
     /// Up to four digits, like a card verification code whose leading zeros a spreadsheet may have removed.
     Code,
     /// An expiry date.
@@ -49,7 +49,7 @@ pub enum Look {
     /// A card brand.
     Brand,
     /// An empty cell, or a placeholder such as `null`.
-    Nothing,
+    Empty,
     /// Anything else.
     Other,
 }
@@ -75,12 +75,12 @@ pub fn split(line: &str, separator: char) -> Vec<&str> {
 }
 
 /// Whether a separator is in a line at all, outside quotes.
-pub fn has(line: &str, separator: char) -> bool {
+pub fn has_separator(line: &str, separator: char) -> bool {
     line.contains(separator) && split(line, separator).len() > 1
 }
 
 fn is_blank(c: char) -> bool {
-    c.is_whitespace() || (is_between(c) && !matches!(c, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}'))
+    c.is_whitespace() || (is_separator(c) && !matches!(c, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}'))
 }
 
 /// Returns the text of a cell, without quotes or the spreadsheet escapes that preserve digits: `="4111…"`, `'4111…`.
@@ -108,8 +108,8 @@ pub fn is_empty(cell: &str) -> bool {
 }
 
 /// Reads a card number.
-pub fn number(text: &str) -> Number {
-    match rewritten(text) {
+pub fn number(text: &str) -> PanCell {
+    match normalize_digits(text) {
         Some(digits) => plain_number(&digits),
         None => plain_number(text),
     }
@@ -117,7 +117,7 @@ pub fn number(text: &str) -> Number {
 
 /// Normalizes a number written with full-width digits or thousands separators (4,111,111,111,111,111). Returns `None`
 /// if it has neither.
-fn rewritten(text: &str) -> Option<Zeroizing<String>> {
+fn normalize_digits(text: &str) -> Option<Zeroizing<String>> {
     let mut digits = Zeroizing::new(String::with_capacity(text.len()));
     if text.contains(|c| matches!(c, '\u{ff10}'..='\u{ff19}')) {
         let ascii = |c: char| match u32::from(c) {
@@ -136,15 +136,15 @@ fn rewritten(text: &str) -> Option<Zeroizing<String>> {
     (is_first && are_thousands).then_some(digits)
 }
 
-fn plain_number(text: &str) -> Number {
+fn plain_number(text: &str) -> PanCell {
     let bad = match Pan::parse(text.as_bytes()) {
-        Ok(pan) => return Number::Card(pan),
+        Ok(pan) => return PanCell::Card(pan),
         Err(bad) => bad,
     };
-    if is_power_of_ten(text) {
-        return match unshortened(text).map(|digits| Pan::parse(digits.as_bytes())) {
-            Some(Ok(pan)) => Number::Card(pan),
-            _ => Number::Shortened,
+    if is_scientific(text) {
+        return match expand_scientific(text).map(|digits| Pan::parse(digits.as_bytes())) {
+            Some(Ok(pan)) => PanCell::Card(pan),
+            _ => PanCell::Truncated,
         };
     }
     // Some programs store columns with missing values as floats: 4111111111111111.0.
@@ -154,30 +154,30 @@ fn plain_number(text: &str) -> Number {
         && let Ok(quantity) = whole.parse::<u64>()
     {
         return match Pan::parse(whole.as_bytes()) {
-            Ok(pan) if quantity < EXACT_BELOW => Number::Card(pan),
-            Ok(_) => Number::Shortened,
-            Err(_) if is_cut(whole) => Number::Shortened,
-            Err(bad) => Number::Not(bare(whole), bad),
+            Ok(pan) if quantity < EXACT_BELOW => PanCell::Card(pan),
+            Ok(_) => PanCell::Truncated,
+            Err(_) if looks_truncated(whole) => PanCell::Truncated,
+            Err(bad) => PanCell::Invalid(strip_separators(whole), bad),
         };
     }
-    if bad == BadPan::Luhn && is_cut(text) { Number::Shortened } else { Number::Not(bare(text), bad) }
+    if bad == BadPan::Luhn && looks_truncated(text) { PanCell::Truncated } else { PanCell::Invalid(strip_separators(text), bad) }
 }
 
 /// Strips the separators from text that is otherwise all digits. Nodes of the last release accept fewer separator
 /// characters.
-fn bare(text: &str) -> SecretBytes {
-    let is_number = text.chars().all(|c| c.is_ascii_digit() || is_between(c));
-    let mut kept = Vec::with_capacity(text.len());
+fn strip_separators(text: &str) -> SecretBytes {
+    let is_number = text.chars().all(|c| c.is_ascii_digit() || is_separator(c));
+    let mut bytes = Vec::with_capacity(text.len());
     match is_number {
-        true => kept.extend(text.bytes().filter(u8::is_ascii_digit)),
-        false => kept.extend_from_slice(text.as_bytes()),
+        true => bytes.extend(text.bytes().filter(u8::is_ascii_digit)),
+        false => bytes.extend_from_slice(text.as_bytes()),
     }
-    SecretBytes::new(kept)
+    SecretBytes::new(bytes)
 }
 
 /// Recovers the digits from scientific notation that has lost none, such as 4.111111111111111E+15. Programs write
 /// doubles this way.
-fn unshortened(text: &str) -> Option<Zeroizing<String>> {
+fn expand_scientific(text: &str) -> Option<Zeroizing<String>> {
     let (digits, power) = text.split_once(['e', 'E'])?;
     let (whole, part) = digits.split_once(['.', ','])?;
     let is_whole = whole.len() == 1 && power.trim_start_matches('+').parse() == Ok(part.len());
@@ -188,41 +188,41 @@ fn unshortened(text: &str) -> Option<Zeroizing<String>> {
 
 /// Returns whether a customer number is in scientific notation, such as 1.23E+17. A value such as 12E5 could be a real
 /// identifier.
-pub fn is_quantity(text: &str) -> bool {
-    is_power_of_ten(text) && text.contains(['+', '.', ','])
+pub fn is_scientific_id(text: &str) -> bool {
+    is_scientific(text) && text.contains(['+', '.', ','])
 }
 
 /// Whether digits were replaced, as in 411111******1111.
 pub fn is_masked(text: &str) -> bool {
     let is_mask = |c: &char| matches!(c, '*' | 'x' | 'X' | '#' | '\u{2022}' | '\u{25cf}');
-    text.chars().all(|c| c.is_ascii_digit() || is_mask(&c) || is_between(c))
+    text.chars().all(|c| c.is_ascii_digit() || is_mask(&c) || is_separator(c))
         && text.chars().filter(is_mask).count() >= MASKED_PART
         && text.bytes().filter(u8::is_ascii_digit).count() >= MASKED_PART
 }
 
 /// Returns whether the text is a placeholder for a missing customer. Storing it would put many people's cards under one
 /// subject.
-pub fn is_nobody(text: &str) -> bool {
-    const NOBODY: [&str; 12] =
+pub fn is_placeholder(text: &str) -> bool {
+    const PLACEHOLDERS: [&str; 12] =
         ["na", "null", "none", "nil", "nan", "nat", "undefined", "unknown", "true", "false", "blank", "empty"];
-    let name = plain(text);
-    !text.is_empty() && (name.is_empty() || text == "\\N" || NOBODY.contains(&name.as_str()))
+    let name = normalized(text);
+    !text.is_empty() && (name.is_empty() || text == "\\N" || PLACEHOLDERS.contains(&name.as_str()))
 }
 
 /// Whether all digits are 0 after those that a spreadsheet keeps.
-pub fn is_cut(text: &str) -> bool {
+pub fn looks_truncated(text: &str) -> bool {
     let mut rest = text.bytes().filter(u8::is_ascii_digit).skip(SPREADSHEET_DIGITS).peekable();
     rest.peek().is_some() && rest.all(|digit| digit == b'0')
 }
 
 /// Returns whether a number with a valid check digit could still be truncated. If several digits are lost, the check
 /// passes by chance one time in ten. If one digit is lost, it never passes.
-pub fn is_doubtful(pan: &Pan) -> bool {
-    usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(is_cut)
+pub fn may_be_truncated(pan: &Pan) -> bool {
+    usize::from(pan.digits()) > SPREADSHEET_DIGITS + 1 && std::str::from_utf8(pan.expose()).is_ok_and(looks_truncated)
 }
 
 /// Returns whether the text is in scientific notation, such as 4.11111E+15.
-fn is_power_of_ten(text: &str) -> bool {
+fn is_scientific(text: &str) -> bool {
     let Some((digits, power)) = text.split_once(['e', 'E']) else { return false };
     let all = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     all(&digits.replacen(['.', ','], "", 1)) && all(power.strip_prefix('+').unwrap_or(power))
@@ -230,26 +230,26 @@ fn is_power_of_ten(text: &str) -> bool {
 
 /// Returns whether a cell was intended as a card number, even if mistyped. This distinguishes a table from the text
 /// above it.
-pub fn is_meant_as_number(cell: &str) -> bool {
+pub fn looks_like_pan(cell: &str) -> bool {
     let Some(text) = text(cell) else { return false };
     let (mut digits, mut others) = (0, 0);
     // Ignore undecodable characters, so that a space in a legacy encoding is reported as an encoding error instead of
     // making the line a title.
-    for c in text.chars().filter(|c| !is_between(*c) && *c != char::REPLACEMENT_CHARACTER) {
+    for c in text.chars().filter(|c| !is_separator(*c) && *c != char::REPLACEMENT_CHARACTER) {
         match c {
             '0'..='9' => digits += 1,
             c if c.is_alphabetic() => others += 1,
             // Punctuation suggests a date or a time.
-            _ => others += MEANT_OTHERS_MAX + 1,
+            _ => others += PAN_LIKE_OTHERS_MAX + 1,
         }
     }
-    (digits >= MEANT_DIGITS && others <= MEANT_OTHERS_MAX)
+    (digits >= PAN_LIKE_DIGITS_MIN && others <= PAN_LIKE_OTHERS_MAX)
         || is_masked(text)
-        || !matches!(number(text), Number::Not(_, why) if why != BadPan::Behind)
+        || !matches!(number(text), PanCell::Invalid(_, why) if why != BadPan::TrailingData)
 }
 
 /// Classifies the content of a cell.
-pub fn look(text: &str) -> Look {
+pub fn classify(text: &str) -> CellKind {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     const BRANDS: [&str; 20] = [
         "visa",
@@ -273,16 +273,16 @@ pub fn look(text: &str) -> Look {
         "credit",
         "visaelectron",
     ];
-    let name = plain(text);
+    let name = normalized(text);
     if name.is_empty() || ["na", "none", "null", "nan"].contains(&name.as_str()) {
-        return Look::Nothing;
+        return CellKind::Empty;
     }
     if BRANDS.contains(&name.as_str()) {
-        return Look::Brand;
+        return CellKind::Brand;
     }
     let is_number = text.bytes().all(|b| b.is_ascii_digit());
     if is_number && text.len() <= 4 {
-        return Look::Code;
+        return CellKind::Code;
     }
     let month = |text: &str| {
         text.parse::<u8>().is_ok_and(|month| (1..=12).contains(&month))
@@ -304,5 +304,5 @@ pub fn look(text: &str) -> Look {
         }),
         _ => false,
     };
-    if expires { Look::Expiry } else { Look::Other }
+    if expires { CellKind::Expiry } else { CellKind::Other }
 }

@@ -1,10 +1,10 @@
 //! The options that select columns, and error messages about columns that suggest the right option.
 
-use super::names::{self, Role, plain};
-use crate::output::Usage;
+use super::names::{self, Role, normalized};
+use crate::output::UsageError;
 
 /// The maximum length of a name that a message echoes.
-const SHOWN_MAX: usize = 40;
+const ECHO_MAX_CHARS: usize = 40;
 
 /// The columns that the user has named, by heading or, from 1, by place.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -33,20 +33,20 @@ impl ColumnOptions {
     }
 
     /// The role of a column or member with that name. No option overrides the role of a secret.
-    pub fn role(&self, name: &str, place: Option<usize>) -> Role {
-        let known = names::role(name);
-        let is = |said: &String| {
-            let same = said.trim() == name.trim() || (!plain(name).is_empty() && plain(said) == plain(name));
-            (same && !name.is_empty()) || place.is_some_and(|place| said.trim() == (place + 1).to_string())
+    pub fn role(&self, name: &str, index: Option<usize>) -> Role {
+        let detected = names::role(name);
+        let is = |selector: &String| {
+            let same = selector.trim() == name.trim() || (!normalized(name).is_empty() && normalized(selector) == normalized(name));
+            (same && !name.is_empty()) || index.is_some_and(|index| selector.trim() == (index + 1).to_string())
         };
-        match known {
+        match detected {
             Role::Secret => Role::Secret,
             _ if self.ignore_column.iter().any(is) => Role::Ignored,
             _ if self.number_column.as_ref().is_some_and(is) => Role::Number,
             _ if self.subject_column.as_ref().is_some_and(is) => Role::Subject,
             Role::Number if self.number_column.is_some() => Role::Unknown,
             Role::Subject if self.subject_column.is_some() => Role::Unknown,
-            known => known,
+            detected => detected,
         }
     }
 
@@ -57,80 +57,80 @@ impl ColumnOptions {
 }
 
 /// Returns the name if a message can safely echo it, or `None` if it might be data.
-pub fn shown(name: &str) -> Option<&str> {
-    let fits = !name.is_empty() && name.chars().count() <= SHOWN_MAX;
+pub fn safe_to_echo(name: &str) -> Option<&str> {
+    let fits = !name.is_empty() && name.chars().count() <= ECHO_MAX_CHARS;
     let is_name = name.chars().filter(char::is_ascii_digit).count() < 3
         && !name.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER);
     (fits && is_name).then_some(name)
 }
 
 /// Describes a column or JSON member for a message.
-pub fn label(name: &str, place: Option<usize>) -> String {
-    match (shown(name), place) {
-        (Some(name), Some(place)) => format!("column {} (`{name}`)", place + 1),
+pub fn label(name: &str, index: Option<usize>) -> String {
+    match (safe_to_echo(name), index) {
+        (Some(name), Some(index)) => format!("column {} (`{name}`)", index + 1),
         (Some(name), None) => format!("`{name}`"),
-        (None, Some(place)) => format!("column {}", place + 1),
+        (None, Some(index)) => format!("column {}", index + 1),
         (None, None) => "a member".into(),
     }
 }
 
 /// Formats a column option, quoted for the shell.
-pub fn option(option: &str, name: &str, place: Option<usize>) -> String {
+pub fn option(option: &str, name: &str, index: Option<usize>) -> String {
     let bare = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) && !name.starts_with('-');
-    let value = match (shown(name), place) {
+    let value = match (safe_to_echo(name), index) {
         (Some(name), _) if bare(name) => name.to_owned(),
         (Some(name), _) if !name.contains('\'') && !name.starts_with('-') => format!("'{name}'"),
-        (_, Some(place)) => (place + 1).to_string(),
+        (_, Some(index)) => (index + 1).to_string(),
         (_, None) => "NAME".into(),
     };
     format!("--{option}-column {value}")
 }
 
 /// Says which line an error is about.
-pub fn in_line(number: u64, Usage(why): Usage) -> Usage {
-    Usage(format!("line {number}: {why}"))
+pub fn in_line(number: u64, UsageError(why): UsageError) -> UsageError {
+    UsageError(format!("line {number}: {why}"))
 }
 
 /// Builds the error for headings with no recognized card number column. `holder` is the column that appears to contain
 /// them.
-pub fn no_number(holder: Option<(&str, Option<usize>)>) -> Usage {
-    let way = match holder {
-        Some((name, place)) => {
-            format!("but {} holds them: name it with {}", label(name, place), option("number", name, place))
+pub fn no_pan_column_error(holder: Option<(&str, Option<usize>)>) -> UsageError {
+    let advice = match holder {
+        Some((name, index)) => {
+            format!("but {} holds them: name it with {}", label(name, index), option("number", name, index))
         }
         None => "name their column with --number-column".into(),
     };
-    Usage(format!("no heading is recognized for card numbers, {way}"))
+    UsageError(format!("no heading is recognized for card numbers, {advice}"))
 }
 
 /// Builds the error for a file with verification codes, PINs or track data.
-pub fn secret(name: &str, place: Option<usize>) -> Usage {
-    Usage(format!(
+pub fn sensitive_column_error(name: &str, index: Option<usize>) -> UsageError {
+    UsageError(format!(
         "{} is named like a verification code, PIN or track data, which must not be stored after authorization: remove it from the file. If it contains something else, rename it",
-        label(name, place)
+        label(name, index)
     ))
 }
 
 /// Builds the error for a subject column that contains personal names.
-pub fn persons(name: &str, place: Option<usize>) -> Usage {
-    Usage(format!(
+pub fn personal_names_error(name: &str, index: Option<usize>) -> UsageError {
+    UsageError(format!(
         "{} contains personal names instead of customer IDs, and they would be stored unchanged: skip it with {}. If they are not names, pass {}",
-        label(name, place),
-        option("ignore", name, place),
-        option("subject", name, place)
+        label(name, index),
+        option("ignore", name, index),
+        option("subject", name, index)
     ))
 }
 
 /// Builds the error for unrecognized columns, with the options that make the file importable.
-pub fn unknown(names: &[(&str, Option<usize>)]) -> Usage {
+pub fn unknown_columns_error(names: &[(&str, Option<usize>)]) -> UsageError {
     let all = |of: &dyn Fn(&str, Option<usize>) -> String, between: &str| {
-        names.iter().map(|(name, place)| of(name, *place)).collect::<Vec<_>>().join(between)
+        names.iter().map(|(name, index)| of(name, *index)).collect::<Vec<_>>().join(between)
     };
     let (are, them) = if names.len() == 1 { ("is", "it") } else { ("are", "them") };
     let one = if names.len() == 1 { "it" } else { "one of them" };
-    Usage(format!(
+    UsageError(format!(
         "{} {are} not recognized as the card number or a customer ID. Skip {them} with {}. If {one} is a customer ID, select that column with --subject-column",
         all(&label, ", "),
-        all(&|name, place| option("ignore", name, place), " ")
+        all(&|name, index| option("ignore", name, index), " ")
     ))
 }

@@ -2,57 +2,57 @@
 //! first responses.
 
 use super::columns::option;
-use super::rows::Reading;
+use super::rows::RowParser;
 use super::survey::Survey;
-use crate::output::Usage;
+use crate::output::UsageError;
 use crate::profile::ProfileArg;
 use tally_client::{ClientError, Exit};
 use tally_domain::KeyName;
 use tally_domain::token::Reuse;
 
 /// The result of a dry run's domain query.
-pub struct Asked {
+pub struct DomainCheck {
     /// The text to display.
-    pub told: String,
+    pub text: String,
     /// Whether a node reported the domain's settings.
     pub is_checked: bool,
 }
 
-impl Asked {
+impl DomainCheck {
     fn not_checked(domain: &KeyName, why: &dyn std::fmt::Display) -> Self {
-        Self { told: format!("{domain} was not checked: {why}"), is_checked: false }
+        Self { text: format!("{domain} was not checked: {why}"), is_checked: false }
     }
 }
 
 /// Queries the domain. A dry run also works without a profile, or while no node responds.
 ///
 /// # Errors
-/// [`Usage`] if the file has subjects and the domain does not store them. [`ClientError`] if a node refuses the query.
-pub async fn ask(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> anyhow::Result<Asked> {
+/// [`UsageError`] if the file has subjects and the domain does not store them. [`ClientError`] if a node refuses the query.
+pub async fn check(domain: &KeyName, profile: &ProfileArg, survey: &Survey) -> anyhow::Result<DomainCheck> {
     let client = match profile.client() {
         Ok(client) => client,
-        Err(error) => return Ok(Asked::not_checked(domain, &error)),
+        Err(error) => return Ok(DomainCheck::not_checked(domain, &error)),
     };
     match client.domain(domain).await {
         // Only the home node knows the domain's settings.
-        Ok(told) if told.reuse.is_empty() => {
-            Ok(Asked::not_checked(domain, &format!("its home node, {}, does not respond", told.home)))
+        Ok(info) if info.reuse.is_empty() => {
+            Ok(DomainCheck::not_checked(domain, &format!("its home node, {}, does not respond", info.home)))
         }
-        Ok(told) if told.reuse == Reuse::PerDomain.as_str() && survey.found.has_subjects() => {
-            Err(keeps_no_subject(&survey.reading).into())
+        Ok(info) if info.reuse == Reuse::PerDomain.as_str() && survey.stats.has_subjects() => {
+            Err(subjects_unsupported_error(&survey.parser).into())
         }
-        Ok(told) => Ok(Asked { told: format!("{domain}, {}", told.state), is_checked: true }),
+        Ok(info) => Ok(DomainCheck { text: format!("{domain}, {}", info.state), is_checked: true }),
         Err(error @ ClientError::Refused(_)) if error.exit() != Exit::Unavailable => Err(error.into()),
-        Err(error) => Ok(Asked::not_checked(domain, &error)),
+        Err(error) => Ok(DomainCheck::not_checked(domain, &error)),
     }
 }
 
 /// Builds the error for subjects that the domain does not store, with the ways to import the file anyway.
-pub fn keeps_no_subject(reading: &Reading) -> Usage {
-    let (name, place) = reading.subject();
-    Usage(format!(
+pub fn subjects_unsupported_error(reading: &RowParser) -> UsageError {
+    let (name, index) = reading.subject();
+    UsageError(format!(
         "the token domain does not store subjects, because a card gets the same card token regardless of the cardholder: run the same \
          command with {}, or use a domain that reuses tokens per subject",
-        option("ignore", name, place)
+        option("ignore", name, index)
     ))
 }

@@ -5,9 +5,9 @@
 //! code that was mistaken for a customer number would be stored in plaintext.
 
 use super::cells::{self, SEPARATORS};
-use super::columns::{ColumnOptions, in_line, label, no_number, option, secret, shown, unknown};
-use super::names::{self, Role, plain};
-use crate::output::Usage;
+use super::columns::{ColumnOptions, in_line, label, no_pan_column_error, option, sensitive_column_error, safe_to_echo, unknown_columns_error};
+use super::names::{self, Role, normalized};
+use crate::output::UsageError;
 use zeroize::Zeroizing;
 
 /// A column.
@@ -29,43 +29,43 @@ pub struct Layout {
     /// The first line of the table.
     pub first: u64,
     /// Whether the second column is assumed to hold customer numbers only because of its position.
-    pub by_place: bool,
+    pub by_position: bool,
 }
 
 impl Layout {
     /// Builds the layout from a line of headings. `below` has the cells of the first card, if it has been read.
-    fn of_headings(
-        said: &ColumnOptions,
+    fn from_headings(
+        options: &ColumnOptions,
         (cells, below): (&[&str], &[&str]),
         separator: Option<char>,
         first: u64,
-    ) -> Result<Self, Usage> {
-        let column = |(place, cell): (usize, &&str)| {
+    ) -> Result<Self, UsageError> {
+        let column = |(index, cell): (usize, &&str)| {
             let name = cells::text(cell).unwrap_or(cell).trim();
-            let role = said.role(name, Some(place));
+            let role = options.role(name, Some(index));
             Column { name: name.to_owned(), role }
         };
         let mut columns: Vec<Column> = cells.iter().enumerate().map(column).collect();
-        let has_card = |place: usize| below.get(place).is_some_and(|cell| cells::is_meant_as_number(cell));
-        if said.number_column.is_none() {
-            settle_card(&mut columns, &has_card);
+        let has_card = |index: usize| below.get(index).is_some_and(|cell| cells::looks_like_pan(cell));
+        if options.number_column.is_none() {
+            infer_pan_column(&mut columns, &has_card);
         }
         let of = |role: Role| {
             let places = columns.iter().enumerate().filter(move |(_, column)| column.role == role);
-            places.map(|(place, column)| (column.name.as_str(), Some(place))).collect::<Vec<_>>()
+            places.map(|(index, column)| (column.name.as_str(), Some(index))).collect::<Vec<_>>()
         };
-        if let Some((name, place)) = of(Role::Secret).first() {
-            return Err(secret(name, *place));
+        if let Some((name, index)) = of(Role::Secret).first() {
+            return Err(sensitive_column_error(name, *index));
         }
-        for (role, word, what) in
+        for (role, word, message) in
             [(Role::Number, "number", "the card number"), (Role::Subject, "subject", "a customer ID")]
         {
-            if let [(name, place), (other, at), ..] = of(role).as_slice() {
-                return Err(Usage(format!(
-                    "{} and {} are both named as {what}: select one, for example with {}, and skip the other with {}",
-                    label(name, *place),
+            if let [(name, index), (other, at), ..] = of(role).as_slice() {
+                return Err(UsageError(format!(
+                    "{} and {} are both named as {message}: select one, for example with {}, and skip the other with {}",
+                    label(name, *index),
                     label(other, *at),
-                    option(word, name, *place),
+                    option(word, name, *index),
                     option("ignore", other, *at),
                 )));
             }
@@ -73,43 +73,43 @@ impl Layout {
         let unnamed: Vec<_> = of(Role::Unknown).into_iter().filter(|(name, _)| !name.is_empty()).collect();
         let is_known = !of(Role::Number).is_empty() && unnamed.is_empty();
         if !is_known && unnamed.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
-            return Err(Usage("some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into()));
+            return Err(UsageError("some headings are unrecognized and are not valid UTF-8: save the file as UTF-8".into()));
         }
         if of(Role::Number).is_empty() {
-            let holder = unnamed.iter().find(|(_, place)| place.is_some_and(has_card));
-            return Err(no_number(holder.copied()));
+            let holder = unnamed.iter().find(|(_, index)| index.is_some_and(has_card));
+            return Err(no_pan_column_error(holder.copied()));
         }
         if !unnamed.is_empty() {
-            return Err(unknown(&unnamed));
+            return Err(unknown_columns_error(&unnamed));
         }
         // A single heading such as `pan` does not describe a second column.
-        let by_place = columns.len() == 1 && said.subject_column.is_none();
-        if by_place {
-            columns.push(Column { name: String::new(), role: said.role_of_second() });
+        let by_position = columns.len() == 1 && options.subject_column.is_none();
+        if by_position {
+            columns.push(Column { name: String::new(), role: options.role_of_second() });
         }
-        if said.subject_column.is_some() && !columns.iter().any(|column| column.role == Role::Subject) {
-            return Err(Usage("--subject-column names no column of the file".into()));
+        if options.subject_column.is_some() && !columns.iter().any(|column| column.role == Role::Subject) {
+            return Err(UsageError("--subject-column names no column of the file".into()));
         }
-        Ok(Self { separator, columns, first, by_place })
+        Ok(Self { separator, columns, first, by_position })
     }
 
     /// Builds the layout of a table without headings, from its first card.
-    fn of_places(said: &ColumnOptions, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, Usage> {
-        if let Some((_, name)) = said.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
-            let name = shown(name).unwrap_or("a column");
-            return Err(Usage(format!(
+    fn from_positions(options: &ColumnOptions, cells: &[&str], separator: Option<char>, first: u64) -> Result<Self, UsageError> {
+        if let Some((_, name)) = options.all().find(|(_, name)| name.trim().parse::<usize>().is_err()) {
+            let name = safe_to_echo(name).unwrap_or("a column");
+            return Err(UsageError(format!(
                 "the file has no headings, so `{name}` cannot be found: specify columns by position, starting at 1"
             )));
         }
         let filled = cells.iter().rposition(|cell| !cells::is_empty(cell)).map_or(1, |last| last + 1);
-        let mut roles: Vec<Role> = (0..filled.max(2)).map(|place| said.role("", Some(place))).collect();
-        if said.number_column.is_none() {
-            let number = cells.iter().position(|cell| cells::is_meant_as_number(cell)).unwrap_or(0);
+        let mut roles: Vec<Role> = (0..filled.max(2)).map(|index| options.role("", Some(index))).collect();
+        if options.number_column.is_none() {
+            let number = cells.iter().position(|cell| cells::looks_like_pan(cell)).unwrap_or(0);
             if number != 0 {
-                let others = (0..filled).filter(|place| *place != number);
-                let subject = others.map(|place| option("subject", "", Some(place))).next().unwrap_or_default();
+                let others = (0..filled).filter(|index| *index != number);
+                let subject = others.map(|index| option("subject", "", Some(index))).next().unwrap_or_default();
                 let number = number + 1;
-                return Err(Usage(format!(
+                return Err(UsageError(format!(
                     "the file has no headings, and the card number is in column {number}, not in the first: pass \
                      --number-column {number}, and {subject} if that column identifies the cardholder; --ignore-column skips a column"
                 )));
@@ -118,24 +118,24 @@ impl Layout {
                 *role = Role::Number;
             }
         }
-        let by_place = said.subject_column.is_none()
+        let by_position = options.subject_column.is_none()
             && roles.first() == Some(&Role::Number)
             && roles.get(1) == Some(&Role::Unknown);
-        if by_place && let Some(role) = roles.get_mut(1) {
+        if by_position && let Some(role) = roles.get_mut(1) {
             *role = Role::Subject;
         }
         let unknown: Vec<usize> = (0..filled)
-            .filter(|place| roles.get(*place) == Some(&Role::Unknown) || (by_place && filled > 2 && *place == 1))
+            .filter(|index| roles.get(*index) == Some(&Role::Unknown) || (by_position && filled > 2 && *index == 1))
             .collect();
-        if let Some(place) = unknown.first() {
-            let ignored = unknown.iter().map(|place| option("ignore", "", Some(*place))).collect::<Vec<_>>().join(" ");
-            return Err(Usage(format!(
+        if let Some(index) = unknown.first() {
+            let ignored = unknown.iter().map(|index| option("ignore", "", Some(*index))).collect::<Vec<_>>().join(" ");
+            return Err(UsageError(format!(
                 "the file has {filled} columns and no headings: pass {} for customer IDs, and skip the other columns: {ignored}",
-                option("subject", "", Some(*place))
+                option("subject", "", Some(*index))
             )));
         }
         let columns = roles.into_iter().map(|role| Column { name: String::new(), role }).collect();
-        Ok(Self { separator, columns, first, by_place })
+        Ok(Self { separator, columns, first, by_position })
     }
 
     /// Returns whether the columns have headings.
@@ -144,7 +144,7 @@ impl Layout {
     }
 
     /// Returns the index of the column with this role.
-    pub fn place(&self, role: Role) -> Option<usize> {
+    pub fn index_of(&self, role: Role) -> Option<usize> {
         self.columns.iter().position(|column| column.role == role)
     }
 
@@ -154,13 +154,13 @@ impl Layout {
     }
 
     /// Detects the separator from the first line with several columns. Returns whether this line determined it.
-    pub fn settle(&mut self, line: &str) -> bool {
+    pub fn detect_separator(&mut self, line: &str) -> bool {
         if self.separator.is_some() {
             return false;
         }
         self.separator = SEPARATORS.into_iter().find(|separator| {
             let cells = cells::split(line, *separator);
-            cells.len() > 1 && cells.first().is_some_and(|cell| cells::is_meant_as_number(cell))
+            cells.len() > 1 && cells.first().is_some_and(|cell| cells::looks_like_pan(cell))
         });
         self.separator.is_some()
     }
@@ -168,40 +168,40 @@ impl Layout {
     /// Returns whether a line repeats the table's headings, as happens in concatenated files.
     ///
     /// # Errors
-    /// [`Usage`] if the headings differ from the earlier ones, or name data that must not be stored.
-    pub fn is_heading(&self, said: &ColumnOptions, cells: &[&str]) -> Result<bool, Usage> {
+    /// [`UsageError`] if the headings differ from the earlier ones, or name data that must not be stored.
+    pub fn is_heading(&self, options: &ColumnOptions, cells: &[&str]) -> Result<bool, UsageError> {
         let names: Vec<&str> = cells.iter().map(|cell| cells::text(cell).unwrap_or_default()).collect();
-        let secrets = names.iter().enumerate().find(|(_, name)| said.role(name, None) == Role::Secret);
-        if let Some((place, name)) = secrets {
-            return Err(secret(name, Some(place)));
+        let secrets = names.iter().enumerate().find(|(_, name)| options.role(name, None) == Role::Secret);
+        if let Some((index, name)) = secrets {
+            return Err(sensitive_column_error(name, Some(index)));
         }
-        let same = self.columns.iter().zip(&names).all(|(column, name)| plain(&column.name) == plain(name))
+        let same = self.columns.iter().zip(&names).all(|(column, name)| normalized(&column.name) == normalized(name))
             && names.iter().skip(self.columns.len()).all(|name| name.is_empty());
-        let was_by_place = self.by_place && names == ["pan", "subject"];
+        let was_by_position = self.by_position && names == ["pan", "subject"];
         // If the card column was identified by content or position, only an identical heading is recognized.
-        let heading = self.place(Role::Number).and_then(|place| names.get(place));
-        if same && heading.is_some_and(|name| !plain(name).is_empty()) {
+        let heading = self.index_of(Role::Number).and_then(|index| names.get(index));
+        if same && heading.is_some_and(|name| !normalized(name).is_empty()) {
             return Ok(true);
         }
-        let number = |name: &&str| !name.is_empty() && said.role(name, None) == Role::Number;
+        let number = |name: &&str| !name.is_empty() && options.role(name, None) == Role::Number;
         if !names.iter().any(number) {
             return Ok(false);
         }
-        if same || was_by_place {
+        if same || was_by_position {
             return Ok(true);
         }
-        Err(Usage("these headings differ from the earlier ones: put each table in a separate file".into()))
+        Err(UsageError("these headings differ from the earlier ones: put each table in a separate file".into()))
     }
 }
 
 /// Treats a column with an ambiguous heading such as `Karte` as the card number column, if it contains a card number
 /// and no other column has that role.
-fn settle_card(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
+fn infer_pan_column(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
     if columns.iter().any(|column| column.role == Role::Number) {
         return;
     }
-    let is_card = |(place, column): &(usize, &mut Column)| {
-        column.role == Role::Unknown && names::may_be_cards(&column.name) && has_card(*place)
+    let is_card = |(index, column): &(usize, &mut Column)| {
+        column.role == Role::Unknown && names::may_be_cards(&column.name) && has_card(*index)
     };
     if let Some((_, column)) = columns.iter_mut().enumerate().find(is_card) {
         column.role = Role::Number;
@@ -209,29 +209,29 @@ fn settle_card(columns: &mut [Column], has_card: &dyn Fn(usize) -> bool) {
 }
 
 /// Scans the lines above a table, until its headings or its first card are found.
-pub struct Top<'a> {
-    said: &'a ColumnOptions,
+pub struct HeaderScanner<'a> {
+    options: &'a ColumnOptions,
     /// The separator declared by a `sep=;` line, which is a spreadsheet convention.
     separator: Option<char>,
     /// The number and text of the last line with several columns. It may contain unrecognized headings.
     above: Option<(u64, Zeroizing<String>)>,
 }
 
-impl<'a> Top<'a> {
+impl<'a> HeaderScanner<'a> {
     /// Starts before the first line.
-    pub fn new(said: &'a ColumnOptions) -> Self {
-        Self { said, separator: None, above: None }
+    pub fn new(options: &'a ColumnOptions) -> Self {
+        Self { options, separator: None, above: None }
     }
 
     /// Examines the next line, and returns the layout once it is known. The line is part of the table if its number is
     /// `first`.
     ///
     /// # Errors
-    /// [`Usage`], with the line number, if the columns are ambiguous.
-    pub fn look(&mut self, number: u64, line: &str) -> Result<Option<Layout>, Usage> {
+    /// [`UsageError`], with the line number, if the columns are ambiguous.
+    pub fn scan_line(&mut self, number: u64, line: &str) -> Result<Option<Layout>, UsageError> {
         let text = cells::text(line).unwrap_or_default();
-        if let Some(said) = text.strip_prefix("sep=").or_else(|| line.trim_end().strip_prefix("sep=")) {
-            self.separator = said.chars().next().or(Some('\t'));
+        if let Some(declared) = text.strip_prefix("sep=").or_else(|| line.trim_end().strip_prefix("sep=")) {
+            self.separator = declared.chars().next().or(Some('\t'));
             return Ok(None);
         }
         let separators = self.separator.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
@@ -241,30 +241,30 @@ impl<'a> Top<'a> {
                 separators.iter().filter(|separator| cells::split(line, **separator).iter().any(|cell| wanted(cell)));
             found.copied().max_by_key(|separator| cells::split(line, *separator).len())
         };
-        let several = |line: &str, separator: char| cells::has(line, separator).then_some(separator).or(self.separator);
+        let several = |line: &str, separator: char| cells::has_separator(line, separator).then_some(separator).or(self.separator);
         let is_number = |cell: &str| {
             let name = cells::text(cell).unwrap_or_default();
-            !name.is_empty() && self.said.role(name, None) == Role::Number
+            !name.is_empty() && self.options.role(name, None) == Role::Number
         };
         if let Some(separator) = best(line, &is_number) {
             let cells = cells::split(line, separator);
-            let layout = Layout::of_headings(self.said, (&cells, &[]), several(line, separator), number + 1);
+            let layout = Layout::from_headings(self.options, (&cells, &[]), several(line, separator), number + 1);
             return layout.map(Some).map_err(|why| in_line(number, why));
         }
-        if let Some(separator) = best(line, &cells::is_meant_as_number) {
+        if let Some(separator) = best(line, &cells::looks_like_pan) {
             let cells = cells::split(line, separator);
             let filled = |cells: &[&str]| cells.iter().filter(|cell| !cells::is_empty(cell)).count();
             if let Some((heading, above)) = &self.above {
                 let names = cells::split(above, separator);
                 if filled(&names) > 1 && filled(&names) >= filled(&cells) {
-                    let layout = Layout::of_headings(self.said, (&names, &cells), Some(separator), number);
+                    let layout = Layout::from_headings(self.options, (&names, &cells), Some(separator), number);
                     return layout.map(Some).map_err(|why| in_line(*heading, why));
                 }
             }
-            let layout = Layout::of_places(self.said, &cells, several(line, separator), number);
+            let layout = Layout::from_positions(self.options, &cells, several(line, separator), number);
             return layout.map(Some).map_err(|why| in_line(number, why));
         }
-        if separators.iter().any(|separator| cells::has(line, *separator)) {
+        if separators.iter().any(|separator| cells::has_separator(line, *separator)) {
             self.above = Some((number, Zeroizing::new(line.to_owned())));
         }
         Ok(None)

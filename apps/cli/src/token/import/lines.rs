@@ -1,11 +1,11 @@
 //! Streams the lines of a text file in constant memory. The byte-order mark determines the encoding. Lines end with LF,
 //! CRLF or CR.
 
-use super::cells::{SEPARATORS, is_meant_as_number};
+use super::cells::{SEPARATORS, looks_like_pan};
 use super::object::Object;
 use super::rows::object_in;
 use crate::input::object_length;
-use crate::output::Usage;
+use crate::output::UsageError;
 use sha2::{Digest as _, Sha256};
 use std::collections::VecDeque;
 use std::io::Read;
@@ -51,12 +51,12 @@ pub struct Lines<R> {
     encoding: Option<Encoding>,
     block: Zeroizing<Vec<u8>>,
     /// The number of bytes at the start of the block that belong to an incomplete character from the previous read.
-    kept: usize,
+    carry_len: usize,
     text: Zeroizing<Vec<u8>>,
     at: usize,
     after_return: bool,
     /// Lines that have been read ahead.
-    waiting: VecDeque<Line>,
+    lookahead: VecDeque<Line>,
     number: u64,
     read: u64,
     hash: Sha256,
@@ -73,7 +73,7 @@ impl Encoding {
     }
 
     /// Returns the encoding that the byte-order mark indicates, and the mark's length.
-    fn marked(start: &[u8]) -> (Self, usize) {
+    fn from_bom(start: &[u8]) -> (Self, usize) {
         match start {
             // Check UTF-32 first, because its mark starts with that of UTF-16.
             [0xff, 0xfe, 0, 0, ..] => (Self::Utf32(true), 4),
@@ -87,18 +87,18 @@ impl Encoding {
 }
 
 /// Recognizes unsupported file formats by their first bytes, and returns advice.
-fn no_text(start: &[u8]) -> Option<String> {
-    let said = match start {
+fn unsupported_format(start: &[u8]) -> Option<String> {
+    let advice = match start {
         [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
             "the file is a workbook of a spreadsheet program, not text: save the sheet as CSV (UTF-8)"
         }
         [0x1f, 0x8b, ..] => "the file is compressed: unpack it with gunzip",
         [b'%', b'P', b'D', b'F', ..] => "the file is a PDF: export the cards as CSV",
         // ASCII in UTF-16 without its mark.
-        [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..] => return Some(NotText::Unmarked.to_string()),
+        [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..] => return Some(NotText::MissingBom.to_string()),
         _ => return None,
     };
-    Some(said.into())
+    Some(advice.into())
 }
 
 /// Returns whether a JSON object or a quoted cell is still open. Quotes inside a cell are doubled.
@@ -115,7 +115,7 @@ fn is_row(text: &str) -> bool {
         return serde_json::from_str::<Object>(object).is_ok();
     }
     let cells = text.split(|c| SEPARATORS.contains(&c) || matches!(c, '"' | '\n'));
-    cells.filter(|cell| is_meant_as_number(cell)).count() <= 1
+    cells.filter(|cell| looks_like_pan(cell)).count() <= 1
 }
 
 impl<R: Read> Lines<R> {
@@ -125,12 +125,12 @@ impl<R: Read> Lines<R> {
             source,
             encoding: None,
             block: Zeroizing::new(vec![0; BLOCK_BYTES]),
-            kept: 0,
+            carry_len: 0,
             // Two bytes of UTF-16 are three of UTF-8 at most.
             text: Zeroizing::new(Vec::with_capacity(2 * BLOCK_BYTES)),
             at: 0,
             after_return: false,
-            waiting: VecDeque::new(),
+            lookahead: VecDeque::new(),
             number: 0,
             read: 0,
             hash: Sha256::new(),
@@ -161,17 +161,17 @@ impl<R: Read> Lines<R> {
     /// JSON object. Returns `None` at the end.
     ///
     /// # Errors
-    /// [`Usage`] if the file is not text, or an I/O error.
+    /// [`UsageError`] if the file is not text, or an I/O error.
     pub fn next(&mut self) -> anyhow::Result<Option<Line>> {
-        let Some(first) = self.ahead(0)? else { return Ok(None) };
+        let Some(first) = self.peek(0)? else { return Ok(None) };
         let Some(text) = first.text.as_deref().filter(|text| is_open(text)) else {
-            return Ok(self.waiting.pop_front());
+            return Ok(self.lookahead.pop_front());
         };
         let mut row = Zeroizing::new(String::with_capacity(LINE_MAX_BYTES));
         row.push_str(text);
         let number = first.number;
         for at in 1..ROW_LINES_MAX {
-            let Some(text) = self.ahead(at)?.and_then(|line| line.text.as_deref()) else { break };
+            let Some(text) = self.peek(at)?.and_then(|line| line.text.as_deref()) else { break };
             if row.len() + text.len() >= LINE_MAX_BYTES {
                 break;
             }
@@ -181,28 +181,28 @@ impl<R: Read> Lines<R> {
                 if !is_row(&row) {
                     break;
                 }
-                self.waiting.drain(..=at);
+                self.lookahead.drain(..=at);
                 return Ok(Some(Line { number, text: Some(row) }));
             }
         }
-        Ok(self.waiting.pop_front())
+        Ok(self.lookahead.pop_front())
     }
 
     /// Peeks at the line `at` positions ahead, reading it if necessary.
-    fn ahead(&mut self, at: usize) -> anyhow::Result<Option<&Line>> {
-        while self.waiting.len() <= at {
+    fn peek(&mut self, at: usize) -> anyhow::Result<Option<&Line>> {
+        while self.lookahead.len() <= at {
             let Some(line) = self.read_line()? else { return Ok(None) };
-            self.waiting.push_back(line);
+            self.lookahead.push_back(line);
         }
-        Ok(self.waiting.get(at))
+        Ok(self.lookahead.get(at))
     }
 
     fn read_line(&mut self) -> anyhow::Result<Option<Line>> {
         let mut line = Zeroizing::new(Vec::with_capacity(LINE_USUAL_BYTES));
-        let (mut begun, mut long) = (false, false);
+        let (mut begun, mut too_long) = (false, false);
         loop {
             if self.at >= self.text.len() && !self.fill()? {
-                return Ok(begun.then(|| self.line(&line, long)));
+                return Ok(begun.then(|| self.line(&line, too_long)));
             }
             let rest = self.text.get(self.at..).unwrap_or_default();
             if std::mem::take(&mut self.after_return) && rest.first() == Some(&b'\n') {
@@ -211,35 +211,35 @@ impl<R: Read> Lines<R> {
             }
             begun = true;
             let end = rest.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
-            let piece = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
-            long |= line.len() + piece.len() > LINE_MAX_BYTES;
-            if !long {
-                if line.len() + piece.len() > line.capacity() {
+            let chunk = rest.get(..end.unwrap_or(rest.len())).unwrap_or_default();
+            too_long |= line.len() + chunk.len() > LINE_MAX_BYTES;
+            if !too_long {
+                if line.len() + chunk.len() > line.capacity() {
                     let mut larger = Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES));
                     larger.extend_from_slice(&line);
                     line = larger;
                 }
-                line.extend_from_slice(piece);
+                line.extend_from_slice(chunk);
             }
-            self.at += piece.len();
+            self.at += chunk.len();
             if end.is_some() {
                 self.after_return = self.text.get(self.at) == Some(&b'\r');
                 self.at += 1;
-                return Ok(Some(self.line(&line, long)));
+                return Ok(Some(self.line(&line, too_long)));
             }
         }
     }
 
-    fn line(&mut self, bytes: &[u8], long: bool) -> Line {
+    fn line(&mut self, bytes: &[u8], too_long: bool) -> Line {
         self.number += 1;
         // Invalid UTF-8 becomes U+FFFD, which matters only in a column that is imported.
-        let text = (!long).then(|| Zeroizing::new(String::from_utf8_lossy(bytes).into_owned()));
+        let text = (!too_long).then(|| Zeroizing::new(String::from_utf8_lossy(bytes).into_owned()));
         Line { number: self.number, text }
     }
 
     /// Reads the next block and converts it to UTF-8. Returns false at the end of the file.
     fn fill(&mut self) -> anyhow::Result<bool> {
-        let mut got = self.kept;
+        let mut got = self.carry_len;
         while let Some(free) = self.block.get_mut(got..).filter(|free| !free.is_empty()) {
             match self.source.read(free) {
                 Ok(0) => break,
@@ -248,17 +248,17 @@ impl<R: Read> Lines<R> {
                 Err(e) => return Err(e.into()),
             }
         }
-        let (new, last) = (got - self.kept, got < BLOCK_BYTES);
-        self.hash.update(self.block.get(self.kept..got).unwrap_or_default());
+        let (new, last) = (got - self.carry_len, got < BLOCK_BYTES);
+        self.hash.update(self.block.get(self.carry_len..got).unwrap_or_default());
         self.read += new as u64;
         let block = self.block.get(..got).unwrap_or_default();
         let (encoding, mark) = match self.encoding {
             Some(encoding) => (encoding, 0),
             None => {
-                if let Some(why) = no_text(block) {
-                    return Err(Usage(why).into());
+                if let Some(why) = unsupported_format(block) {
+                    return Err(UsageError(why).into());
                 }
-                Encoding::marked(block)
+                Encoding::from_bom(block)
             }
         };
         self.encoding = Some(encoding);
@@ -270,13 +270,13 @@ impl<R: Read> Lines<R> {
                 self.text.extend_from_slice(bytes);
                 bytes.len()
             }
-            Encoding::Utf16(low_first) => utf16(bytes, low_first, last, &mut self.text),
-            Encoding::Utf32(low_first) => utf32(bytes, low_first, &mut self.text),
+            Encoding::Utf16(little_endian) => utf16(bytes, little_endian, last, &mut self.text),
+            Encoding::Utf32(little_endian) => utf32(bytes, little_endian, &mut self.text),
         };
-        self.kept = bytes.len() - used;
+        self.carry_len = bytes.len() - used;
         self.block.copy_within(mark + used..got, 0);
-        if last && self.kept > 0 {
-            self.kept = 0;
+        if last && self.carry_len > 0 {
+            self.carry_len = 0;
             push(char::REPLACEMENT_CHARACTER, &mut self.text);
         }
         Ok(new > 0 || !self.text.is_empty())
@@ -284,8 +284,8 @@ impl<R: Read> Lines<R> {
 }
 
 /// Appends the complete characters to `text`, and returns the number of input bytes consumed.
-fn utf16(bytes: &[u8], low_first: bool, last: bool, text: &mut Vec<u8>) -> usize {
-    let unit = |pair: &[u8; 2]| if low_first { u16::from_le_bytes(*pair) } else { u16::from_be_bytes(*pair) };
+fn utf16(bytes: &[u8], little_endian: bool, last: bool, text: &mut Vec<u8>) -> usize {
+    let unit = |pair: &[u8; 2]| if little_endian { u16::from_le_bytes(*pair) } else { u16::from_be_bytes(*pair) };
     let mut pairs = bytes.as_chunks::<2>().0;
     // Hold back a high surrogate until the next block.
     if let Some((half, before)) = pairs.split_last()
@@ -300,10 +300,10 @@ fn utf16(bytes: &[u8], low_first: bool, last: bool, text: &mut Vec<u8>) -> usize
     2 * pairs.len()
 }
 
-fn utf32(bytes: &[u8], low_first: bool, text: &mut Vec<u8>) -> usize {
+fn utf32(bytes: &[u8], little_endian: bool, text: &mut Vec<u8>) -> usize {
     let all = bytes.as_chunks::<4>().0;
     for one in all {
-        let number = if low_first { u32::from_le_bytes(*one) } else { u32::from_be_bytes(*one) };
+        let number = if little_endian { u32::from_le_bytes(*one) } else { u32::from_be_bytes(*one) };
         push(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER), text);
     }
     4 * all.len()

@@ -16,9 +16,9 @@ pub enum Role {
     Unknown,
 }
 
-/// Headings for card numbers, normalized by [`plain`]: English, Germanic languages, French, Spanish, Portuguese,
+/// Headings for card numbers, normalized by [`normalized`]: English, Germanic languages, French, Spanish, Portuguese,
 /// Italian, Slavic languages, Turkish, Chinese, Japanese, Korean.
-const NUMBERS: &str = "\
+const PAN_HEADINGS: &str = "\
     pan card paymentcard bankcard debitcard fullpan cardpan number cardnumber cardno cardnr cardnum ccnumber ccno ccnum ccnr creditcard creditcardnumber \
     creditcardno creditcardnum debitcardnumber debitcardno paymentcardnumber bankcardnumber primaryaccountnumber \
     numberofcard \
@@ -32,13 +32,13 @@ const NUMBERS: &str = "\
     numerkarty nrkarty cislokarty kartnumarasi kartno номеркарты номеркартки 卡号 卡號 银行卡号 信用卡号 カード番号 クレジットカード番号 카드번호";
 
 /// Words for "card", which exports also use for brand columns. The column's content decides.
-const CARDS: &str = "karte carte tarjeta cartao carta kaart kort kortti karta kart карта картка";
+const CARD_HEADINGS: &str = "karte carte tarjeta cartao carta kaart kort kortti karta kart карта картка";
 
 /// Names that mean a customer's number, or a person's name: the column's content decides.
-const PERSONS: &str = "customer kunde client klant kund cliente";
+const CUSTOMER_HEADINGS: &str = "customer kunde client klant kund cliente";
 
 /// Names that clearly mean a customer's number.
-const SUBJECTS: &str = "\
+const SUBJECT_HEADINGS: &str = "\
     subject subjectid customerid customerno customernr customernum customernumber customerref customerreference \
     shopperreference shopperref shopperid customerkey customercode custid custno clientid clientno clientnumber clientref clientcode userid memberid \
     membernumber memberno cardholderid holderid personid kundennummer kundennr kundenid kundenno kdnr kndnr \
@@ -66,13 +66,13 @@ const SECRET_PARTS: &str = "\
 const OUTCOMES: &str = "\
     check checked result status response match matched provided present indicator";
 
-/// Words that begin a totals row, normalized by [`plain`].
+/// Words that begin a totals row, normalized by [`normalized`].
 const TOTALS: &str = "\
     total totals grandtotal subtotal sum count records rows cards summe gesamt gesamtsumme anzahl insgesamt totaal \
     aantal totale totaux somme nombre suma soma somma razem celkem totalt summa yhteensa toplam итого всего 合计 合計 합계";
 
 /// Normalizes a name by lowercasing it and removing accents, spaces and punctuation.
-pub fn plain(name: &str) -> String {
+pub fn normalized(name: &str) -> String {
     name.chars().flat_map(char::to_lowercase).map(unaccented).filter(|c| c.is_alphanumeric()).collect()
 }
 
@@ -109,7 +109,7 @@ fn words(name: &str) -> Vec<String> {
             words.push(String::new());
         }
         if let Some(word) = words.last_mut() {
-            word.push_str(&plain(c.encode_utf8(&mut [0; 4])));
+            word.push_str(&normalized(c.encode_utf8(&mut [0; 4])));
         }
         before = c;
     }
@@ -124,32 +124,32 @@ pub fn role(name: &str) -> Role {
         "subject" => return Role::Subject,
         _ => {}
     }
-    let (plain, words) = (plain(name), words(name));
+    let (normalized, words) = (normalized(name), words(name));
     let has = |list: &str| words.iter().any(|word| is_in(list, word));
     let secret = has(SECRET_WORDS)
-        || is_in(SECRET_WORDS, &plain)
-        || SECRET_PARTS.split_ascii_whitespace().any(|part| plain.contains(part));
-    match plain.as_str() {
+        || is_in(SECRET_WORDS, &normalized)
+        || SECRET_PARTS.split_ascii_whitespace().any(|part| normalized.contains(part));
+    match normalized.as_str() {
         _ if secret && has(OUTCOMES) => Role::Unknown,
         _ if secret => Role::Secret,
-        name if is_in(NUMBERS, name) => Role::Number,
-        name if is_in(SUBJECTS, name) || is_in(PERSONS, name) => Role::Subject,
+        name if is_in(PAN_HEADINGS, name) => Role::Number,
+        name if is_in(SUBJECT_HEADINGS, name) || is_in(CUSTOMER_HEADINGS, name) => Role::Subject,
         _ => Role::Unknown,
     }
 }
 
 /// Whether a column of that name may have card numbers.
 pub fn may_be_cards(name: &str) -> bool {
-    is_in(CARDS, &plain(name))
+    is_in(CARD_HEADINGS, &normalized(name))
 }
 
 /// Whether a column of that name may have the names of persons.
-pub fn may_be_persons(name: &str) -> bool {
-    is_in(PERSONS, &plain(name))
+pub fn may_be_names(name: &str) -> bool {
+    is_in(CUSTOMER_HEADINGS, &normalized(name))
 }
 
 /// Returns whether a cell begins a totals row.
 pub fn is_total(cell: &str) -> bool {
     let first = cell.split(|c: char| !c.is_alphanumeric()).find(|word| !word.is_empty());
-    first.is_some_and(|word| is_in(TOTALS, &plain(word))) || is_in(TOTALS, &plain(cell))
+    first.is_some_and(|word| is_in(TOTALS, &normalized(word))) || is_in(TOTALS, &normalized(cell))
 }

@@ -13,7 +13,7 @@ pub enum Value {
     /// Text.
     Text(Zeroizing<String>),
     /// `null`.
-    Nothing,
+    Null,
     /// A number, a list, an object, true or false. Many programs keep numbers as doubles, which lose digits of a card number
     /// (RFC 8259, section 6).
     Other,
@@ -51,7 +51,7 @@ impl<'de> Deserialize<'de> for Value {
                 Ok(Value::Text(Zeroizing::new(text.to_owned())))
             }
             fn visit_unit<E>(self) -> Result<Value, E> {
-                Ok(Value::Nothing)
+                Ok(Value::Null)
             }
             fn visit_bool<E>(self, _: bool) -> Result<Value, E> {
                 Ok(Value::Other)

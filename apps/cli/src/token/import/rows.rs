@@ -1,41 +1,41 @@
 //! Parses a card from one line, which is a table row or a JSON object.
 
-use super::cells::{self, Look, Number};
+use super::cells::{self, CellKind, PanCell};
 use super::columns::{self, ColumnOptions};
 use super::layout::Layout;
 use super::names::{self, Role};
 use super::object::{Object, Value};
-use crate::output::Usage;
+use crate::output::UsageError;
 use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
-use tally_tokenization::plain::holds_card;
+use tally_tokenization::plain::contains_pan;
 
 /// The result of parsing a line.
-pub enum Read {
+pub enum ParsedLine {
     /// The line is empty.
-    Nothing,
+    Empty,
     /// The line has headings, a title or totals instead of a card.
-    LeftOut,
+    Skipped,
     /// A card, which the node may refuse.
     Card(Card),
     /// The line is not sent, for this reason.
-    Bad(Bad),
+    Rejected(LineError),
 }
 
 /// A card as it appears in the file.
 pub struct Card {
     /// Its number.
-    pub number: Number,
+    pub number: PanCell,
     /// The cardholder's identifier.
     pub subject: Option<Subject>,
 }
 
 /// Why a line is not sent. The message never repeats the line's content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Bad {
+pub enum LineError {
     /// The line exceeds the maximum length.
     #[error("the line is too long: put one card on each line; `jq -c '.[]'` converts a JSON list to this format")]
-    Long,
+    TooLong,
     /// The line is not a JSON object of the expected form.
     #[error("the line is not a JSON object with `pan` and an optional plain `subject`, both as text")]
     Json,
@@ -50,7 +50,7 @@ pub enum Bad {
         "two members are both named as the card number, or both as the subject: select one with --number-column or \
          --subject-column, and skip the other with --ignore-column"
     )]
-    Twice,
+    DuplicateMember,
     /// A line with digits above a table without headings. It could be a damaged card.
     #[error("there is no card number in the line")]
     NoCard,
@@ -66,7 +66,7 @@ pub enum Bad {
         /// The column index, from 0.
         place: usize,
         /// The apparent content of the cell.
-        look: Look,
+        kind: CellKind,
     },
     /// The subject is a card number, which must not be stored in plaintext.
     #[error("the subject is a card number: use a customer ID instead")]
@@ -82,10 +82,10 @@ pub enum Bad {
         "the subject has lost its last digits, because a spreadsheet keeps 15 digits at most: format the column as \
          text and export it again"
     )]
-    SubjectShortened,
+    SubjectTruncated,
     /// The subject is a placeholder such as `NULL`.
     #[error("the subject is a placeholder such as NULL: leave it empty if there is no customer")]
-    Nobody,
+    PlaceholderSubject,
     /// The card number is masked.
     #[error("the card number is masked: export the full card numbers")]
     Masked,
@@ -100,15 +100,15 @@ pub enum Bad {
         "the card number has lost its last digits: a spreadsheet keeps 15 digits at most; format the column as text \
          and export it again"
     )]
-    Shortened,
+    Truncated,
 }
 
-impl Bad {
+impl LineError {
     /// Returns the error code for the rejects file. It matches the node's code where the node would also refuse the
     /// line.
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Shortened | Self::Masked => Reason::CardInvalid,
+            Self::Truncated | Self::Masked => Reason::CardInvalid,
             Self::SubjectCard => Reason::CardInText,
             _ => Reason::Malformed,
         }
@@ -121,133 +121,133 @@ fn ordinal(place: usize) -> String {
 }
 
 /// How a file is read.
-pub struct Reading {
+pub struct RowParser {
     /// The user's column options.
-    pub said: ColumnOptions,
+    pub options: ColumnOptions,
     /// The table, if there is one.
     pub layout: Option<Layout>,
     /// The first line with a JSON object, if there is one.
     pub objects: Option<u64>,
     /// Whether a spreadsheet has truncated numbers in this file. If so, long numbers that look truncated are rejected
     /// even with a valid check digit.
-    pub is_cut: bool,
+    pub has_truncation: bool,
 }
 
-impl Reading {
+impl RowParser {
     /// Reads a line.
     ///
     /// # Errors
-    /// [`Usage`] if the line shows that the whole file must be refused.
-    pub fn line(&self, number: u64, line: Option<&str>) -> Result<Read, Usage> {
-        let Some(line) = line else { return Ok(Read::Bad(Bad::Long)) };
+    /// [`UsageError`] if the line shows that the whole file must be refused.
+    pub fn line(&self, number: u64, line: Option<&str>) -> Result<ParsedLine, UsageError> {
+        let Some(line) = line else { return Ok(ParsedLine::Rejected(LineError::TooLong)) };
         if let Some(object) = object_in(line) {
             return self.object(object);
         }
         match &self.layout {
-            _ if is_blank(line) => Ok(Read::Nothing),
+            _ if is_blank(line) => Ok(ParsedLine::Empty),
             Some(layout) if number >= layout.first => self.row(layout, line),
-            Some(layout) if number + 1 == layout.first && layout.has_headings() => Ok(Read::LeftOut),
-            _ if self.objects.is_some_and(|first| number > first) => Ok(Read::Bad(Bad::Json)),
+            Some(layout) if number + 1 == layout.first && layout.has_headings() => Ok(ParsedLine::Skipped),
+            _ if self.objects.is_some_and(|first| number > first) => Ok(ParsedLine::Rejected(LineError::Json)),
             // Titles can contain dates, but a damaged card must not be skipped as a title.
             layout
                 if line.contains(|c: char| c.is_ascii_digit())
                     && !layout.as_ref().is_some_and(Layout::has_headings) =>
             {
-                Ok(Read::Bad(Bad::NoCard))
+                Ok(ParsedLine::Rejected(LineError::NoCard))
             }
-            _ => Ok(Read::LeftOut),
+            _ => Ok(ParsedLine::Skipped),
         }
     }
 
     /// Returns the name and index of the subject column, for messages. For JSON, the name is `subject`.
     pub fn subject(&self) -> (&str, Option<usize>) {
         let column = self.layout.as_ref().and_then(|layout| {
-            let place = layout.place(Role::Subject)?;
+            let place = layout.index_of(Role::Subject)?;
             Some((layout.columns.get(place)?.name.as_str(), Some(place)))
         });
         column.unwrap_or(("subject", None))
     }
 
-    fn row(&self, layout: &Layout, line: &str) -> Result<Read, Usage> {
+    fn row(&self, layout: &Layout, line: &str) -> Result<ParsedLine, UsageError> {
         let cells = layout.split(line);
         if cells.iter().all(|cell| cells::is_empty(cell)) {
-            return Ok(Read::Nothing);
+            return Ok(ParsedLine::Empty);
         }
         let cell = |role: Role| {
-            let place = layout.place(role)?;
+            let place = layout.index_of(role)?;
             Some((place, cells.get(place).copied().unwrap_or_default()))
         };
         let (_, number) = cell(Role::Number).unwrap_or_default();
         let (place, subject) = cell(Role::Subject).unwrap_or_default();
         let (Some(number), Some(subject)) = (cells::text(number), cells::text(subject)) else {
-            return Ok(Read::Bad(Bad::Quote));
+            return Ok(ParsedLine::Rejected(LineError::Quote));
         };
-        if !number.contains(|c: char| c.is_ascii_digit()) && layout.is_heading(&self.said, &cells)? {
-            return Ok(Read::LeftOut);
+        if !number.contains(|c: char| c.is_ascii_digit()) && layout.is_heading(&self.options, &cells)? {
+            return Ok(ParsedLine::Skipped);
         }
         let read = read_number(number)?;
         let first = cells.iter().find(|cell| !cells::is_empty(cell)).and_then(|cell| cells::text(cell));
-        if !matches!(read, Number::Card(_)) && first.is_some_and(names::is_total) {
-            return Ok(Read::LeftOut);
+        if !matches!(read, PanCell::Card(_)) && first.is_some_and(names::is_total) {
+            return Ok(ParsedLine::Skipped);
         }
         let is_known = |place: usize| {
             layout.columns.get(place).is_some_and(|column| column.role != Role::Unknown)
-                || self.said.role("", Some(place)) == Role::Ignored
+                || self.options.role("", Some(place)) == Role::Ignored
         };
         let unnamed = |(place, cell): (usize, &&str)| (!is_known(place) && !cells::is_empty(cell)).then_some(place);
         if let Some(place) = cells.iter().enumerate().find_map(unnamed) {
-            return Ok(Read::Bad(Bad::Unnamed { place }));
+            return Ok(ParsedLine::Rejected(LineError::Unnamed { place }));
         }
         if [number, subject].iter().any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
-            return Ok(Read::Bad(Bad::Encoding));
+            return Ok(ParsedLine::Rejected(LineError::Encoding));
         }
         if cells::is_masked(number) {
-            return Ok(Read::Bad(Bad::Masked));
+            return Ok(ParsedLine::Rejected(LineError::Masked));
         }
         let name = layout.columns.get(place).map_or("", |column| &column.name);
-        if let Some(bad) = self.no_subject(subject, (name, Some(place)))? {
-            return Ok(Read::Bad(bad));
+        if let Some(bad) = self.subject_error(subject, (name, Some(place)))? {
+            return Ok(ParsedLine::Rejected(bad));
         }
         let subject = match (subject, Subject::parse(subject)) {
             ("", _) => None,
             (_, Ok(subject)) => Some(subject),
-            (text, Err(_)) => return Ok(Read::Bad(Bad::Subject { place, look: cells::look(text) })),
+            (text, Err(_)) => return Ok(ParsedLine::Rejected(LineError::Subject { place, kind: cells::classify(text) })),
         };
         Ok(self.card(read, subject))
     }
 
     /// Returns the reason, if any, why plausible text is not a customer number.
-    fn no_subject(&self, text: &str, (name, place): (&str, Option<usize>)) -> Result<Option<Bad>, Usage> {
-        let is_said = self.said.subject_column.is_some();
+    fn subject_error(&self, text: &str, (name, place): (&str, Option<usize>)) -> Result<Option<LineError>, UsageError> {
+        let is_explicit = self.options.subject_column.is_some();
         match text {
             "" => Ok(None),
-            _ if cells::is_nobody(text) => Ok(Some(Bad::Nobody)),
-            _ if is_said => Ok(None),
-            _ if cells::is_quantity(text) => Ok(Some(Bad::SubjectShortened)),
-            _ if names::may_be_persons(name) && !text.contains(|c: char| c.is_ascii_digit()) => {
-                Err(columns::persons(name, place))
+            _ if cells::is_placeholder(text) => Ok(Some(LineError::PlaceholderSubject)),
+            _ if is_explicit => Ok(None),
+            _ if cells::is_scientific_id(text) => Ok(Some(LineError::SubjectTruncated)),
+            _ if names::may_be_names(name) && !text.contains(|c: char| c.is_ascii_digit()) => {
+                Err(columns::personal_names_error(name, place))
             }
             _ => Ok(None),
         }
     }
 
-    fn object(&self, text: &str) -> Result<Read, Usage> {
+    fn object(&self, text: &str) -> Result<ParsedLine, UsageError> {
         let Ok(Object(members)) = serde_json::from_str::<Object>(text) else {
             let many = serde_json::Deserializer::from_str(text)
                 .into_iter::<Object>()
                 .next()
                 .is_some_and(|first| first.is_ok());
             return match many {
-                true => Err(Usage(
+                true => Err(UsageError(
                     "there are several JSON objects here: write each on a line, as `jq -c '.[]'` does".into(),
                 )),
-                false => Ok(Read::Bad(Bad::Json)),
+                false => Ok(ParsedLine::Rejected(LineError::Json)),
             };
         };
         let (mut number, mut subject, mut unknown) = (None, None, Vec::new());
         for (name, value) in &members {
-            let place = match self.said.role(name, None) {
-                Role::Secret => return Err(columns::secret(name, None)),
+            let place = match self.options.role(name, None) {
+                Role::Secret => return Err(columns::sensitive_column_error(name, None)),
                 Role::Ignored => continue,
                 Role::Unknown => {
                     unknown.push((name.as_str(), None));
@@ -257,53 +257,53 @@ impl Reading {
                 Role::Subject => &mut subject,
             };
             if place.replace((name.as_str(), value)).is_some() {
-                return Ok(Read::Bad(Bad::Twice));
+                return Ok(ParsedLine::Rejected(LineError::DuplicateMember));
             }
         }
         if !unknown.is_empty() {
-            return Err(columns::unknown(&unknown));
+            return Err(columns::unknown_columns_error(&unknown));
         }
-        let no_text = |name| Ok(Read::Bad(Bad::Member { name: columns::label(name, None) }));
+        let not_a_string = |name| Ok(ParsedLine::Rejected(LineError::Member { name: columns::label(name, None) }));
         let number = match number {
             Some((_, Value::Text(number))) => cells::text(number).unwrap_or(number),
-            Some((name, Value::Other)) => return no_text(name),
-            Some((_, Value::Nothing)) | None => return Ok(Read::Bad(Bad::Json)),
+            Some((name, Value::Other)) => return not_a_string(name),
+            Some((_, Value::Null)) | None => return Ok(ParsedLine::Rejected(LineError::Json)),
         };
         let subject = match subject {
-            None | Some((_, Value::Nothing)) => None,
+            None | Some((_, Value::Null)) => None,
             Some((_, Value::Text(text))) if text.is_empty() => None,
-            Some((name, Value::Text(text))) => match (self.no_subject(text, (name, None))?, Subject::parse(text)) {
-                (Some(bad), _) => return Ok(Read::Bad(bad)),
+            Some((name, Value::Text(text))) => match (self.subject_error(text, (name, None))?, Subject::parse(text)) {
+                (Some(bad), _) => return Ok(ParsedLine::Rejected(bad)),
                 (None, Ok(subject)) => Some(subject),
-                (None, Err(_)) => return Ok(Read::Bad(Bad::Json)),
+                (None, Err(_)) => return Ok(ParsedLine::Rejected(LineError::Json)),
             },
-            Some((name, Value::Other)) => return no_text(name),
+            Some((name, Value::Other)) => return not_a_string(name),
         };
         if cells::is_masked(number) {
-            return Ok(Read::Bad(Bad::Masked));
+            return Ok(ParsedLine::Rejected(LineError::Masked));
         }
         Ok(self.card(read_number(number)?, subject))
     }
 
-    fn card(&self, number: Number, subject: Option<Subject>) -> Read {
+    fn card(&self, number: PanCell, subject: Option<Subject>) -> ParsedLine {
         let text = subject.as_ref().map_or("", Subject::as_str);
         let is_fraction = |whole: &str| !whole.is_empty() && whole.bytes().all(|b| b.is_ascii_digit());
         match number {
-            _ if holds_card(text.as_bytes()) => Read::Bad(Bad::SubjectCard),
-            _ if self.said.subject_column.is_none() && text.strip_suffix(".0").is_some_and(is_fraction) => {
-                Read::Bad(Bad::SubjectFraction)
+            _ if contains_pan(text.as_bytes()) => ParsedLine::Rejected(LineError::SubjectCard),
+            _ if self.options.subject_column.is_none() && text.strip_suffix(".0").is_some_and(is_fraction) => {
+                ParsedLine::Rejected(LineError::SubjectFraction)
             }
-            Number::Shortened => Read::Bad(Bad::Shortened),
-            Number::Card(pan) if self.is_cut && cells::is_doubtful(&pan) => Read::Bad(Bad::Shortened),
-            number => Read::Card(Card { number, subject }),
+            PanCell::Truncated => ParsedLine::Rejected(LineError::Truncated),
+            PanCell::Card(pan) if self.has_truncation && cells::may_be_truncated(&pan) => ParsedLine::Rejected(LineError::Truncated),
+            number => ParsedLine::Card(Card { number, subject }),
         }
     }
 }
 
 /// Parses a card number. A trailing verification code causes the whole file to be refused, as a column of codes does.
-fn read_number(text: &str) -> Result<Number, Usage> {
+fn read_number(text: &str) -> Result<PanCell, UsageError> {
     match cells::number(text) {
-        Number::Not(_, why @ BadPan::Behind) => Err(Usage(why.to_string())),
+        PanCell::Invalid(_, why @ BadPan::TrailingData) => Err(UsageError(why.to_string())),
         number => Ok(number),
     }
 }

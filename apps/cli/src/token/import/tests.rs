@@ -1,42 +1,42 @@
 //! Tests of the import parser on arbitrary user files.
 
-use super::rows::Read;
+use super::rows::ParsedLine;
 use super::*;
 use tally_fuzz::{Budget, Target, Verdict, play};
 
 /// A row that is sent: its line number, card number and subject.
-type Sent = (u64, String, Option<String>);
+type SentRow = (u64, String, Option<String>);
 
 /// A line that is not sent, with the reason.
-type Kept = (u64, String);
+type RejectedLine = (u64, String);
 
 /// Returns the sent and rejected lines of a file, or the reason why the whole file is refused.
-fn read_as(file: &[u8], said: &ColumnOptions) -> Result<(Vec<Sent>, Vec<Kept>), String> {
-    let survey = survey(file, said, &AtomicU64::new(0)).map_err(|error| error.to_string())?;
+fn read_as(file: &[u8], options: &ColumnOptions) -> Result<(Vec<SentRow>, Vec<RejectedLine>), String> {
+    let survey = survey(file, options, &AtomicU64::new(0)).map_err(|error| error.to_string())?;
     let (mut lines, mut cards, mut bad) = (Lines::new(file), Vec::new(), Vec::new());
     while let Some(Line { number, text }) = lines.next().unwrap() {
-        match survey.reading.line(number, text.as_ref().map(|text| text.as_str())).unwrap() {
-            Read::Nothing | Read::LeftOut => {}
-            Read::Card(card) => {
-                let row = sent(card, number);
+        match survey.parser.line(number, text.as_ref().map(|text| text.as_str())).unwrap() {
+            ParsedLine::Empty | ParsedLine::Skipped => {}
+            ParsedLine::Card(card) => {
+                let row = to_row(card, number);
                 let digits = String::from_utf8(row.number.expose().to_vec()).unwrap();
                 cards.push((row.line, digits, row.subject.map(|subject| subject.to_string())));
             }
-            Read::Bad(why) => bad.push((number, why.to_string())),
+            ParsedLine::Rejected(why) => bad.push((number, why.to_string())),
         }
     }
     assert_eq!(lines.count(), survey.lines);
     assert!(cards.len() as u64 <= survey.rows(), "more than was counted");
-    if !survey.settled_late {
-        let wrong = bad.len() as u64 + survey.found.cards - survey.found.good();
-        assert_eq!((cards.len() as u64, wrong), (survey.found.cards, survey.found.wrong), "the two passes disagree");
+    if !survey.separator_found_late {
+        let wrong = bad.len() as u64 + survey.stats.cards - survey.stats.good();
+        assert_eq!((cards.len() as u64, wrong), (survey.stats.cards, survey.stats.rejected), "the two passes disagree");
     }
     Ok((cards, bad))
 }
 
 fn file(bytes: &[u8]) -> Verdict {
     match read_as(bytes, &ColumnOptions::default()) {
-        Err(why) => Verdict::said(why.split("--").next().unwrap_or_default()),
+        Err(why) => Verdict::from_message(why.split("--").next().unwrap_or_default()),
         Ok((cards, bad)) => {
             for (_, number, _) in &cards {
                 // The bytes sent must appear in the file, in the same order. LF is exempt, because a multi-line cell
@@ -45,7 +45,7 @@ fn file(bytes: &[u8]) -> Verdict {
                 let is_there = |c: u8| bytes.contains(&b'\\') || rest.any(|b| *b == c);
                 assert!(number.bytes().filter(|c| c.is_ascii() && *c != b'\n').all(is_there), "not in the file");
             }
-            Verdict::Read(format!("cards {} {}", cards.len().min(2), bad.first().map_or("", |(_, why)| why)))
+            Verdict::Accepted(format!("cards {} {}", cards.len().min(2), bad.first().map_or("", |(_, why)| why)))
         }
     }
 }
@@ -81,19 +81,19 @@ fn any_file_is_read_consistently_with_its_initial_scan_or_rejected() {
         "4.1E+15",
         "=\"",
     ];
-    let target = Target { name: "import-line", run: file, examples: files, words };
+    let target = Target { name: "import-line", run: file, examples: files, dictionary: words };
     // A fixed seed gives a commit the same verdict on every run.
     let seed = std::env::var("TALLY_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let played = play(&target, seed, Budget::Cases(3_000));
+    let played = run_target(&target, seed, Budget::Cases(3_000));
     let played =
         played.unwrap_or_else(|failure| panic!("TALLY_SEED={seed}: {:?}", String::from_utf8_lossy(&failure.input)));
-    assert!(played.read > 50 && played.words >= 5, "{played:?}");
+    assert!(played.accepted > 50 && played.verdicts >= 5, "{played:?}");
 }
 
 const VISA: &str = "4111111111111111";
 const OTHER: &str = "5555555555554444";
 
-fn of_names(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> ColumnOptions {
+fn column_options(number: Option<&str>, subject: Option<&str>, ignore: &[&str]) -> ColumnOptions {
     let own = |name: &str| name.to_owned();
     ColumnOptions {
         number_column: number.map(own),
@@ -192,10 +192,10 @@ fn data_that_must_not_be_stored_is_rejected_regardless_of_options() {
             format!("{{\"pan\":\"{VISA}\",\"{name}\":\"408\"}}\n"),
             format!("{{\"pan\":\"{VISA}\"}}\n{{\"pan\":\"{VISA}\",\"{name}\":408}}\n"),
         ] {
-            for said in
-                [ColumnOptions::default(), of_names(None, Some(name), &[]), of_names(None, None, &[name, "1", "2"])]
+            for options in
+                [ColumnOptions::default(), column_options(None, Some(name), &[]), column_options(None, None, &[name, "1", "2"])]
             {
-                let why = read_as(text.as_bytes(), &said).unwrap_err();
+                let why = read_as(text.as_bytes(), &options).unwrap_err();
                 assert!(
                     why.contains("must not be stored") && !why.contains("408") && !why.contains(VISA),
                     "{text}: {why}"
@@ -218,7 +218,7 @@ fn unknown_columns_are_ignored_only_on_request() {
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
         assert!(["--ignore-column", "remove it from", "no heading"].iter().any(|way| why.contains(way)), "{why}");
         assert!(!why.contains("12/27") && !why.contains("408"), "{why}");
-        let (cards, bad) = read_as(text.as_bytes(), &of_names(None, None, &ignored)).unwrap();
+        let (cards, bad) = read_as(text.as_bytes(), &column_options(None, None, &ignored)).unwrap();
         assert_eq!((cards.as_slice(), bad.len()), (&[(cards[0].0, VISA.into(), None)][..], 0), "{text}");
     }
 }
@@ -226,21 +226,21 @@ fn unknown_columns_are_ignored_only_on_request() {
 #[test]
 fn columns_can_be_named() {
     let card = (2, VISA.to_owned(), Some("c-1".to_owned()));
-    for (text, said) in [
-        (format!("Konto;Kunde\n{VISA};c-1\n"), of_names(Some("konto"), Some("Kunde"), &[])),
-        (format!("Konto;Kunde\n{VISA};c-1\n"), of_names(Some("1"), Some("2"), &[])),
-        (format!("\nc-1,{VISA}\n"), of_names(Some("2"), Some("1"), &[])),
-        (format!("\n{{\"card\":\"{VISA}\",\"who\":\"c-1\"}}\n"), of_names(Some("card"), Some("who"), &[])),
+    for (text, options) in [
+        (format!("Konto;Kunde\n{VISA};c-1\n"), column_options(Some("konto"), Some("Kunde"), &[])),
+        (format!("Konto;Kunde\n{VISA};c-1\n"), column_options(Some("1"), Some("2"), &[])),
+        (format!("\nc-1,{VISA}\n"), column_options(Some("2"), Some("1"), &[])),
+        (format!("\n{{\"card\":\"{VISA}\",\"who\":\"c-1\"}}\n"), column_options(Some("card"), Some("who"), &[])),
     ] {
         assert!(read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err().contains("-column"), "{text}");
-        assert_eq!(read_as(text.as_bytes(), &said).unwrap(), (vec![card.clone()], vec![]), "{text}");
+        assert_eq!(read_as(text.as_bytes(), &options).unwrap(), (vec![card.clone()], vec![]), "{text}");
     }
-    for (text, said) in [
-        (format!("{VISA};c-1\n"), of_names(None, Some("Kunde"), &[])),
-        (format!("pan;subject\n{VISA};c-1\n"), of_names(None, Some("Kunde"), &["subject"])),
-        (format!("{{\"pan\":\"{VISA}\"}}\n"), of_names(None, Some("Kunde"), &[])),
+    for (text, options) in [
+        (format!("{VISA};c-1\n"), column_options(None, Some("Kunde"), &[])),
+        (format!("pan;subject\n{VISA};c-1\n"), column_options(None, Some("Kunde"), &["subject"])),
+        (format!("{{\"pan\":\"{VISA}\"}}\n"), column_options(None, Some("Kunde"), &[])),
     ] {
-        assert!(read_as(text.as_bytes(), &said).is_err(), "{text}");
+        assert!(read_as(text.as_bytes(), &options).is_err(), "{text}");
     }
 }
 
@@ -282,7 +282,7 @@ fn unnamed_second_column_is_not_a_customer_id_if_it_looks_like_other_data() {
     for second in [["408", "10408", "7"], ["c-1", "2", "3"], ["K-2027", "K-12", ""]] {
         assert_eq!(visa(lines(second).as_bytes()).len(), 3);
     }
-    let (cards, _) = read_as(lines(["408", "409", "410"]).as_bytes(), &of_names(None, Some("2"), &[])).unwrap();
+    let (cards, _) = read_as(lines(["408", "409", "410"]).as_bytes(), &column_options(None, Some("2"), &[])).unwrap();
     assert_eq!(cards[2].2.as_deref(), Some("410"));
 }
 
@@ -302,10 +302,10 @@ fn file_with_security_codes_after_the_pans_is_rejected() {
 
 #[test]
 fn null_placeholders_are_rejected_as_customer_ids() {
-    for nobody in ["NULL", "N/A", "-", "none", "TRUE", "#N/A", "undefined", "\\N", "NaN"] {
-        let text = format!("pan,subject\n{VISA},c-1\n{VISA},{nobody}\n{OTHER},{nobody}\n");
+    for placeholder in ["NULL", "N/A", "-", "none", "TRUE", "#N/A", "undefined", "\\N", "NaN"] {
+        let text = format!("pan,subject\n{VISA},c-1\n{VISA},{placeholder}\n{OTHER},{placeholder}\n");
         let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
-        assert!(why.contains("line 3 and 1 more") && why.contains("--ignore-column subject"), "{nobody}: {why}");
+        assert!(why.contains("line 3 and 1 more") && why.contains("--ignore-column subject"), "{placeholder}: {why}");
     }
     let why = read_as(format!("{{\"pan\":\"{VISA}\",\"subject\":\"null\"}}").as_bytes(), &ColumnOptions::default())
         .unwrap_err();
@@ -324,7 +324,7 @@ fn truncated_customer_ids_are_reported_once() {
         assert!(why.contains("line 2 and 1 more") && why.contains("--subject-column 'customer id'"), "{a}: {why}");
     }
     let text = format!("pan,subject\n{VISA},123456789012345000\n");
-    assert_eq!(read_as(text.as_bytes(), &of_names(None, Some("subject"), &[])).unwrap().0.len(), 1);
+    assert_eq!(read_as(text.as_bytes(), &column_options(None, Some("subject"), &[])).unwrap().0.len(), 1);
     for fine in ["1234567890123450\n4111111111111111,1234567890123457", "12E5", "1000000"] {
         assert!(!visa(format!("{VISA},{fine}\n").as_bytes()).is_empty(), "{fine}");
     }
@@ -343,7 +343,7 @@ fn headings_that_may_mean_names_are_resolved_by_column_content() {
     let text = format!("Customer,Card\nSmith,{VISA}\n");
     let why = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap_err();
     assert!(why.contains("contains personal names") && why.contains("--ignore-column Customer") && !why.contains("Smith"), "{why}");
-    assert_eq!(read_as(text.as_bytes(), &of_names(None, Some("Customer"), &[])).unwrap().0.len(), 1);
+    assert_eq!(read_as(text.as_bytes(), &column_options(None, Some("Customer"), &[])).unwrap().0.len(), 1);
 }
 
 #[test]
@@ -388,8 +388,8 @@ fn file_with_no_readable_cards_is_rejected_with_the_cause() {
         (b"4111111111111111,5555555555554444\n", "the subject is a card number"),
         (b"pan,subject\n4111111111111111,31.0\n", "ends in .0"),
     ] {
-        let said = read_as(text, &ColumnOptions::default()).unwrap_err();
-        assert!(said.contains(why), "{:?}: {said}", String::from_utf8_lossy(text));
+        let message = read_as(text, &ColumnOptions::default()).unwrap_err();
+        assert!(message.contains(why), "{:?}: {message}", String::from_utf8_lossy(text));
     }
     let many = format!("{VISA},s-1\n").repeat(3_000);
     let utf16: Vec<u8> = format!("\u{feff}{many}").encode_utf16().flat_map(u16::to_be_bytes).collect();
@@ -422,9 +422,9 @@ fn invalid_line_does_not_stop_other_lines() {
 
 #[test]
 fn quoted_cell_may_span_lines_and_stray_quote_swallows_no_card() {
-    let said = of_names(None, None, &["address"]);
+    let options = column_options(None, None, &["address"]);
     let text = format!("address,pan\n\"1 Main St\nSpringfield\",{VISA}\n\"2 Main St\",{OTHER}\n");
-    let (cards, bad) = read_as(text.as_bytes(), &said).unwrap();
+    let (cards, bad) = read_as(text.as_bytes(), &options).unwrap();
     assert_eq!((cards.iter().map(|(line, ..)| *line).collect::<Vec<_>>(), bad.len()), (vec![2, 4], 0));
     let text = format!("pan\n\"{VISA}\n{VISA}\n{OTHER}\n{OTHER}\"\n{VISA}\n");
     let (cards, bad) = read_as(text.as_bytes(), &ColumnOptions::default()).unwrap();
@@ -433,8 +433,8 @@ fn quoted_cell_may_span_lines_and_stray_quote_swallows_no_card() {
 
 #[test]
 fn spreadsheets_read_output_cells_as_text() {
-    assert_eq!(quoted("=cmd|' /C calc'!A0"), "\"'=cmd|' /C calc'!A0\"");
-    assert_eq!(quoted("a \"b\",\nc"), "\"a \"\"b\"\", c\"");
+    assert_eq!(csv_cell("=cmd|' /C calc'!A0"), "\"'=cmd|' /C calc'!A0\"");
+    assert_eq!(csv_cell("a \"b\",\nc"), "\"a \"\"b\"\", c\"");
 }
 
 #[test]
@@ -442,9 +442,9 @@ fn different_import_may_reuse_an_output_file_that_has_no_results() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("out.csv");
     let (first, second) = ("import,0a\n", "import,0b\n");
-    drop(resumed(&path, first, None).unwrap());
-    drop(resumed(&path, second, None).unwrap());
+    drop(open_for_resume(&path, first, None).unwrap());
+    drop(open_for_resume(&path, second, None).unwrap());
     std::fs::write(&path, format!("{second}2,tok_a\n")).unwrap();
-    assert!(resumed(&path, first, None).is_err(), "tokens are not written over");
-    assert_eq!(resumed(&path, second, None).unwrap().1, 2);
+    assert!(open_for_resume(&path, first, None).is_err(), "tokens are not written over");
+    assert_eq!(open_for_resume(&path, second, None).unwrap().1, 2);
 }

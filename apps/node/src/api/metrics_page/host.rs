@@ -8,11 +8,11 @@ use http::uri::Authority;
 use std::net::IpAddr;
 
 /// The answer to requests that use another name.
-pub const NOT_OURS: &str =
+pub const UNKNOWN_HOST: &str =
     "the host name is not one of this node's: use its IP address, or add the name to `hosts` under [metrics]\n";
 
 /// The names of a node: its name and its address's host in the roster, and those that its configuration adds.
-pub fn of(node: &Node) -> Vec<String> {
+pub fn allowed_names(node: &Node) -> Vec<String> {
     let bundle = node.bundle();
     let address = bundle.roster().node(node.name()).and_then(|own| Some(own.address.rsplit_once(':')?.0.to_owned()));
     let configured = node.config.metrics.iter().flat_map(|metrics| metrics.hosts.clone());
@@ -21,14 +21,14 @@ pub fn of(node: &Node) -> Vec<String> {
 
 /// Whether a request names an IP address, this machine or one of `names`, or none (HTTP/1.0 allows that, no browser
 /// does it).
-pub fn is_ours<B>(request: &Request<B>, names: &[String]) -> bool {
+pub fn is_allowed<B>(request: &Request<B>, names: &[String]) -> bool {
     let header = request.headers().get(http::header::HOST);
     if header.is_none() && request.uri().authority().is_none() {
         return true;
     }
     let header = || header?.to_str().ok()?.parse().ok();
-    let Some(asked): Option<Authority> = request.uri().authority().cloned().or_else(header) else { return false };
-    let host = asked.host().trim_end_matches('.');
+    let Some(authority): Option<Authority> = request.uri().authority().cloned().or_else(header) else { return false };
+    let host = authority.host().trim_end_matches('.');
     let address = host.trim_start_matches('[').trim_end_matches(']');
     address.parse::<IpAddr>().is_ok()
         || host.eq_ignore_ascii_case("localhost")
@@ -42,16 +42,16 @@ mod tests {
     #[test]
     fn host_header_must_be_an_address_or_a_name_of_the_node() {
         let names = ["node-1".to_owned(), "node-1.internal".to_owned()];
-        let asked = |host: &str| is_ours(&Request::get("/metrics").header("host", host).body(()).unwrap(), &names);
+        let accepts = |host: &str| is_allowed(&Request::get("/metrics").header("host", host).body(()).unwrap(), &names);
         for ours in ["127.0.0.1:9464", "10.0.0.1", "[::1]:9464", "LocalHost:9464", "node-1", "Node-1.internal.:9464"] {
-            assert!(asked(ours), "{ours}");
+            assert!(accepts(ours), "{ours}");
         }
         for other in ["evil.example:9464", "localhost.evil.example", "127.0.0.1.evil.example", "node-2", "", "a b"] {
-            assert!(!asked(other), "{other}");
+            assert!(!accepts(other), "{other}");
         }
-        assert!(is_ours(&Request::get("/metrics").body(()).unwrap(), &names));
+        assert!(is_allowed(&Request::get("/metrics").body(()).unwrap(), &names));
         // The host in the request line takes precedence over the header.
         let both = Request::get("http://evil.example/metrics").header("host", "127.0.0.1").body(()).unwrap();
-        assert!(!is_ours(&both, &names));
+        assert!(!is_allowed(&both, &names));
     }
 }

@@ -4,17 +4,17 @@
 //! Any call that does not succeed this way is forwarded whole, and the owner answers as if the client had called it.
 //! This is safe because a request has one result, however often it is sent.
 
-use super::rounds::Rounds;
+use super::rounds::JournalPoller;
 use crate::api;
-use crate::boot::serve::bounded;
+use crate::boot::serve::bounded_server;
 use crate::boot::{self, first_bundle};
 use crate::config::Config;
 use crate::net::caller::Caller;
 use crate::net::connections::{Connections, accept};
 use crate::net::deadline;
-use crate::net::expiry::Expiring;
+use crate::net::expiry::CertExpiryLayer;
 use crate::net::links::PEER_MESSAGE_MAX_BYTES;
-use crate::net::load::Shedding;
+use crate::net::load::LoadShedLayer;
 use crate::net::owner::OwnerLink;
 use crate::net::tls::Tls;
 use crate::node::Node;
@@ -37,7 +37,7 @@ use tonic::{Code, Status};
 use tower::{Layer as _, ServiceExt as _};
 
 /// Calls whose write batch the owner validates against its own state, so they do not need an up-to-date copy.
-const WORK: [&str; 7] = [
+const WRITE_METHODS: [&str; 7] = [
     "/tally.v1.SigningService/Sign",
     "/tally.v1.KeyWrapService/GenerateDataKey",
     "/tally.v1.KeyWrapService/Wrap",
@@ -48,7 +48,7 @@ const WORK: [&str; 7] = [
 ];
 
 /// Read-only calls. They wait until the local copy has everything that was durable when they arrived.
-const READS: [&str; 4] = [
+const READ_METHODS: [&str; 4] = [
     "/tally.v1.SigningService/GetRequest",
     "/tally.v1.SigningService/ListRequests",
     "/tally.v1.KeyService/DeriveKey",
@@ -60,10 +60,10 @@ const CALL_MAX_BYTES: usize = 2 * PEER_MESSAGE_MAX_BYTES;
 
 /// How often to reload changed keys, freezes and the bundle. Between a change and the reload, the owner does all the
 /// work.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The resources of a follower.
-pub struct Parts {
+pub struct FollowerParts {
     pub config: Config,
     pub replica: Arc<Replica>,
     pub hsm: Arc<dyn Hsm>,
@@ -72,25 +72,25 @@ pub struct Parts {
 
 /// The node as of one revision of the store, and one owner.
 struct View {
-    of: (Term, u64),
+    version: (Term, u64),
     owner: Arc<OwnerLink>,
     /// `None` while the store's schema version differs from this program's.
     local: Option<(Arc<Node>, Routes)>,
 }
 
 /// Serves until it is dropped. The connections then end, too.
-pub async fn serve(listener: TcpListener, parts: Parts, rounds: Rounds) {
+pub async fn serve(listener: TcpListener, parts: FollowerParts, poller: JournalPoller) {
     let (parts, (views, view)) = (Arc::new(parts), watch::channel(None));
     let tls = parts.tls.clone();
     let connections = accept(listener, move || tls.server(), Connections::new(Arc::default()));
-    let (replica, asking) = (parts.replica.clone(), rounds.clone());
+    let (replica, service_poller) = (parts.replica.clone(), poller.clone());
     let service = tower::service_fn(move |call: Request<Body>| {
-        let (view, replica, rounds) = (view.borrow().clone(), replica.clone(), asking.clone());
+        let (view, replica, poller) = (view.borrow().clone(), replica.clone(), service_poller.clone());
         async move {
-            let answer =
-                tokio::time::timeout(deadline::from_headers(call.headers()), answer(view, &replica, &rounds, call));
-            let answer = answer.await.unwrap_or(Err(Reason::Deadline.into()));
-            Ok::<_, Infallible>(answer.unwrap_or_else(|refusal| status(&refusal).into_http()))
+            let response =
+                tokio::time::timeout(deadline::from_headers(call.headers()), handle_call(view, &replica, &poller, call));
+            let response = response.await.unwrap_or(Err(Reason::Deadline.into()));
+            Ok::<_, Infallible>(response.unwrap_or_else(|refusal| status(&refusal).into_http()))
         }
     });
     // Dropping `_lives` closes the listener immediately, so that the owner can bind the address. tonic would keep it
@@ -102,44 +102,44 @@ pub async fn serve(listener: TcpListener, parts: Parts, rounds: Rounds) {
             next = connections.next() => Some((next?, (connections, ended))),
         }
     });
-    tokio::spawn(bounded().layer(Expiring).serve_with_incoming_shutdown(service, connections, std::future::pending()));
-    let (mut owner, mut last_fault) = (rounds.owner(), None);
+    tokio::spawn(bounded_server().layer(CertExpiryLayer).serve_with_incoming_shutdown(service, connections, std::future::pending()));
+    let (mut owner, mut last_fault) = (poller.owner(), None);
     loop {
-        let (now, before, parts) = (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
-        let looked = match now {
-            Some((term, at)) => tokio::task::spawn_blocking(move || look(&parts, term, &at.grpc, before)).await.ok(),
+        let (now, previous, parts) = (owner.borrow_and_update().clone(), views.borrow().clone(), parts.clone());
+        let refreshed = match now {
+            Some((term, at)) => tokio::task::spawn_blocking(move || refresh_view(&parts, term, &at.grpc, previous)).await.ok(),
             None => None,
         };
-        let fault = looked.as_ref().and_then(|looked| looked.as_ref().err()).map(|error| format!("{error:#}"));
+        let fault = refreshed.as_ref().and_then(|refreshed| refreshed.as_ref().err()).map(|error| format!("{error:#}"));
         if fault.is_some() && fault != last_fault {
             tracing::warn!(fault, "this follower cannot serve at `direct_listen`");
         }
         last_fault = fault;
-        views.send_replace(looked.and_then(Result::ok));
-        let _in_time = tokio::time::timeout(LOOK_EVERY, owner.changed()).await;
+        views.send_replace(refreshed.and_then(Result::ok));
+        let _in_time = tokio::time::timeout(REFRESH_INTERVAL, owner.changed()).await;
     }
 }
 
 /// Returns the previous view, or a new one if the owner or revision has changed.
-fn look(parts: &Parts, term: Term, address: &str, before: Option<Arc<View>>) -> anyhow::Result<Arc<View>> {
-    let Parts { config, replica, hsm, tls } = parts;
+fn refresh_view(parts: &FollowerParts, term: Term, address: &str, previous: Option<Arc<View>>) -> anyhow::Result<Arc<View>> {
+    let FollowerParts { config, replica, hsm, tls } = parts;
     // Read the revision first. If the store changes meanwhile, the view carries an outdated revision and is not used.
     let revision = replica.store.revision()?;
-    if let Some(before) = before.filter(|before| before.of == (term, revision)) {
-        before.local.iter().for_each(|(node, _)| node.vaults.expire());
-        return Ok(before);
+    if let Some(previous) = previous.filter(|previous| previous.version == (term, revision)) {
+        previous.local.iter().for_each(|(node, _)| node.vaults.expire());
+        return Ok(previous);
     }
     // Discard cached data keys, because a token domain may have been suspended.
-    if let Err(error) = tokio::runtime::Handle::current().block_on(hsm.forget_strict_keys()) {
+    if let Err(error) = tokio::runtime::Handle::current().block_on(hsm.evict_strict_keys()) {
         tracing::warn!(%error, "the HSM's sessions may still hold data keys");
     }
     let bundle = Arc::new(first_bundle::find(config, &*replica.store)?.bundle);
-    let (own, roster) = (first_bundle::own(config, &bundle)?, Arc::new(bundle.roster().clone()));
+    let (own, roster) = (first_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
     let owner = Arc::new(OwnerLink::new(own, address, &roster, tls, replica.key.clone())?);
     let mut local = None;
     if replica.store.schema()? == SCHEMA {
         let node =
-            Arc::new(boot::follower(parts.config.clone(), replica, (hsm, tls), bundle, (owner.clone(), revision))?);
+            Arc::new(boot::build_follower(parts.config.clone(), replica, (hsm, tls), bundle, (owner.clone(), revision))?);
         let limit = PEER_MESSAGE_MAX_BYTES;
         let routes = Routes::new(api::signing(node.clone(), limit))
             .add_service(api::key(node.clone(), limit))
@@ -148,13 +148,13 @@ fn look(parts: &Parts, term: Term, address: &str, before: Option<Arc<View>>) -> 
             .add_service(api::audit(node.clone(), limit));
         local = Some((node, routes.prepare()));
     }
-    Ok(Arc::new(View { of: (term, revision), owner, local }))
+    Ok(Arc::new(View { version: (term, revision), owner, local }))
 }
 
-async fn answer(
+async fn handle_call(
     view: Option<Arc<View>>,
     replica: &Replica,
-    rounds: &Rounds,
+    poller: &JournalPoller,
     call: Request<Body>,
 ) -> Result<Response<Body>, Refusal> {
     let no_owner = || {
@@ -162,19 +162,19 @@ async fn answer(
     };
     let view = view.ok_or_else(no_owner)?;
     let caller = call.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::unknown);
-    let (is_work, is_read) = (WORK.contains(&call.uri().path()), READS.contains(&call.uri().path()));
-    let Some((node, routes)) = view.local.as_ref().filter(|_| is_work || is_read) else {
-        return view.owner.pass_on(&caller, call).await.ok_or_else(no_owner);
+    let (is_write, is_read) = (WRITE_METHODS.contains(&call.uri().path()), READ_METHODS.contains(&call.uri().path()));
+    let Some((node, routes)) = view.local.as_ref().filter(|_| is_write || is_read) else {
+        return view.owner.forward(&caller, call).await.ok_or_else(no_owner);
     };
     let (head, body) = call.into_parts();
     let body = Limited::new(body, CALL_MAX_BYTES).collect().await.map_err(|_| Reason::Oversized)?.to_bytes();
     let call = || Request::from_parts(head.clone(), Body::new(Full::new(body.clone())));
-    if (is_work || rounds.level().await) && replica.store.revision() == Ok(view.of.1) {
-        let Ok(answer) = Shedding(node.load.clone()).layer(routes.clone()).oneshot(call()).await;
+    if (is_write || poller.catch_up().await) && replica.store.revision() == Ok(view.version.1) {
+        let Ok(response) = LoadShedLayer(node.load.clone()).layer(routes.clone()).oneshot(call()).await;
         // An error response has no body, so its status is in the headers.
-        if Status::from_header_map(answer.headers()).is_none_or(|status| status.code() == Code::Ok) {
-            return Ok(answer);
+        if Status::from_header_map(response.headers()).is_none_or(|status| status.code() == Code::Ok) {
+            return Ok(response);
         }
     }
-    view.owner.pass_on(&caller, call()).await.ok_or_else(no_owner)
+    view.owner.forward(&caller, call()).await.ok_or_else(no_owner)
 }

@@ -1,60 +1,60 @@
 //! Restores threshold keys. The backup directory is untrusted. The roster authenticates the quorum certificate, the
 //! certificate authenticates the key record, and the record authenticates the share.
 
-use super::{Restored, Restoring, create_sealing_key};
+use super::{RestoreReport, RestoreContext, create_sealing_key};
 use crate::disk::commit;
-use crate::node::backups::Stored;
-use crate::node::keys::NoShare;
+use crate::node::backups::StoredBackup;
+use crate::node::keys::ShareError;
 use crate::node::{Node, now};
 use anyhow::{Context as _, bail, ensure};
 use prost::Message as _;
 use std::collections::BTreeMap;
-use tally_audit::What;
-use tally_domain::key::end::KeyEndCertificate;
+use tally_audit::EventBody;
+use tally_domain::key::end::RetirementCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_domain::key::{KeyCertificate, KeyRecord, KeyState};
 use tally_domain::ports::hsm::SealingKeyId;
-use tally_domain::ports::store::{EpochWrite, Step, Write};
+use tally_domain::ports::store::{EpochWrite, WriteBatch, Write};
 use tally_domain::{DerivationPath, KeyName};
 use tally_mpc::BareShare;
-use tally_recovery::{Kind, Opener as _, RecoveryError, share};
+use tally_recovery::{Kind, Decryptor as _, RecoveryError, share};
 
 /// The backup files for one key name, with their key records.
-type Files<'a> = [(&'a Stored, &'a KeyRecord)];
+type Files<'a> = [(&'a StoredBackup, &'a KeyRecord)];
 
 /// Restores each threshold key in the backup directory.
-pub(super) async fn restore(restoring: &Restoring, restored: &mut Restored) {
+pub(super) async fn restore(context: &RestoreContext, report: &mut RestoreReport) {
     let mut by_name: BTreeMap<&KeyName, Vec<_>> = BTreeMap::new();
-    for (stored, record) in restoring.files.iter().filter_map(|stored| Some((stored, stored.record.as_deref()?))) {
+    for (stored, record) in context.files.iter().filter_map(|stored| Some((stored, stored.record.as_deref()?))) {
         by_name.entry(&record.name).or_default().push((stored, record));
     }
     for (name, files) in by_name {
-        match one(restoring, name, &files).await {
-            Ok(done) => restored.done.push(format!("key {name}: {done}")),
+        match restore_key(context, name, &files).await {
+            Ok(message) => report.succeeded.push(format!("key {name}: {message}")),
             Err(error) => {
-                let word = error.downcast_ref().map(|error| format!(" ({})", RecoveryError::word(error)));
-                restored.failed.push(format!("key {name}: {error:#}{}", word.unwrap_or_default()));
+                let code = error.downcast_ref().map(|error| format!(" ({})", RecoveryError::code(error)));
+                report.failed.push(format!("key {name}: {error:#}{}", code.unwrap_or_default()));
             }
         }
     }
 }
 
-async fn one(restoring: &Restoring, name: &KeyName, files: &Files<'_>) -> anyhow::Result<String> {
-    let node = &restoring.node;
-    check_ends(restoring, files)?;
-    let Some((record, certificate)) = latest(restoring, name, files)? else {
-        ensure!(files.iter().any(|(stored, _)| stored.label.kind == Kind::End), NO_CERTIFICATE);
-        return Ok(ENDED.into());
+async fn restore_key(context: &RestoreContext, name: &KeyName, files: &Files<'_>) -> anyhow::Result<String> {
+    let node = &context.node;
+    verify_retirements(context, files)?;
+    let Some((record, certificate)) = latest(context, name, files)? else {
+        ensure!(files.iter().any(|(stored, _)| stored.label.kind == Kind::Retirement), NO_CERTIFICATE);
+        return Ok(RETIRED.into());
     };
     let epoch = record.epoch.0;
-    if node.key_ends.get(name).is_some() || has_ended(files, &record) {
-        return Ok(ENDED.into());
+    if node.retirements.get(name).is_some() || is_retired(files, &record) {
+        return Ok(RETIRED.into());
     }
-    if node.keys.bare(&record, node.name(), &*node.store, &*node.hsm).await.is_ok() {
+    if node.keys.unseal_bare(&record, node.name(), &*node.store, &*node.hsm).await.is_ok() {
         return Ok(format!("this node has its share of epoch {epoch} already"));
     }
-    let leave = leave_older(node, &record, &certificate).await?;
-    let (sealed_share, done) = match open(restoring, files, &record)? {
+    let abandon = abandon_older_epoch(node, &record, &certificate).await?;
+    let (sealed_share, message) = match decrypt_share(context, files, &record)? {
         Some(share) => {
             (seal(node, &record, &share).await?, format!("restored; it signs after `tally key refresh {name}`"))
         }
@@ -70,27 +70,27 @@ async fn one(restoring: &Restoring, name: &KeyName, files: &Files<'_>) -> anyhow
     };
     commit(
         node,
-        Step {
-            writes: leave.into_iter().chain([write]).collect(),
-            leaves: vec![node.leaf(What::KeyActive { certificate })],
+        WriteBatch {
+            writes: abandon.into_iter().chain([write]).collect(),
+            log_entries: vec![node.log_entry(EventBody::KeyActive { certificate })],
         },
     )
     .await?;
     // Show the public key as `tally key list` does. For Taproot, that is the output key.
-    let shown = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &DerivationPath::default())?;
-    Ok(format!("epoch {epoch} of public key {} is {done}", hex::encode(shown.public_key)))
+    let derived = tally_mpc::derive(record.scheme, &record.public_key, &record.chain_code, &DerivationPath::default())?;
+    Ok(format!("epoch {epoch} of public key {} is {message}", hex::encode(derived.public_key)))
 }
 
-const ENDED: &str = "it was retired or destroyed, and is not restored";
+const RETIRED: &str = "it was retired or destroyed, and is not restored";
 
 const NO_CERTIFICATE: &str = "the backup directory has its share but no quorum certificate. Copy `certificate.*` from another node's backup directory. If no node has one, the key never became active: remove the share's file";
 
 /// Verifies the quorum certificate of each retirement or destruction. Otherwise a forged file could prevent a key from
 /// being restored.
-fn check_ends(Restoring { node, medium, .. }: &Restoring, files: &Files<'_>) -> anyhow::Result<()> {
-    for (Stored { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::End) {
-        let certificate: KeyEndCertificate = share::certificate(&medium.read(file)?)?;
-        let vote = node.bundle().roster().open_past(|then| certificate.open(then));
+fn verify_retirements(RestoreContext { node, backup_dir, .. }: &RestoreContext, files: &Files<'_>) -> anyhow::Result<()> {
+    for (StoredBackup { file, .. }, record) in files.iter().filter(|(stored, _)| stored.label.kind == Kind::Retirement) {
+        let certificate: RetirementCertificate = share::certificate(&backup_dir.read(file)?)?;
+        let vote = node.bundle().roster().verify_with_history(|roster| certificate.verify(roster));
         ensure!(
             vote.is_ok_and(|vote| vote.record == record.identity()),
             "cannot verify {file} against the roster: remove it, and create the grant again"
@@ -101,13 +101,13 @@ fn check_ends(Restoring { node, medium, .. }: &Restoring, files: &Files<'_>) -> 
 
 /// Returns the write that abandons an older epoch, left by an earlier restore from a stale copy. A share that can still
 /// sign is never replaced, because only votes prove that the key has switched epochs.
-async fn leave_older(node: &Node, record: &KeyRecord, holders: &KeyCertificate) -> anyhow::Result<Option<Write>> {
+async fn abandon_older_epoch(node: &Node, record: &KeyRecord, holders: &KeyCertificate) -> anyhow::Result<Option<Write>> {
     let Some(older) = node.keys.get(&record.name).filter(|held| held.record.epoch < record.epoch) else {
         return Ok(None);
     };
     let present = node.keys.unseal(&older.record, node.name(), &*node.store, &*node.hsm).await;
     ensure!(
-        matches!(present, Err(NoShare::Hollow | NoShare::Missing)),
+        matches!(present, Err(ShareError::FromBackup | ShareError::Missing)),
         "this node has a share of epoch {}: start it, so that it fetches the later epoch from its peers, then restore again",
         older.record.epoch.0
     );
@@ -116,38 +116,38 @@ async fn leave_older(node: &Node, record: &KeyRecord, holders: &KeyCertificate) 
     Ok(Some(Write::Epoch(Box::new(record.clone()), switch)))
 }
 
-fn has_ended(files: &Files<'_>, key: &KeyRecord) -> bool {
-    files.iter().any(|(stored, record)| stored.label.kind == Kind::End && record.public_key == key.public_key)
+fn is_retired(files: &Files<'_>, key: &KeyRecord) -> bool {
+    files.iter().any(|(stored, record)| stored.label.kind == Kind::Retirement && record.public_key == key.public_key)
 }
 
 /// The latest certified key record in the backup directory or the store.
 fn latest(
-    restoring: &Restoring,
+    context: &RestoreContext,
     name: &KeyName,
     files: &Files<'_>,
 ) -> anyhow::Result<Option<(KeyRecord, KeyCertificate)>> {
-    let Restoring { node, medium, .. } = restoring;
+    let RestoreContext { node, backup_dir, .. } = context;
     let mut certificates = Vec::new();
     for (stored, _) in
-        files.iter().filter(|(stored, record)| stored.label.kind == Kind::Certificate && !has_ended(files, record))
+        files.iter().filter(|(stored, record)| stored.label.kind == Kind::Certificate && !is_retired(files, record))
     {
-        certificates.push(share::certificate::<KeyCertificate>(&medium.read(&stored.file)?)?);
+        certificates.push(share::certificate::<KeyCertificate>(&backup_dir.read(&stored.file)?)?);
     }
-    if let Some(known) =
+    if let Some(stored_certificate) =
         node.store.key(name)?.filter(|row| row.state == KeyState::Active).and_then(|row| row.certificate)
     {
-        certificates.push(KeyCertificate::decode(known.as_slice())?);
+        certificates.push(KeyCertificate::decode(stored_certificate.as_slice())?);
     }
     let mut latest: Option<(KeyRecord, KeyCertificate)> = None;
     for certificate in certificates {
-        let record = node.bundle().roster().open_past(|then| certificate.open(then));
+        let record = node.bundle().roster().verify_with_history(|roster| certificate.verify(roster));
         let record = record.context(
             "the key's quorum certificate does not verify against the roster or its history, and may be forged. If \
              former machines signed it, copy them from a trusted bundle into [[earlier]]",
         )?;
-        let is_one =
+        let is_same_key =
             record.name == *name && latest.as_ref().is_none_or(|(other, _)| other.public_key == record.public_key);
-        ensure!(is_one, "two different keys have this name: restore into a cluster that has not reused the name");
+        ensure!(is_same_key, "two different keys have this name: restore into a cluster that has not reused the name");
         if latest.as_ref().is_none_or(|(other, _)| other.epoch < record.epoch) {
             latest = Some((record, certificate));
         }
@@ -156,19 +156,19 @@ fn latest(
 }
 
 /// Decrypts this node's share of `record`. Returns `None` if the node is not a holder.
-fn open(restoring: &Restoring, files: &Files<'_>, record: &KeyRecord) -> anyhow::Result<Option<BareShare>> {
-    let Restoring { node, medium, grant, .. } = restoring;
+fn decrypt_share(context: &RestoreContext, files: &Files<'_>, record: &KeyRecord) -> anyhow::Result<Option<BareShare>> {
+    let RestoreContext { node, backup_dir, grant, .. } = context;
     let (key, me) = (record.name.clone(), node.name());
     let Some(party) = record.party(me) else { return Ok(None) };
     let own = || files.iter().filter(|(stored, _)| stored.label.kind == Kind::Share && stored.label.node == *me);
-    let fitting = own().filter(|(_, of)| *of == record).max_by_key(|(stored, _)| stored.recovery_key == grant.id());
-    let Some((stored, _)) = fitting else {
-        match own().map(|(_, of)| of.epoch).filter(|epoch| *epoch < record.epoch).max() {
+    let matching = own().filter(|(_, file_record)| *file_record == record).max_by_key(|(stored, _)| stored.recovery_key == grant.id());
+    let Some((stored, _)) = matching else {
+        match own().map(|(_, file_record)| file_record.epoch).filter(|epoch| *epoch < record.epoch).max() {
             Some(found) => bail!(RecoveryError::OlderEpoch { key, found: found.0, current: record.epoch.0 }),
             None => bail!("the backup directory has no share of epoch {}: use `tally key repair`", record.epoch.0),
         }
     };
-    let share = BareShare::new(record, party, &medium.read(&stored.file)?.open(grant)?);
+    let share = BareShare::new(record, party, &backup_dir.read(&stored.file)?.open(grant)?);
     Ok(Some(share.map_err(|_| RecoveryError::WrongShare { key, node: me.clone() })?))
 }
 

@@ -7,11 +7,11 @@ use crate::bundle;
 use crate::disk::commit;
 use crate::life::{self, Request, Work as _};
 use crate::net::links::CALL_TIMEOUT;
-use crate::node::epochs::Backed;
-use crate::node::sessions::{Inbound, Seat, SessionKey};
+use crate::node::epochs::VotedChange;
+use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
-use crate::sign::drive::{Failed, drive};
+use crate::sign::drive::{FailedSession, drive};
 use crate::timings::timings;
 use crate::wire;
 use prost::Message as _;
@@ -24,78 +24,78 @@ use tally_domain::{Epoch, KeyName, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::shares::check_epoch;
 use tally_signer::shares::plan::{Proposal, Report};
-use tally_signer::shares::session::{Prepared, SharesSession, Start};
-use tally_signer::shares::switch::{Assent, Certified};
+use tally_signer::shares::session::{PreparedRecord, SharesSession, SharesInputs};
+use tally_signer::shares::switch::{SignedEpochVote, CertifiedEpoch};
 use tokio::sync::OwnedMutexGuard;
 use tracing::Instrument as _;
 
 /// How often a session checks that its members still answer heartbeats, which are sent every second.
-const WATCH: Duration = Duration::from_millis(250);
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum time for which a vote blocks competing changes. A leader needs one call for the votes and two writes. A
 /// malicious or failed leader must not lock the key for longer.
 const HOLD_MAX: Duration = CALL_TIMEOUT.saturating_mul(3);
 
 /// A session that this node has agreed to.
-pub(super) struct Joined {
+pub(super) struct JoinedSession {
     lock: OwnedMutexGuard<()>,
-    seat: Seat,
-    start: Start,
+    slot: SessionHandle,
+    start: SharesInputs,
 }
 
-impl Joined {
+impl JoinedSession {
     pub(super) async fn new(
         node: &Arc<Node>,
         permit: Permit,
         proposal: Proposal,
         session: SessionKey,
     ) -> Result<Self, Refusal> {
-        let (ask, me) = (permit.ask(), node.name());
-        let (members, key) = (ask.members(&proposal, me, now())?, &ask.from().name);
+        let (change, me) = (permit.operation(), node.name());
+        let (members, key) = (change.members(&proposal, me, now())?, &change.from().name);
         members.others().try_for_each(|(_, peer)| node.peers.check_fence(peer))?;
-        if let Some(banned) = node.bans.one_of(key, &members.names()) {
+        if let Some(banned) = node.bans.find_banned(key, &members.names()) {
             return Err(Refusal::new(Reason::PeerBanned).with("peer", banned.as_str()));
         }
         let mut share = None;
         if proposal.dealers.contains(me) {
-            ask.repaired().iter().try_for_each(|repaired| repair::check_accepted(&node.config, key, repaired))?;
-            share = Some(node.keys.bare(ask.from(), me, &*node.store, &*node.hsm).await?);
+            change.repaired().iter().try_for_each(|repaired| repair::check_accepted(&node.config, key, repaired))?;
+            share = Some(node.keys.unseal_bare(change.from(), me, &*node.store, &*node.hsm).await?);
         }
-        check_no_rival(node, &permit).await?;
+        check_no_competing_change(node, &permit).await?;
         let lock = lock(node, key).await?;
         // A dealer honours its earlier votes even if it will not vote now, because a new machine among the voters knows
         // of none.
         if Report::own(&*node.store, key, None)?.last >= proposal.epoch.0 {
             return Err(Reason::KeyChanging.into());
         }
-        let seat = node.sessions.open(session, &members)?;
-        Ok(Self { lock, seat, start: Start { permit, boot: node.boot.clone(), proposal, members, share } })
+        let slot = node.sessions.open(session, &members)?;
+        Ok(Self { lock, slot, start: SharesInputs { permit, boot: node.boot.clone(), proposal, members, share } })
     }
 
     /// Runs the session. The key is locked meanwhile, so the session aborts as soon as a member that it waits for is
     /// unreachable.
-    pub(super) async fn run(self, node: &Arc<Node>) -> Result<Prepared, Failed> {
-        let Self { lock: _lock, seat, start } = self;
-        let (key, members, inbox) = (start.permit.intent().key.clone(), start.members.clone(), seat.outbox.clone());
+    pub(super) async fn run(self, node: &Arc<Node>) -> Result<PreparedRecord, FailedSession> {
+        let Self { lock: _lock, slot, start } = self;
+        let (key, members, inbox) = (start.permit.intent().key.clone(), start.members.clone(), slot.outbox.clone());
         let (session, first) = SharesSession::start(start, &mut fresh_rng());
-        let driving = drive(node, seat.into(), key.clone(), members.me().get(), members.names(), session, first);
+        let driving = drive(node, slot.into(), key.clone(), members.me().get(), members.names(), session, first);
         let mut driving = std::pin::pin!(driving);
         loop {
-            if let Ok(outcome) = tokio::time::timeout(WATCH, &mut driving).await {
-                node.epochs.look_at(&key, Duration::ZERO, None);
+            if let Ok(outcome) = tokio::time::timeout(LIVENESS_INTERVAL, &mut driving).await {
+                node.epochs.schedule(&key, Duration::ZERO, None);
                 return outcome;
             }
             // Post only to an empty inbox, because the members' messages need the capacity.
             if inbox.capacity() == inbox.max_capacity() {
-                let away = members.others().filter(|(_, peer)| !node.peers.status(peer).reachable);
-                away.for_each(|(_, peer)| drop(inbox.try_send(Inbound::Unreachable(peer.clone()))));
+                let unreachable = members.others().filter(|(_, peer)| !node.peers.status(peer).reachable);
+                unreachable.for_each(|(_, peer)| drop(inbox.try_send(Inbound::Unreachable(peer.clone()))));
             }
         }
     }
 }
 
 pub(super) async fn lock(node: &Node, key: &KeyName) -> Result<OwnedMutexGuard<()>, Refusal> {
-    Ok(tokio::time::timeout(timings().key_lock, node.epochs.lock_of(key).lock_owned())
+    Ok(tokio::time::timeout(timings().key_lock, node.epochs.key_lock(key).lock_owned())
         .await
         .map_err(|_| Reason::KeyChanging)?)
 }
@@ -103,27 +103,27 @@ pub(super) async fn lock(node: &Node, key: &KeyName) -> Result<OwnedMutexGuard<(
 /// Fails while the leader of a competing change that has this node's vote may be about to switch epochs. Otherwise both
 /// changes would be certified, and the later would undo the earlier. Any two quorums share a node that makes this
 /// check.
-async fn check_no_rival(node: &Arc<Node>, permit: &Permit) -> Result<(), Refusal> {
-    let (from, own) = (permit.ask().from(), permit.intent().request_id);
+async fn check_no_competing_change(node: &Arc<Node>, permit: &Permit) -> Result<(), Refusal> {
+    let (from, own) = (permit.operation().from(), permit.intent().request_id);
     let rival =
-        node.epochs.backed(&from.name, HOLD_MAX).filter(|rival| rival.request != own && rival.from == from.epoch);
-    let Some(Backed { request, leader, .. }) = rival else { return Ok(()) };
-    let is_at_it = if leader == *node.name() {
-        node.epochs.leads(&from.name, request)
+        node.epochs.last_vote(&from.name, HOLD_MAX).filter(|rival| rival.request != own && rival.from == from.epoch);
+    let Some(VotedChange { request, leader, .. }) = rival else { return Ok(()) };
+    let is_in_progress = if leader == *node.name() {
+        node.epochs.is_leading(&from.name, request)
     } else {
         let reports = epochs::reports(node, vec![leader.clone()], &from.name, Some(request)).await;
-        epochs::follow(node, &reports, &from.name).await;
+        epochs::catch_up_from(node, &reports, &from.name).await;
         reports.get(&leader).is_none_or(|report| report.leads)
     };
     check_epoch(&node.keys.get(&from.name).ok_or(Reason::KeyNotFound)?.record, from.epoch)?;
-    if is_at_it { Err(Refusal::new(Reason::KeyChanging).with("leader", leader.as_str())) } else { Ok(()) }
+    if is_in_progress { Err(Refusal::new(Reason::KeyChanging).with("leader", leader.as_str())) } else { Ok(()) }
 }
 
-async fn admitted(node: &Arc<Node>, leader: &NodeName, order: Option<v1::PassedOrder>) -> Result<Permit, Refusal> {
-    let order = order.unwrap_or_default();
-    bundle::same::check(node, leader, &order.bundle_digest).await?;
-    let (mut request, _guard) = Request::from_leader(node, leader.clone(), order.intent).await?;
-    request.opened = request.opened.with_approvals(wire::envelopes_in(order.approvals));
+async fn admit_forwarded(node: &Arc<Node>, leader: &NodeName, forwarded: Option<v1::PassedOrder>) -> Result<Permit, Refusal> {
+    let forwarded = forwarded.unwrap_or_default();
+    bundle::same::check(node, leader, &forwarded.bundle_digest).await?;
+    let (mut request, _guard) = Request::from_leader(node, leader.clone(), forwarded.intent).await?;
+    request.opened = request.opened.with_approvals(wire::envelopes_in(forwarded.approvals));
     let intent = request.opened.intent();
     cancel::check_not_cancelled(node, &intent.tenant, intent.request_id)?;
     let _turn = Change::prepare(node, intent).await;
@@ -139,10 +139,10 @@ pub async fn on_proposal(
     leader: NodeName,
     request: v1::ProposeSharesRequest,
 ) -> Result<v1::ProposeSharesResponse, Refusal> {
-    let permit = admitted(&node, &leader, request.order).await?;
+    let permit = admit_forwarded(&node, &leader, request.order).await?;
     let dealers = request.dealers.iter().map(|name| NodeName::parse(name).map_err(|_| Refusal::malformed("dealers")));
     let proposal = Proposal { epoch: Epoch(request.epoch), dealers: dealers.collect::<Result<_, _>>()?, leader };
-    let joined = Joined::new(&node, permit, proposal, wire::session(&request.session)?).await?;
+    let joined = JoinedSession::new(&node, permit, proposal, wire::session(&request.session)?).await?;
     // The driver logs a failure, and tells the other members.
     tokio::spawn(async move { drop(joined.run(&node).await) }.in_current_span());
     Ok(v1::ProposeSharesResponse {})
@@ -157,12 +157,12 @@ pub async fn on_record(
     leader: NodeName,
     request: v1::ProposeEpochRequest,
 ) -> Result<v1::ProposeEpochResponse, Refusal> {
-    let permit = admitted(&node, &leader, request.order).await?;
+    let permit = admit_forwarded(&node, &leader, request.order).await?;
     let record = KeyRecord::from_bytes(&request.record).map_err(|_| Refusal::malformed("record"))?;
-    let Assent { vote, holder } = assent(&node, &leader, &permit, &record).await?;
+    let SignedEpochVote { vote, holder } = assent(&node, &leader, &permit, &record).await?;
     Ok(v1::ProposeEpochResponse {
-        vote: Some(wire::statement_out(&vote)),
-        holder: holder.as_ref().map(wire::statement_out),
+        vote: Some(wire::signed_message_out(&vote)),
+        holder: holder.as_ref().map(wire::signed_message_out),
     })
 }
 
@@ -173,16 +173,16 @@ pub(super) async fn assent(
     leader: &NodeName,
     permit: &Permit,
     record: &KeyRecord,
-) -> Result<Assent, Refusal> {
-    let (assent, step) = permit.assent(record, &node.boot, now())?;
+) -> Result<SignedEpochVote, Refusal> {
+    let (assent, batch) = permit.sign_vote(record, &node.boot, now())?;
     let _lock = lock(node, &record.name).await?;
-    check_no_rival(node, permit).await?;
+    check_no_competing_change(node, permit).await?;
     if assent.holder.is_some() {
         node.keys.unseal(record, node.name(), &*node.store, &*node.hsm).await?;
     }
-    commit(node, step).await?;
-    let (request, from) = (permit.intent().request_id, permit.ask().from().epoch);
-    node.epochs.back(&record.name, Backed { request, from, to: record.epoch, leader: leader.clone() });
+    commit(node, batch).await?;
+    let (request, from) = (permit.intent().request_id, permit.operation().from().epoch);
+    node.epochs.record_vote(&record.name, VotedChange { request, from, to: record.epoch, leader: leader.clone() });
     Ok(assent)
 }
 
@@ -196,7 +196,7 @@ pub async fn on_certificate(
 ) -> Result<v1::AnnounceEpochResponse, Refusal> {
     let certificate =
         EpochCertificate::decode(request.certificate.as_slice()).map_err(|_| Refusal::malformed("certificate"))?;
-    let certified = Certified::open(certificate, node.bundle().roster())?;
+    let certified = CertifiedEpoch::verify(certificate, node.bundle().roster())?;
     let key = certified.record().name.clone();
     epochs::switch(node, certified).await?;
     after::erase_old(node, &key).await?;

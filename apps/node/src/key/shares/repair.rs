@@ -20,9 +20,9 @@ pub fn accept_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) ->
         "{node} cannot consent to its own repair: the operators of the other nodes that hold shares must run this \
          command"
     );
-    consent::give(config, &subject(key, node), "")?;
-    let what = key.map_or_else(|| "every key".into(), |key| format!("key {key}, once"));
-    Ok(format!("for the next {} days, {} will help to repair {node}'s share of {what}", consent::VALID_DAYS, config.name))
+    consent::record(config, &subject(key, node), "")?;
+    let scope = key.map_or_else(|| "every key".into(), |key| format!("key {key}, once"));
+    Ok(format!("for the next {} days, {} will help to repair {node}'s share of {scope}", consent::VALID_DAYS, config.name))
 }
 
 /// Withdraws the consent given by [`accept_repair`].
@@ -35,6 +35,6 @@ pub fn withdraw_repair(config: &Config, key: Option<&KeyName>, node: &NodeName) 
 }
 
 pub(super) fn check_accepted(config: &Config, key: &KeyName, node: &NodeName) -> Result<(), Refusal> {
-    let is_given = [Some(key), None].into_iter().any(|key| consent::given(config, &subject(key, node)).is_some());
+    let is_given = [Some(key), None].into_iter().any(|key| consent::read(config, &subject(key, node)).is_some());
     if is_given { Ok(()) } else { Err(Refusal::new(Reason::RepairNotAccepted).with("repaired", node.as_str())) }
 }

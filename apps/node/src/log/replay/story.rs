@@ -1,12 +1,12 @@
 //! Collects each request's history from the audit log: its effective decision, whether it was signed, and its approvals
 //! and rejections. These are known only once the log has been read to its end.
 
-use crate::log::history::{Logged, RequestEntry, RequestEvent, scan_requests};
+use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::node::Node;
 use std::collections::{BTreeSet, HashMap};
 use tally_audit::event::Verdict;
 use tally_domain::approval;
-use tally_domain::{Approval, Digest, PersonName, Reason, Refusal, RequestId, Tenant, UnixMillis};
+use tally_domain::{Approval, Digest, ApproverName, Reason, Refusal, RequestId, Tenant, UnixMillis};
 
 /// A decision that can be compared.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Outcome {
     }
 
     /// Ranks the verdict. A higher number is more permissive.
-    pub fn reach(&self) -> u8 {
+    pub fn permissiveness(&self) -> u8 {
         match self.verdict {
             "permit" => 2,
             "needs-approval" => 1,
@@ -51,37 +51,37 @@ impl Outcome {
     }
 
     /// Verdict and reason.
-    pub fn words(&self) -> String {
+    pub fn label(&self) -> String {
         if self.reason.is_empty() { self.verdict.into() } else { format!("{} {}", self.verdict, self.reason) }
     }
 }
 
 /// The history of one request.
-pub struct Story {
+pub struct Timeline {
     /// The log index of the effective decision: the last one made by a rule, or else the first.
-    pub leaf: u64,
+    pub decision_index: u64,
     by_rule: bool,
     /// Whether it was signed, as far as this node knows.
     pub signed: bool,
     approvals: Vec<Approval>,
 }
 
-impl Story {
+impl Timeline {
     /// Returns the approvers who had approved and those who had rejected an intent at `at`. Expired approvals are
     /// excluded.
-    pub fn persons(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<PersonName>, BTreeSet<PersonName>) {
+    pub fn approvers(&self, intent: Digest, at: UnixMillis) -> (BTreeSet<ApproverName>, BTreeSet<ApproverName>) {
         let by = |verdict| {
             let counts = move |approval: &&Approval| {
-                let lives = approval.expires_at > at || verdict == approval::Verdict::Reject;
-                approval.verdict == verdict && approval.intent_digest == intent && lives
+                let is_valid = approval.expires_at > at || verdict == approval::Verdict::Reject;
+                approval.verdict == verdict && approval.intent_digest == intent && is_valid
             };
-            self.approvals.iter().filter(counts).map(|approval| approval.person.clone()).collect()
+            self.approvals.iter().filter(counts).map(|approval| approval.approver.clone()).collect()
         };
         (by(approval::Verdict::Approve), by(approval::Verdict::Reject))
     }
 
     /// The request's outcome. A rejection is final, whether or not anyone asked again.
-    pub fn outcome(&self, logged: &Logged) -> Option<Outcome> {
+    pub fn outcome(&self, logged: &LoggedDecision) -> Option<Outcome> {
         let rejects = |approval: &Approval| {
             approval.verdict == approval::Verdict::Reject && approval.intent_digest == logged.digest
         };
@@ -92,10 +92,10 @@ impl Story {
         Outcome::of(&logged.verdict)
     }
 
-    fn decided(&mut self, leaf: u64, logged: &Logged) {
+    fn record_decision(&mut self, index: u64, logged: &LoggedDecision) {
         let by_rule = Outcome::of(&logged.verdict).is_some();
         if by_rule || !self.by_rule {
-            self.leaf = if by_rule { leaf } else { self.leaf.min(leaf) };
+            self.decision_index = if by_rule { index } else { self.decision_index.min(index) };
             self.by_rule |= by_rule;
         }
     }
@@ -105,19 +105,19 @@ impl Story {
 ///
 /// # Errors
 /// `STORAGE`, `TAMPERED`.
-pub fn stories(node: &Node, since: UnixMillis, end: u64) -> Result<HashMap<(Tenant, RequestId), Story>, Refusal> {
-    let mut all: HashMap<(Tenant, RequestId), Story> = HashMap::new();
-    scan_requests(node, since, end, |RequestEntry { leaf, tenant, request, what, .. }| {
-        let story = all.entry((tenant, request)).or_insert_with(|| Story {
-            leaf: u64::MAX,
+pub fn collect_timelines(node: &Node, since: UnixMillis, end: u64) -> Result<HashMap<(Tenant, RequestId), Timeline>, Refusal> {
+    let mut all: HashMap<(Tenant, RequestId), Timeline> = HashMap::new();
+    scan_requests(node, since, end, |RequestEntry { index, tenant, request, event, .. }| {
+        let timeline = all.entry((tenant, request)).or_insert_with(|| Timeline {
+            decision_index: u64::MAX,
             by_rule: false,
             signed: false,
             approvals: Vec::new(),
         });
-        match what {
-            RequestEvent::Decided(logged) => story.decided(leaf, &logged),
-            RequestEvent::Approval(approval) => story.approvals.push(approval.0),
-            RequestEvent::Completed => story.signed = true,
+        match event {
+            RequestEvent::Decided(logged) => timeline.record_decision(index, &logged),
+            RequestEvent::Approval(approval) => timeline.approvals.push(approval.0),
+            RequestEvent::Completed => timeline.signed = true,
         }
         Ok(true)
     })?;

@@ -2,71 +2,71 @@
 //! because a replay has one order of events and no other node to agree with.
 
 use std::collections::{HashMap, VecDeque};
-use tally_audit::event::LineStood;
+use tally_audit::event::BucketSnapshot;
 use tally_domain::claim::{Claimant, horizon_ms};
-use tally_domain::{Charge, Digest, LineId, UnixMillis};
+use tally_domain::{Charge, Digest, BucketId, UnixMillis};
 
 /// All limit buckets that were charged.
 #[derive(Debug, Default)]
-pub struct Windows(HashMap<LineId, Window>);
+pub struct Windows(HashMap<BucketId, Window>);
 
 #[derive(Debug, Default)]
 struct Window {
-    taken: VecDeque<(UnixMillis, Digest, u128)>,
+    charges: VecDeque<(UnixMillis, Digest, u128)>,
     /// The amount that each claimant holds. An operation that can happen only once is charged once, at its largest
     /// amount.
-    held: HashMap<Digest, u128>,
+    by_claimant: HashMap<Digest, u128>,
     sum: u128,
 }
 
 impl Windows {
     /// Returns the usage of the charged buckets at `at`, and the time at which each exhausted one has budget again.
     /// Calls must come in log order.
-    pub fn usage(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) -> Vec<LineStood> {
-        charges.iter().map(|charge| self.0.entry(charge.line).or_default().usage(charge, by.once, at)).collect()
+    pub fn usage(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) -> Vec<BucketSnapshot> {
+        charges.iter().map(|charge| self.0.entry(charge.bucket).or_default().usage(charge, by.exclusion_key, at)).collect()
     }
 
     /// Charges the limit buckets.
-    pub fn take(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) {
+    pub fn charge(&mut self, charges: &[Charge], by: &Claimant, at: UnixMillis) {
         for charge in charges {
-            let window = self.0.entry(charge.line).or_default();
-            let before = window.held.remove(&by.once).unwrap_or(0);
+            let window = self.0.entry(charge.bucket).or_default();
+            let before = window.by_claimant.remove(&by.exclusion_key).unwrap_or(0);
             if before > 0 {
-                window.taken.retain(|(_, once, _)| *once != by.once);
+                window.charges.retain(|(_, once, _)| *once != by.exclusion_key);
             }
             let amount = charge.amount.max(before);
             window.sum = window.sum.saturating_sub(before).saturating_add(amount);
-            window.taken.push_back((at, by.once, amount));
-            window.held.insert(by.once, amount);
+            window.charges.push_back((at, by.exclusion_key, amount));
+            window.by_claimant.insert(by.exclusion_key, amount);
         }
     }
 }
 
 impl Window {
-    fn usage(&mut self, charge: &Charge, own: Digest, at: UnixMillis) -> LineStood {
-        let frees = |taken_at: UnixMillis| taken_at.plus(horizon_ms(charge.window_ms));
-        while let Some((_, once, amount)) = self.taken.pop_front_if(|(taken_at, ..)| frees(*taken_at) <= at) {
+    fn usage(&mut self, charge: &Charge, own: Digest, at: UnixMillis) -> BucketSnapshot {
+        let expiry = |charged_at: UnixMillis| charged_at.plus(horizon_ms(charge.window_ms));
+        while let Some((_, once, amount)) = self.charges.pop_front_if(|(charged_at, ..)| expiry(*charged_at) <= at) {
             self.sum = self.sum.saturating_sub(amount);
-            self.held.remove(&once);
+            self.by_claimant.remove(&once);
         }
-        let taken = self.sum.saturating_sub(self.held.get(&own).copied().unwrap_or(0));
-        let mut left = charge.max.saturating_sub(taken);
-        let mut room_at = None;
-        for (taken_at, _, amount) in self.taken.iter().filter(|(_, once, _)| *once != own) {
+        let used = self.sum.saturating_sub(self.by_claimant.get(&own).copied().unwrap_or(0));
+        let mut left = charge.max.saturating_sub(used);
+        let mut available_at = None;
+        for (charged_at, _, amount) in self.charges.iter().filter(|(_, once, _)| *once != own) {
             if left >= charge.amount {
                 break;
             }
             left = left.saturating_add(*amount);
-            room_at = Some(frees(*taken_at));
+            available_at = Some(expiry(*charged_at));
         }
-        LineStood {
+        BucketSnapshot {
             limit: charge.limit.clone(),
-            line: charge.line,
+            bucket: charge.bucket,
             max: charge.max,
             window_ms: charge.window_ms,
             amount: charge.amount,
-            taken,
-            room_at,
+            used,
+            available_at,
         }
     }
 }
@@ -79,23 +79,23 @@ mod tests {
 
     const HOUR_MS: u64 = 3_600_000;
 
-    fn charge(line: u8, amount: u128) -> Charge {
+    fn charge(bucket: u8, amount: u128) -> Charge {
         let limit = LimitId::parse("hour").unwrap();
-        Charge { limit, line: LineId(Digest([line; 32])), max: 100, window_ms: HOUR_MS, amount }
+        Charge { limit, bucket: BucketId(Digest([bucket; 32])), max: 100, window_ms: HOUR_MS, amount }
     }
 
     fn by(n: u8) -> Claimant {
-        Claimant { once: Digest([n; 32]), request: RequestId([n; 16]) }
+        Claimant { exclusion_key: Digest([n; 32]), request: RequestId([n; 16]) }
     }
 
     #[test]
     fn mutually_exclusive_requests_are_charged_once_at_the_largest_amount() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
         for amount in [60, 90, 10] {
-            assert_eq!(windows.usage(&[charge(1, amount)], &by(1), at)[0].room_at, None);
-            windows.take(&[charge(1, amount)], &by(1), at);
+            assert_eq!(windows.usage(&[charge(1, amount)], &by(1), at)[0].available_at, None);
+            windows.charge(&[charge(1, amount)], &by(1), at);
         }
-        assert_eq!(windows.usage(&[charge(1, 1)], &by(2), at)[0].taken, 90);
+        assert_eq!(windows.usage(&[charge(1, 1)], &by(2), at)[0].used, 90);
     }
 
     #[test]
@@ -104,25 +104,25 @@ mod tests {
         let start = UnixMillis(1_795_298_460_000);
         for (n, amount) in [(0, 60), (1, 39)] {
             let (at, by) = (start.plus(n * 1_000), by(u8::try_from(n).unwrap()));
-            assert_eq!(windows.usage(&[charge(1, amount)], &by, at)[0].room_at, None);
-            windows.take(&[charge(1, amount)], &by, at);
+            assert_eq!(windows.usage(&[charge(1, amount)], &by, at)[0].available_at, None);
+            windows.charge(&[charge(1, amount)], &by, at);
         }
         let at = start.plus(2_000);
         let [one, two] = [1, 2].map(|amount| windows.usage(&[charge(1, amount)], &by(9), at)[0].clone());
-        assert_eq!((one.taken, one.room_at), (99, None));
-        assert_eq!(two.room_at, Some(start.plus(horizon_ms(HOUR_MS))), "when the first charge is released");
-        let most = windows.usage(&[charge(1, 90)], &by(9), at)[0].room_at;
+        assert_eq!((one.used, one.available_at), (99, None));
+        assert_eq!(two.available_at, Some(start.plus(horizon_ms(HOUR_MS))), "when the first charge is released");
+        let most = windows.usage(&[charge(1, 90)], &by(9), at)[0].available_at;
         assert_eq!(most, Some(start.plus(1_000).plus(horizon_ms(HOUR_MS))), "when both are");
-        assert_eq!(windows.usage(&[charge(2, 100)], &by(9), at)[0].taken, 0, "another bucket");
+        assert_eq!(windows.usage(&[charge(2, 100)], &by(9), at)[0].used, 0, "another bucket");
         let later = windows.usage(&[charge(1, 61)], &by(9), start.plus(horizon_ms(HOUR_MS)))[0].clone();
-        assert_eq!((later.taken, later.room_at), (39, None));
+        assert_eq!((later.used, later.available_at), (39, None));
     }
 
     #[test]
     fn charge_on_two_limit_buckets_needs_budget_in_both() {
         let (mut windows, at) = (Windows::default(), UnixMillis(1_795_298_460_000));
-        windows.take(&[charge(1, 100)], &by(1), at);
+        windows.charge(&[charge(1, 100)], &by(1), at);
         let usage = windows.usage(&[charge(1, 1), charge(2, 1)], &by(2), at);
-        assert_eq!((usage[0].room_at.is_some(), usage[1].room_at), (true, None));
+        assert_eq!((usage[0].available_at.is_some(), usage[1].available_at), (true, None));
     }
 }

@@ -6,7 +6,7 @@
 //! disks. As in congestion control (RFC 5681), the limit grows by one while there is spare capacity and otherwise
 //! shrinks by a fraction.
 
-use crate::net::turn::Took;
+use crate::net::turn::BurstTiming;
 use std::time::{Duration, Instant};
 
 /// Upper bound of the concurrency limit. With 2-of-3 keys, three nodes that each lead this many calls exactly fill each
@@ -17,26 +17,26 @@ pub const WORK_MAX: usize = super::SESSIONS_MAX / 2;
 const WORK_MIN: usize = 1;
 
 /// CPU bursts between two adjustments of the limit, which is about eight signatures.
-const TURNS: u32 = 64;
+const BURSTS_PER_PERIOD: u32 = 64;
 
 /// The limit grows after this long without an adjustment, because the node is nearly idle or its work has no CPU bursts.
-const LOOK_MAX: Duration = Duration::from_millis(500);
+const PERIOD_MAX: Duration = Duration::from_millis(500);
 
 /// The concurrency limit and the measurements that determine it.
 #[derive(Debug)]
-pub struct Pace {
+pub struct AdaptiveLimit {
     /// The wait time of bursts, as a percentage of their run time, above which the processors are overloaded.
     wait_max: u32,
     limit: usize,
-    turns: u32,
-    took: Took,
-    looked: Option<Instant>,
+    bursts: u32,
+    timing: BurstTiming,
+    period_start: Option<Instant>,
 }
 
-impl Pace {
+impl AdaptiveLimit {
     /// Starts with the highest limit. `wait_max` is the allowed wait time of bursts, as a percentage of their run time.
     pub fn new(wait_max: u32) -> Self {
-        Self { wait_max, limit: WORK_MAX, turns: 0, took: Took::default(), looked: None }
+        Self { wait_max, limit: WORK_MAX, bursts: 0, timing: BurstTiming::default(), period_start: None }
     }
 
     /// Returns the concurrency limit.
@@ -45,18 +45,18 @@ impl Pace {
     }
 
     /// Adds a burst's times, and after enough bursts adjusts the limit; `working` calls are being worked on.
-    pub fn turn(&mut self, took: Took, working: usize, now: Instant) {
-        self.turns += 1;
-        self.took.ran += took.ran;
-        self.took.waited += took.waited;
-        if self.turns < TURNS {
+    pub fn record_burst(&mut self, timing: BurstTiming, working: usize, now: Instant) {
+        self.bursts += 1;
+        self.timing.ran += timing.ran;
+        self.timing.waited += timing.waited;
+        if self.bursts < BURSTS_PER_PERIOD {
             return;
         }
-        let (waited, most) = (self.took.waited * 100, self.took.ran * self.wait_max);
-        self.look(now);
-        if waited > most * 2 {
+        let (waited, allowed) = (self.timing.waited * 100, self.timing.ran * self.wait_max);
+        self.start_period(now);
+        if waited > allowed * 2 {
             self.limit = (self.limit / 2).max(WORK_MIN);
-        } else if waited > most {
+        } else if waited > allowed {
             self.limit = (self.limit * 7 / 8).max(WORK_MIN);
         } else if working >= self.limit {
             self.limit = (self.limit + 1).min(WORK_MAX);
@@ -64,16 +64,16 @@ impl Pace {
     }
 
     /// Notes that a client asks for a slot, and raises the limit if it has not been adjusted for long.
-    pub fn asked(&mut self, now: Instant) {
-        let looked = *self.looked.get_or_insert(now);
-        if now.saturating_duration_since(looked) > LOOK_MAX {
-            self.look(now);
+    pub fn on_request(&mut self, now: Instant) {
+        let period_start = *self.period_start.get_or_insert(now);
+        if now.saturating_duration_since(period_start) > PERIOD_MAX {
+            self.start_period(now);
             self.limit = (self.limit * 2).min(WORK_MAX);
         }
     }
 
-    fn look(&mut self, now: Instant) {
-        (self.turns, self.took, self.looked) = (0, Took::default(), Some(now));
+    fn start_period(&mut self, now: Instant) {
+        (self.bursts, self.timing, self.period_start) = (0, BurstTiming::default(), Some(now));
     }
 }
 
@@ -87,45 +87,45 @@ mod tests {
     const WAIT_MAX: u32 = 50;
 
     /// Runs `count` adjustment periods in which every burst waits for `waited`.
-    fn looks(pace: &mut Pace, waited: Duration, working: usize, count: usize) {
-        for _ in 0..count * TURNS as usize {
-            pace.turn(Took { ran: RAN, waited }, working, Instant::now());
+    fn run_periods(limiter: &mut AdaptiveLimit, waited: Duration, working: usize, count: usize) {
+        for _ in 0..count * BURSTS_PER_PERIOD as usize {
+            limiter.record_burst(BurstTiming { ran: RAN, waited }, working, Instant::now());
         }
     }
 
     #[test]
     fn concurrency_limit_falls_under_cpu_pressure_but_not_below_the_minimum() {
-        let mut pace = Pace::new(WAIT_MAX);
-        assert_eq!(pace.limit(), WORK_MAX);
-        looks(&mut pace, LONG, WORK_MAX, 1);
-        assert_eq!(pace.limit(), WORK_MAX / 8 * 7);
-        looks(&mut pace, LONG * 2, WORK_MAX, 1);
-        assert_eq!(pace.limit(), WORK_MAX / 16 * 7);
-        looks(&mut pace, LONG, WORK_MAX, 100);
-        assert_eq!(pace.limit(), WORK_MIN);
+        let mut limiter = AdaptiveLimit::new(WAIT_MAX);
+        assert_eq!(limiter.limit(), WORK_MAX);
+        run_periods(&mut limiter, LONG, WORK_MAX, 1);
+        assert_eq!(limiter.limit(), WORK_MAX / 8 * 7);
+        run_periods(&mut limiter, LONG * 2, WORK_MAX, 1);
+        assert_eq!(limiter.limit(), WORK_MAX / 16 * 7);
+        run_periods(&mut limiter, LONG, WORK_MAX, 100);
+        assert_eq!(limiter.limit(), WORK_MIN);
     }
 
     #[test]
     fn concurrency_limit_grows_by_one_with_spare_cpu_and_demand_up_to_the_maximum() {
-        let mut pace = Pace::new(WAIT_MAX);
-        looks(&mut pace, LONG, WORK_MAX, 100);
-        looks(&mut pace, SHORT, WORK_MIN - 1, 10);
-        assert_eq!(pace.limit(), WORK_MIN, "the limit does not grow unless it is reached");
-        looks(&mut pace, SHORT, WORK_MIN, 1);
-        assert_eq!(pace.limit(), WORK_MIN + 1);
-        looks(&mut pace, SHORT, WORK_MAX, 1_000);
-        assert_eq!(pace.limit(), WORK_MAX);
+        let mut limiter = AdaptiveLimit::new(WAIT_MAX);
+        run_periods(&mut limiter, LONG, WORK_MAX, 100);
+        run_periods(&mut limiter, SHORT, WORK_MIN - 1, 10);
+        assert_eq!(limiter.limit(), WORK_MIN, "the limit does not grow unless it is reached");
+        run_periods(&mut limiter, SHORT, WORK_MIN, 1);
+        assert_eq!(limiter.limit(), WORK_MIN + 1);
+        run_periods(&mut limiter, SHORT, WORK_MAX, 1_000);
+        assert_eq!(limiter.limit(), WORK_MAX);
     }
 
     #[test]
     fn concurrency_limit_recovers_when_work_does_not_queue_for_cpu() {
-        let (mut pace, start) = (Pace::new(WAIT_MAX), Instant::now());
-        looks(&mut pace, LONG, WORK_MAX, 100);
-        pace.asked(start);
-        assert_eq!(pace.limit(), WORK_MIN);
+        let (mut limiter, start) = (AdaptiveLimit::new(WAIT_MAX), Instant::now());
+        run_periods(&mut limiter, LONG, WORK_MAX, 100);
+        limiter.on_request(start);
+        assert_eq!(limiter.limit(), WORK_MIN);
         for nth in 1..10 {
-            pace.asked(start + (LOOK_MAX + Duration::from_millis(50)) * nth);
+            limiter.on_request(start + (PERIOD_MAX + Duration::from_millis(50)) * nth);
         }
-        assert_eq!(pace.limit(), WORK_MAX);
+        assert_eq!(limiter.limit(), WORK_MAX);
     }
 }

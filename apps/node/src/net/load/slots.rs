@@ -1,8 +1,8 @@
 //! Fair scheduling of work slots. The next slot goes to the client that holds the fewest, and on a tie to the one
 //! served longest ago. A client that asks for ten times the capacity therefore queues behind one that asks for little.
 
-use super::pace::{Pace, WORK_MAX};
-use crate::net::turn::Took;
+use super::pace::{AdaptiveLimit, WORK_MAX};
+use crate::net::turn::BurstTiming;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,18 +21,18 @@ pub struct Slots(Mutex<State>);
 
 struct State {
     /// The concurrency limit that applies while clients share the node.
-    pace: Pace,
-    last: Option<Asked>,
+    limiter: AdaptiveLimit,
+    last: Option<LastRequest>,
     /// The node counts as shared until this time, because more than one client has called recently.
     shared_until: Option<Instant>,
     working: usize,
     /// Counts the slots that were given.
-    given: u64,
+    granted: u64,
     clients: HashMap<String, Client>,
 }
 
 /// The client that asked last, and when.
-struct Asked {
+struct LastRequest {
     client: String,
     at: Instant,
 }
@@ -41,7 +41,7 @@ struct Asked {
 #[derive(Default)]
 struct Client {
     working: usize,
-    last_given: u64,
+    last_granted: u64,
     waiting: VecDeque<oneshot::Sender<WorkSlot>>,
 }
 
@@ -59,7 +59,7 @@ impl Drop for WorkSlot {
             client.working -= 1;
         }
         drop(state);
-        self.slots.give();
+        self.slots.grant_waiting();
     }
 }
 
@@ -67,9 +67,9 @@ impl Slots {
     /// Takes a slot if one is free now.
     pub fn try_take(self: &Arc<Self>, client: &str) -> Option<WorkSlot> {
         // If this raises the limit, the new slots go to clients that wait already.
-        self.change(|state| state.asks(client, Instant::now()));
+        self.change(|state| state.on_request(client, Instant::now()));
         let mut state = self.state();
-        state.has_room(client).then(|| state.begin(client))?;
+        state.has_capacity(client).then(|| state.begin(client))?;
         Some(WorkSlot { slots: self.clone(), client: client.to_owned() })
     }
 
@@ -77,13 +77,13 @@ impl Slots {
     pub async fn take(self: &Arc<Self>, client: &str) -> Option<WorkSlot> {
         let (sender, receiver) = oneshot::channel();
         self.state().clients.entry(client.to_owned()).or_default().waiting.push_back(sender);
-        self.give();
+        self.grant_waiting();
         receiver.await.ok()
     }
 
     /// Notes how long a session's CPU burst took.
-    pub fn turn_took(self: &Arc<Self>, took: Took) {
-        self.change(|state| state.pace.turn(took, state.working, Instant::now()));
+    pub fn record_cpu_burst(self: &Arc<Self>, timing: BurstTiming) {
+        self.change(|state| state.limiter.record_burst(timing, state.working, Instant::now()));
     }
 
     /// Returns the current concurrency limit, which depends on the node's load.
@@ -99,12 +99,12 @@ impl Slots {
             state.limit() > before
         };
         if more {
-            self.give();
+            self.grant_waiting();
         }
     }
 
     /// Gives free slots to clients that wait.
-    fn give(self: &Arc<Self>) {
+    fn grant_waiting(self: &Arc<Self>) {
         loop {
             let next = self.state().next();
             let Some((sender, client)) = next else { return };
@@ -122,11 +122,11 @@ impl Slots {
 impl Default for State {
     fn default() -> Self {
         Self {
-            pace: Pace::new(SHARED_WAIT_MAX),
+            limiter: AdaptiveLimit::new(SHARED_WAIT_MAX),
             last: None,
             shared_until: None,
             working: 0,
-            given: 0,
+            granted: 0,
             clients: HashMap::new(),
         }
     }
@@ -134,15 +134,15 @@ impl Default for State {
 
 impl State {
     /// Notes that a client asks for a slot.
-    fn asks(&mut self, client: &str, now: Instant) {
-        self.pace.asked(now);
+    fn on_request(&mut self, client: &str, now: Instant) {
+        self.limiter.on_request(now);
         match &mut self.last {
             Some(last) if last.client == client => last.at = now,
             last => {
                 if last.as_ref().is_some_and(|last| now.saturating_duration_since(last.at) < SHARED_FOR) {
                     self.shared_until = Some(now + SHARED_FOR);
                 }
-                *last = Some(Asked { client: client.to_owned(), at: now });
+                *last = Some(LastRequest { client: client.to_owned(), at: now });
             }
         }
         self.shared_until = self.shared_until.filter(|until| now < *until);
@@ -151,35 +151,35 @@ impl State {
     /// Returns the concurrency limit. A sole client may use the node's full capacity, although each signature then
     /// takes longer.
     fn limit(&self) -> usize {
-        if self.shared_until.is_some() { self.pace.limit() } else { WORK_MAX }
+        if self.shared_until.is_some() { self.limiter.limit() } else { WORK_MAX }
     }
 
     /// Returns the concurrency limit of one client, which leaves a quarter for the others.
-    fn limit_of_one(&self) -> usize {
+    fn limit_per_client(&self) -> usize {
         (self.limit() * 3).div_ceil(4)
     }
 
     /// Whether a client may have a slot now. One that has none does not wait for those that have some.
-    fn has_room(&self, client: &str) -> bool {
+    fn has_capacity(&self, client: &str) -> bool {
         let of_client = self.clients.get(client).map_or(0, |client| client.working);
         let limit = if of_client == 0 { WORK_MAX } else { self.limit() };
-        self.working < limit && of_client < self.limit_of_one()
+        self.working < limit && of_client < self.limit_per_client()
     }
 
     fn begin(&mut self, client: &str) {
         self.working += 1;
-        self.given += 1;
+        self.granted += 1;
         let of_client = self.clients.entry(client.to_owned()).or_default();
         of_client.working += 1;
-        of_client.last_given = self.given;
+        of_client.last_granted = self.granted;
     }
 
     /// Gives a slot, if there is one for any waiting client, to the client whose turn it is.
     fn next(&mut self) -> Option<(oneshot::Sender<WorkSlot>, String)> {
-        self.clients.retain(|_, client| client.is_here());
-        let waiting = self.clients.iter().filter(|(name, client)| !client.waiting.is_empty() && self.has_room(name));
+        self.clients.retain(|_, client| client.prune());
+        let waiting = self.clients.iter().filter(|(name, client)| !client.waiting.is_empty() && self.has_capacity(name));
         let name =
-            waiting.min_by_key(|(_, client)| (client.working, client.last_given)).map(|(name, _)| name.clone())?;
+            waiting.min_by_key(|(_, client)| (client.working, client.last_granted)).map(|(name, _)| name.clone())?;
         let sender = self.clients.get_mut(&name)?.waiting.pop_front()?;
         self.begin(&name);
         Some((sender, name))
@@ -188,7 +188,7 @@ impl State {
 
 impl Client {
     /// Drops calls that do not wait any more. Returns whether the client still has slots or calls, and must be kept.
-    fn is_here(&mut self) -> bool {
+    fn prune(&mut self) -> bool {
         self.waiting.retain(|sender| !sender.is_closed());
         self.working > 0 || !self.waiting.is_empty()
     }
@@ -200,14 +200,14 @@ mod tests {
     use futures_util::FutureExt as _;
 
     /// Reports many CPU bursts that each waited for `waited` percent of their run time.
-    fn turns(slots: &Arc<Slots>, waited: u32) {
-        let took = Took { ran: Duration::from_millis(100), waited: Duration::from_millis(u64::from(waited)) };
-        (0..10_000).for_each(|_| slots.turn_took(took));
+    fn record_bursts(slots: &Arc<Slots>, waited: u32) {
+        let timing = BurstTiming { ran: Duration::from_millis(100), waited: Duration::from_millis(u64::from(waited)) };
+        (0..10_000).for_each(|_| slots.record_cpu_burst(timing));
     }
 
     /// Drives the concurrency limit to its minimum.
     fn overload(slots: &Arc<Slots>) {
-        turns(slots, SHARED_WAIT_MAX * 10);
+        record_bursts(slots, SHARED_WAIT_MAX * 10);
     }
 
     #[tokio::test]

@@ -10,38 +10,38 @@ use tally_domain::UnixMillis;
 
 /// When a node's certificates expire.
 #[derive(Debug, Clone, Copy)]
-pub struct Ends {
+pub struct CertExpiry {
     /// The earliest expiry in the node's certificate chain.
     pub own: UnixMillis,
     /// The expiry of the authority above the chain. rustls accepts an expired authority; other libraries do not.
     pub authority: UnixMillis,
 }
 
-impl Ends {
+impl CertExpiry {
     /// Finds the expiry times for a chain. During a rotation, the authority file may hold several certificates. The one
     /// that issued this chain is used. If two have the same key, the later expiry is used.
     pub fn of(
         chain: &[CertificateDer<'_>],
         authorities: &[CertificateDer<'static>],
-        with: &Arc<CryptoProvider>,
+        provider: &Arc<CryptoProvider>,
     ) -> Self {
-        let ends = |certificate: &CertificateDer<'_>| caller::ends(certificate);
-        let above = authorities.iter().filter(|one| certified(chain, one, with)).filter_map(ends).max();
+        let expiry = |certificate: &CertificateDer<'_>| caller::expires_at(certificate);
+        let issuer_expiry = authorities.iter().filter(|one| is_issued_by(chain, one, provider)).filter_map(expiry).max();
         Self {
-            own: chain.iter().filter_map(ends).min().unwrap_or(UnixMillis(0)),
+            own: chain.iter().filter_map(expiry).min().unwrap_or(UnixMillis(0)),
             // If none has certified the chain, the chain is not valid now, which is reported elsewhere.
-            authority: above.or_else(|| authorities.iter().filter_map(ends).min()).unwrap_or(UnixMillis(0)),
+            authority: issuer_expiry.or_else(|| authorities.iter().filter_map(expiry).min()).unwrap_or(UnixMillis(0)),
         }
     }
 }
 
-fn certified(chain: &[CertificateDer<'_>], authority: &CertificateDer<'static>, with: &Arc<CryptoProvider>) -> bool {
+fn is_issued_by(chain: &[CertificateDer<'_>], authority: &CertificateDer<'static>, provider: &Arc<CryptoProvider>) -> bool {
     let mut root = RootCertStore::empty();
     let added = root.add(authority.clone()).is_ok();
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root), with.clone()).build();
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(root), provider.clone()).build();
     match (chain.split_first(), verifier) {
-        (Some((own, between)), Ok(verifier)) if added => {
-            verifier.verify_client_cert(own, between, UnixTime::now()).is_ok()
+        (Some((own, intermediates)), Ok(verifier)) if added => {
+            verifier.verify_client_cert(own, intermediates, UnixTime::now()).is_ok()
         }
         _ => false,
     }

@@ -1,7 +1,7 @@
 //! This node's current view of which nodes can sign with each key.
 
 use crate::node::Node;
-use crate::node::keys::Held;
+use crate::node::keys::KeyEntry;
 use std::collections::BTreeMap;
 use tally_domain::key::KeyState;
 use tally_domain::share::ShareState;
@@ -13,7 +13,7 @@ const NAMES_MAX: usize = 256;
 
 /// The properties by which keys are grouped: health, threshold, and each holder's name, share state and reason for
 /// being barred from signing.
-type Alike = (KeyHealth, u8, Vec<[String; 3]>);
+type GroupKey = (KeyHealth, u8, Vec<[String; 3]>);
 
 /// How far a key is from being lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,9 +44,9 @@ impl KeyHealth {
 
     fn of(t: u8, signers: &[v1::KeySigner]) -> Self {
         let lost = |signer: &v1::KeySigner| ShareState::parse(&signer.share).is_some_and(ShareState::is_lost);
-        let able = signers.iter().filter(|signer| signer.barred.is_empty() && !lost(signer)).count();
-        match able.cmp(&usize::from(t)) {
-            _ if able == signers.len() => Self::All,
+        let available = signers.iter().filter(|signer| signer.barred.is_empty() && !lost(signer)).count();
+        match available.cmp(&usize::from(t)) {
+            _ if available == signers.len() => Self::All,
             std::cmp::Ordering::Less => Self::None,
             std::cmp::Ordering::Equal => Self::Last,
             std::cmp::Ordering::Greater => Self::Spare,
@@ -54,57 +54,57 @@ impl KeyHealth {
     }
 }
 
-fn signers(node: &Node, held: &Held) -> Vec<v1::KeySigner> {
+fn signers(node: &Node, entry: &KeyEntry) -> Vec<v1::KeySigner> {
     let signer = |name: &NodeName| {
-        let key = &held.record.name;
+        let key = &entry.record.name;
         let share = if name == node.name() { node.shares.own(key) } else { node.shares.of_peer(name, key) };
         v1::KeySigner {
             node: name.to_string(),
             share: share.map_or("", ShareState::as_str).into(),
-            barred: barred(node, held, name).into(),
+            barred: barred(node, entry, name).into(),
         }
     };
-    held.record.participants.iter().map(signer).collect()
+    entry.record.participants.iter().map(signer).collect()
 }
 
 /// Returns the reason why this node does not sign with node `name`, or an empty string. For its own name, returns the
 /// reason why it does not sign at all.
-fn barred(node: &Node, held: &Held, name: &NodeName) -> &'static str {
+fn barred(node: &Node, entry: &KeyEntry, name: &NodeName) -> &'static str {
     if name == node.name() {
         return if node.check_not_fenced().is_err() { "fenced" } else { "" };
     }
-    let seen = node.peers.status(name);
-    let other_bundle = !seen.bundle_digest.is_empty() && seen.bundle_digest != node.bundle().digest().0;
+    let status = node.peers.status(name);
+    let other_bundle = !status.bundle_digest.is_empty() && status.bundle_digest != node.bundle().digest().0;
     match () {
-        () if seen.fenced => "fenced",
-        () if node.bans.has(&held.record.name, name) => "banned",
-        () if !seen.reachable => "away",
+        () if status.fenced => "fenced",
+        () if node.bans.is_banned(&entry.record.name, name) => "banned",
+        () if !status.reachable => "away",
         () if other_bundle => "bundle",
         () => "",
     }
 }
 
 /// Returns the keys that can sign. Retired keys are excluded, because losing their shares does not matter.
-pub(super) fn active(node: &Node) -> impl Iterator<Item = Held> {
+pub(super) fn active(node: &Node) -> impl Iterator<Item = KeyEntry> {
     node.keys
         .all()
         .into_iter()
-        .filter(|held| held.state == KeyState::Active && node.key_ends.get(&held.record.name).is_none())
+        .filter(|entry| entry.state == KeyState::Active && node.retirements.get(&entry.record.name).is_none())
 }
 
 /// Groups keys whose share-holders are in the same state. Those that are nearest to being lost come first.
-pub fn key_signers(node: &Node, sees: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
-    let mut groups: BTreeMap<Alike, Vec<KeyName>> = BTreeMap::new();
-    for held in active(node).filter(|held| sees(&held.record.tenant)) {
-        let (t, signers) = (held.record.threshold.t(), signers(node, &held));
+pub fn key_signers(node: &Node, is_visible: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySigners> {
+    let mut groups: BTreeMap<GroupKey, Vec<KeyName>> = BTreeMap::new();
+    for entry in active(node).filter(|entry| is_visible(&entry.record.tenant)) {
+        let (t, signers) = (entry.record.threshold.t(), signers(node, &entry));
         let health = KeyHealth::of(t, &signers);
         let signers = signers.into_iter().map(|signer| [signer.node, signer.share, signer.barred]).collect();
-        groups.entry((health, t, signers)).or_default().push(held.record.name.clone());
+        groups.entry((health, t, signers)).or_default().push(entry.record.name.clone());
     }
-    let mut room = NAMES_MAX;
-    let group = |((_, t, signers), keys): (Alike, Vec<KeyName>)| {
-        let named: Vec<_> = keys.iter().take(room).map(ToString::to_string).collect();
-        room -= named.len();
+    let mut names_left = NAMES_MAX;
+    let group = |((_, t, signers), keys): (GroupKey, Vec<KeyName>)| {
+        let named: Vec<_> = keys.iter().take(names_left).map(ToString::to_string).collect();
+        names_left -= named.len();
         let signers = signers.into_iter().map(|[node, share, barred]| v1::KeySigner { node, share, barred });
         let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         v1::KeySigners { keys: named, count, t: t.into(), signers: signers.collect() }
@@ -115,9 +115,9 @@ pub fn key_signers(node: &Node, sees: impl Fn(&Tenant) -> bool) -> Vec<v1::KeySi
 /// Returns, for metrics, the number of keys at each health level and the number of shares that each node has lost.
 pub fn count_by_health(node: &Node) -> (BTreeMap<KeyHealth, usize>, BTreeMap<String, usize>) {
     let (mut keys, mut lost) = (BTreeMap::new(), BTreeMap::new());
-    for held in active(node) {
-        let signers = signers(node, &held);
-        *keys.entry(KeyHealth::of(held.record.threshold.t(), &signers)).or_default() += 1;
+    for entry in active(node) {
+        let signers = signers(node, &entry);
+        *keys.entry(KeyHealth::of(entry.record.threshold.t(), &signers)).or_default() += 1;
         for signer in signers {
             let is_lost = ShareState::parse(&signer.share).is_some_and(ShareState::is_lost);
             *lost.entry(signer.node).or_default() += usize::from(is_lost);

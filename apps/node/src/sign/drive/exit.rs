@@ -2,46 +2,46 @@
 
 use super::deliver;
 use crate::node::Node;
-use crate::node::sessions::Seat;
+use crate::node::sessions::SessionHandle;
 use crate::peers::bans;
-use crate::sign::pending_checks::{self, Mark};
+use crate::sign::pending_checks::{self, CheckMarker};
 use std::sync::Arc;
-use tally_domain::ports::store::{BanRow, Step};
+use tally_domain::ports::store::{BanRow, WriteBatch};
 use tally_domain::{KeyName, NodeName, Refusal};
-use tally_signer::session::Exit;
+use tally_signer::session::SessionExit;
 
 /// A session that has failed.
-pub(super) struct Leaving {
+pub(super) struct AbortedSession {
     pub(super) node: Arc<Node>,
-    pub(super) seat: Seat,
-    pub(super) mark: Option<Mark>,
+    pub(super) slot: SessionHandle,
+    pub(super) mark: Option<CheckMarker>,
     pub(super) key: KeyName,
     pub(super) my_index: u8,
     /// The message for the other members; `None` if a test has made this node fall silent.
     pub(super) abort: Option<Vec<u8>>,
 }
 
-impl Exit for Leaving {
+impl SessionExit for AbortedSession {
     fn ban(&self, ban: BanRow) {
         self.node.bans.put(ban);
     }
 
-    async fn commit_last(&mut self, step: Step) -> Result<(), Refusal> {
-        pending_checks::commit_and_remove(&self.node, step, &mut self.mark).await
+    async fn commit_last(&mut self, batch: WriteBatch) -> Result<(), Refusal> {
+        pending_checks::commit_and_remove(&self.node, batch, &mut self.mark).await
     }
 
-    fn keep_writing(&mut self, ban: BanRow) {
+    fn retry_ban_write(&mut self, ban: BanRow) {
         let (node, mark) = (self.node.clone(), self.mark.take());
         tokio::spawn(async move {
-            bans::write(node, ban, mark.as_ref().map(Mark::id)).await;
-            mark.into_iter().for_each(Mark::removed);
+            bans::write_until_stored(node, ban, mark.as_ref().map(CheckMarker::id)).await;
+            mark.into_iter().for_each(CheckMarker::set_removed);
         });
     }
 
     fn send_abort(&self, to: &NodeName) {
         let Some(bytes) = self.abort.clone() else { return };
         let (node, key, to) = (self.node.clone(), self.key.clone(), to.clone());
-        let (session, from) = (self.seat.key, self.my_index);
+        let (session, from) = (self.slot.key, self.my_index);
         tokio::spawn(async move { deliver(&node, &key, &to, session, from, bytes).await });
     }
 }

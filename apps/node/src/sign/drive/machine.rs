@@ -3,34 +3,34 @@
 use rand::rngs::StdRng;
 use std::time::Duration;
 use tally_domain::{NodeName, Scheme, UnixMillis};
-use tally_signer::keygen_session::{self, Created, KeygenSession};
+use tally_signer::keygen_session::{self, CreatedKey, KeygenSession};
 use tally_signer::presign::PresignSession;
 use tally_signer::result::SignResult;
 use tally_signer::session::{Action, Failure, SessionError};
-use tally_signer::shares::session::{Prepared, SharesSession};
-use tally_signer::sign_session::{Event, Quorum, SignSession};
+use tally_signer::shares::session::{PreparedRecord, SharesSession};
+use tally_signer::sign_session::{Event, QuorumWait, SignSession};
 
 /// A session state machine of `tally-signer`.
-pub trait Machine: Send + 'static {
+pub trait SessionMachine: Send + 'static {
     /// Name of the protocol, in metrics and traces.
     const NAME: &'static str;
     /// The session's result.
     type Output: Send + 'static;
     /// Longest silence before the members that the session waits for count as gone.
-    const SILENCE_MAX: Duration;
+    const SILENCE_TIMEOUT: Duration;
 
     /// Whether the session's long computations run at a lower priority than signatures.
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         false
     }
 
     /// Whether the next turn costs about as little as handing it to another thread and back.
-    fn is_light(&self) -> bool {
+    fn is_cheap(&self) -> bool {
         false
     }
 
     /// Longest time for the whole present stage, however many messages arrive meanwhile; `None` if only silence counts.
-    fn stage_max(&self) -> Option<Duration> {
+    fn stage_timeout(&self) -> Option<Duration> {
         None
     }
 
@@ -46,32 +46,32 @@ pub trait Machine: Send + 'static {
     /// The present stage, and the members that it waits for.
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>);
     /// Ends the session early.
-    fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure;
+    fn fail(self, error: &SessionError, now: UnixMillis) -> Failure;
     /// The message that tells the other members of the failure.
     fn abort_message(failure: &Failure) -> Vec<u8>;
 }
 
 /// Timeout for voters outside the signer set S. Each admits the request and waits for its disk once, which takes
 /// milliseconds. A voter that misses the timeout is unreachable, and another round would wait for the same voter.
-const VOTERS_MAX: Duration = Duration::from_secs(4);
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How much longer members wait for the leader to pass on the quorum, so that the leader gives up first and says why.
 const LEADER_GRACE: Duration = Duration::from_secs(1);
 
-impl Machine for SignSession {
+impl SessionMachine for SignSession {
     const NAME: &'static str = "sign";
     type Output = SignResult;
     /// A signing round takes milliseconds of computing; this leaves room for a busy machine and a slow network.
-    const SILENCE_MAX: Duration = Duration::from_secs(4);
+    const SILENCE_TIMEOUT: Duration = Duration::from_secs(4);
 
-    fn is_light(&self) -> bool {
-        Self::is_light(self)
+    fn is_cheap(&self) -> bool {
+        Self::is_cheap(self)
     }
 
-    fn stage_max(&self) -> Option<Duration> {
+    fn stage_timeout(&self) -> Option<Duration> {
         match self.awaits_quorum()? {
-            Quorum::OfVoters => Some(VOTERS_MAX),
-            Quorum::FromLeader => Some(VOTERS_MAX + LEADER_GRACE),
+            QuorumWait::ForVoters => Some(VOTERS_TIMEOUT),
+            QuorumWait::ForLeader => Some(VOTERS_TIMEOUT + LEADER_GRACE),
         }
     }
 
@@ -89,23 +89,23 @@ impl Machine for SignSession {
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>) {
         Self::waiting_for(self)
     }
-    fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        Self::fail(self, trouble, now)
+    fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        Self::fail(self, error, now)
     }
     fn abort_message(failure: &Failure) -> Vec<u8> {
         Self::abort_message(failure)
     }
 }
 
-impl Machine for PresignSession {
+impl SessionMachine for PresignSession {
     const NAME: &'static str = "presign";
     type Output = ();
     /// No client waits for presigning, and its turns can be delayed for long on a busy machine.
-    const SILENCE_MAX: Duration = KeygenSession::SILENCE_MAX;
+    const SILENCE_TIMEOUT: Duration = KeygenSession::SILENCE_TIMEOUT;
 
     /// FROST presigning keeps normal priority. Its nonces cost less ahead of time than within a signature, so a busy
     /// node needs them most.
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         self.record().scheme == Scheme::EcdsaSecp256k1
     }
     fn handle(&mut self, event: Event<'_>, now: UnixMillis, rng: &mut StdRng) -> Result<Vec<Action<()>>, SessionError> {
@@ -117,49 +117,49 @@ impl Machine for PresignSession {
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>) {
         Self::waiting_for(self)
     }
-    fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        Self::fail(self, trouble, now)
+    fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        Self::fail(self, error, now)
     }
     fn abort_message(failure: &Failure) -> Vec<u8> {
         SignSession::abort_message(failure)
     }
 }
 
-impl Machine for KeygenSession {
+impl SessionMachine for KeygenSession {
     const NAME: &'static str = "key";
-    type Output = Created;
+    type Output = CreatedKey;
     /// A round of DKLs23 key generation takes up to a second of computing for each of up to 16 nodes.
-    const SILENCE_MAX: Duration = Duration::from_secs(20);
+    const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
     fn handle(
         &mut self,
         event: Event<'_>,
         now: UnixMillis,
         rng: &mut StdRng,
-    ) -> Result<Vec<Action<Created>>, SessionError> {
+    ) -> Result<Vec<Action<CreatedKey>>, SessionError> {
         Self::handle(self, event, now, rng)
     }
-    fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<Created>> {
-        Self::sealed(self, sealed, now)
+    fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<CreatedKey>> {
+        Self::on_sealed(self, sealed, now)
     }
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>) {
         Self::waiting_for(self)
     }
-    fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        Self::fail(self, trouble, now)
+    fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        Self::fail(self, error, now)
     }
     fn abort_message(failure: &Failure) -> Vec<u8> {
         keygen_session::abort_message(failure)
     }
 }
 
-impl Machine for SharesSession {
+impl SessionMachine for SharesSession {
     const NAME: &'static str = "shares";
-    type Output = Prepared;
+    type Output = PreparedRecord;
     /// A leader that holds no share receives no messages during the rounds of key generation.
-    const SILENCE_MAX: Duration = KeygenSession::SILENCE_MAX.saturating_mul(3);
+    const SILENCE_TIMEOUT: Duration = KeygenSession::SILENCE_TIMEOUT.saturating_mul(3);
 
-    fn gives_way(&self) -> bool {
+    fn is_low_priority(&self) -> bool {
         true
     }
     fn handle(
@@ -167,17 +167,17 @@ impl Machine for SharesSession {
         event: Event<'_>,
         _: UnixMillis,
         rng: &mut StdRng,
-    ) -> Result<Vec<Action<Prepared>>, SessionError> {
+    ) -> Result<Vec<Action<PreparedRecord>>, SessionError> {
         Self::handle(self, event, rng)
     }
-    fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<Prepared>> {
-        Self::sealed(self, sealed, now)
+    fn sealed(&mut self, sealed: Vec<u8>, now: UnixMillis) -> Vec<Action<PreparedRecord>> {
+        Self::on_sealed(self, sealed, now)
     }
     fn waiting_for(&self) -> (&'static str, Vec<NodeName>) {
         Self::waiting_for(self)
     }
-    fn fail(self, trouble: &SessionError, now: UnixMillis) -> Failure {
-        Self::fail(self, trouble, now)
+    fn fail(self, error: &SessionError, now: UnixMillis) -> Failure {
+        Self::fail(self, error, now)
     }
     fn abort_message(failure: &Failure) -> Vec<u8> {
         keygen_session::abort_message(failure)

@@ -5,37 +5,37 @@ use crate::approval;
 use crate::disk::commit;
 use crate::limits;
 use crate::node::inflight::Guard;
-use crate::node::last_signed::Part;
-use crate::peers::{epochs, greet};
+use crate::node::last_signed::SigningRole;
+use crate::peers::{epochs, send_heartbeat};
 use crate::request::decisions;
-use crate::sign::drive::{Machine as _, deliver, drive_presigning, drive_signature};
+use crate::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_signature};
 use crate::sign::messages;
-use crate::sign::pending_checks::Marked;
+use crate::sign::pending_checks::MarkedSlot;
 use crate::timings::timings;
-use crate::watch::stages::Stages;
+use crate::watch::stages::StageTimer;
 use crate::wire;
 use futures_util::future::join_all;
 use std::time::Duration;
 use tally_audit::event::Origin;
 use tally_domain::key::KeyRecord;
-use tally_domain::ports::store::{EpochState, Step};
+use tally_domain::ports::store::{EpochState, WriteBatch};
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
 use tally_proto::v1;
-use tally_signer::admit::{Opened, Permit, Subject};
-use tally_signer::claims::RoomSearch;
+use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
+use tally_signer::claims::BudgetSearch;
 use tally_signer::host::SessionKey;
 use tally_signer::lead::{Audience, LeaderHost};
-use tally_signer::member::{Proposal, ProposalAnswer, Reports};
-use tally_signer::presign::{self, Order, PresignHost};
+use tally_signer::member::{Proposal, ProposalResponse, Reports};
+use tally_signer::presign::{self, PresignParams, PresignHost};
 use tally_signer::result::SignResult;
-use tally_signer::session::Failed;
-use tally_signer::sign_session::{SignSession, Start};
+use tally_signer::session::FailedSession;
+use tally_signer::sign_session::{SignSession, SignInputs};
 
 impl LeaderHost for NodeHost {
-    type Stage = Stages;
+    type Stage = StageTimer;
 
-    async fn take(&self, intent: &Intent) -> Guard {
+    async fn lock(&self, intent: &Intent) -> Guard {
         self.node.inflight.take(&intent.tenant, intent.request_id).await
     }
 
@@ -45,30 +45,30 @@ impl LeaderHost for NodeHost {
 
     async fn decide_with_approvals(
         &self,
-        opened: &Opened,
+        opened: &VerifiedIntent,
         origin: &Origin,
-        admit: impl Fn(Opened) -> Result<Permit, Refusal>,
+        admit: impl Fn(VerifiedIntent) -> Result<Permit, Refusal>,
     ) -> Result<Permit, Refusal> {
         match approval::decide_with_approvals(&self.node, opened, admit).await {
             Ok(permit) => Ok(permit),
-            Err(refusal) => Err(approval::wait_or_refuse(&self.node, opened, origin.clone(), refusal).await),
+            Err(refusal) => Err(approval::queue_or_refuse(&self.node, opened, origin.clone(), refusal).await),
         }
     }
 
-    async fn log_received(&self, opened: &Opened, origin: &Origin) -> Result<(), Refusal> {
-        let leaves = vec![decisions::received(&self.node, opened, origin.clone())];
-        commit(&self.node, Step { writes: vec![decisions::reserve_id(opened)], leaves }).await
+    async fn log_received(&self, opened: &VerifiedIntent, origin: &Origin) -> Result<(), Refusal> {
+        let entries = vec![decisions::received(&self.node, opened, origin.clone())];
+        commit(&self.node, WriteBatch { writes: vec![decisions::reserve_id(opened)], log_entries: entries }).await
     }
 
-    async fn log_no_room(&self, permit: &Permit, origin: &Origin, search: &RoomSearch, refusal: Refusal) -> Refusal {
+    async fn log_budget_exhausted(&self, permit: &Permit, origin: &Origin, search: &BudgetSearch, refusal: Refusal) -> Refusal {
         let usage = limits::usage::after_refusal(&self.node, &permit.claimant(), permit.charges(), search, &refusal);
-        decisions::log_refusal_with_usage(&self.node, permit.subject().opened(), origin.clone(), refusal, usage).await
+        decisions::log_refusal_with_usage(&self.node, permit.subject().verified(), origin.clone(), refusal, usage).await
     }
 
-    async fn log_room_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
-        let (node, opened) = (&self.node, permit.subject().opened());
-        let usage = || limits::usage::taken(node, &permit.claimant(), permit.charges());
-        decisions::log_room_found(node, opened, origin, permit.rule(), || self.summary(permit), usage).await
+    async fn log_budget_found(&self, permit: &Permit, origin: &Origin) -> Result<(), Refusal> {
+        let (node, opened) = (&self.node, permit.subject().verified());
+        let usage = || limits::usage::current(node, &permit.claimant(), permit.charges());
+        decisions::log_budget_available(node, opened, origin, permit.rule(), || self.summary(permit), usage).await
     }
 
     fn former_holders(&self, intent: &Intent) -> Result<Vec<KeyRecord>, Refusal> {
@@ -88,21 +88,21 @@ impl LeaderHost for NodeHost {
         self.node.peers.status(peer).reachable
     }
 
-    fn is_learning(&self, peer: &NodeName) -> bool {
-        self.node.peers.status(peer).learning
+    fn is_syncing(&self, peer: &NodeName) -> bool {
+        self.node.peers.status(peer).syncing
     }
 
     async fn probe(&self, peers: &[NodeName]) {
-        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, greet(&self.node, peer)))).await;
+        join_all(peers.iter().map(|peer| tokio::time::timeout(timings().voter_probe, send_heartbeat(&self.node, peer)))).await;
     }
 
-    async fn ask_for_reports(&self, peers: &[NodeName], opened: &Opened) -> Vec<Result<Reports, Refusal>> {
+    async fn request_reports(&self, peers: &[NodeName], opened: &VerifiedIntent) -> Vec<Result<Reports, Refusal>> {
         let epoch = self.node.keys.get(&opened.intent().key).map_or(0, |held| held.record.epoch.0);
         join_all(peers.iter().map(|peer| async move {
             let request = v1::RecoverRequest { intent: Some(wire::envelope_out(opened.envelope())), epoch };
-            let mut answer = self.node.peers.ask(peer, |mut p| async move { p.recover(request).await }).await?;
-            self.node.fences.keep_leaf(peer, answer.leaf.take().map(wire::statement_in));
-            Ok(messages::reports_in(peer, answer))
+            let mut response = self.node.peers.call_with_probe(peer, |mut p| async move { p.recover(request).await }).await?;
+            self.node.fences.record_last_entry(peer, response.leaf.take().map(wire::signed_message_in));
+            Ok(messages::reports_in(peer, response))
         }))
         .await
     }
@@ -112,15 +112,15 @@ impl LeaderHost for NodeHost {
         peers: &[NodeName],
         permit: &Permit,
         proposal: &Proposal,
-    ) -> Vec<Result<ProposalAnswer, Refusal>> {
+    ) -> Vec<Result<ProposalResponse, Refusal>> {
         join_all(peers.iter().map(|peer| async move {
             let request = messages::proposal_out(&self.node, permit, proposal);
-            let answer = self.node.peers.ask(peer, |mut p| async move { p.propose_sign(request).await }).await;
-            if answer.as_ref().is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
+            let response = self.node.peers.call_with_probe(peer, |mut p| async move { p.propose_sign(request).await }).await;
+            if response.as_ref().is_err_and(|refusal| matches!(refusal.reason, Reason::StaleEpoch | Reason::KeyChanging))
             {
                 epochs::catch_up(&self.node, vec![peer.clone()], &permit.subject().intent().key).await;
             }
-            messages::proposal_answer_in(&self.node, peer, answer?)
+            messages::proposal_response_in(&self.node, peer, response?)
         }))
         .await
     }
@@ -132,52 +132,52 @@ impl LeaderHost for NodeHost {
 
     async fn run_session(
         &self,
-        seat: Marked,
-        start: Start,
+        slot: MarkedSlot,
+        start: SignInputs,
         presigned: Option<Presigned>,
-    ) -> Result<SignResult, Failed> {
-        drive_signature(&self.node, seat, start, presigned).await
+    ) -> Result<SignResult, FailedSession> {
+        drive_signature(&self.node, slot, start, presigned).await
     }
 
-    async fn hand_result(&self, member: &NodeName, subject: &Subject, result: &[u8]) {
-        self.node.note_signed(&subject.intent().key, Part::Led);
-        approval::hand_result(&self.node, member, subject.opened(), result).await;
+    async fn deliver_result(&self, member: &NodeName, subject: &SignRequest, result: &[u8]) {
+        self.node.record_signature(&subject.intent().key, SigningRole::Leader);
+        approval::deliver_result(&self.node, member, subject.verified(), result).await;
     }
 
-    fn announce(&self, to: Audience, subject: &Subject, result: &[u8]) {
-        self.node.note_signed(&subject.intent().key, Part::Led);
-        approval::tell_result(&self.node, to, subject.opened(), result);
+    fn announce(&self, to: Audience, subject: &SignRequest, result: &[u8]) {
+        self.node.record_signature(&subject.intent().key, SigningRole::Leader);
+        approval::broadcast_result(&self.node, to, subject.verified(), result);
     }
 
-    fn begin_stage(&self, stage: &'static str) -> Stages {
-        Stages::begin(&self.node.metrics, SignSession::NAME, stage)
+    fn begin_stage(&self, stage: &'static str) -> StageTimer {
+        StageTimer::begin(&self.node.metrics, SignSession::NAME, stage)
     }
 
     fn note_adopted(&self, key: &KeyName) {
-        self.node.note_signed(key, Part::Heard);
+        self.node.record_signature(key, SigningRole::Observer);
     }
 
-    fn note_hopeless(&self, attempt: Attempt, refusal: &Refusal) {
+    fn note_uncombinable(&self, attempt: Attempt, refusal: &Refusal) {
         tracing::warn!(attempt = attempt.0, %refusal, "the stored partial signatures do not combine into a valid signature");
     }
 }
 
 impl PresignHost for NodeHost {
-    async fn order(&self, peers: &[NodeName], order: &Order) -> Vec<Result<(), Refusal>> {
+    async fn request_presignatures(&self, peers: &[NodeName], params: &PresignParams) -> Vec<Result<(), Refusal>> {
         let request = &v1::PresignRequest {
-            session: order.session.to_vec(),
-            key: order.key.to_string(),
-            epoch: order.epoch.0,
-            signers: order.signers.clone(),
-            count: u32::try_from(order.count).unwrap_or(u32::MAX),
+            session: params.session.to_vec(),
+            key: params.key.to_string(),
+            epoch: params.epoch.0,
+            signers: params.signers.clone(),
+            count: u32::try_from(params.count).unwrap_or(u32::MAX),
         };
         join_all(peers.iter().map(|peer| async move {
-            self.node.peers.ask(peer, |mut p| async move { p.presign(request.clone()).await }).await.map(drop)
+            self.node.peers.call_with_probe(peer, |mut p| async move { p.presign(request.clone()).await }).await.map(drop)
         }))
         .await
     }
 
-    async fn run_presigning(&self, seat: Marked, start: presign::Start) -> Result<(), Failed> {
-        drive_presigning(&self.node, seat, start).await
+    async fn run_presigning(&self, slot: MarkedSlot, start: presign::PresignInputs) -> Result<(), FailedSession> {
+        drive_presigning(&self.node, slot, start).await
     }
 }

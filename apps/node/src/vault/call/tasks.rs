@@ -1,21 +1,21 @@
 //! The vault's work for each single call. Every task records its outcome and returns the encoded response.
 
-use super::{find, life_of};
+use super::{find, lifecycle_of};
 use crate::home_backup;
-use crate::life::{Reply, Running};
-use crate::node::vaults::Loaded;
+use crate::life::{Reply, RunningRequest};
+use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, now};
-use crate::vault::issue::{Card, Issue, IssueOutcome};
-use crate::vault::{self, OpenedRow};
+use crate::vault::issue::{Card, Issuance, IssueOutcome};
+use crate::vault::{self, DecryptedRow};
 use prost::Message as _;
 use std::sync::Arc;
 use tally_domain::ports::store::Write;
 use tally_domain::ports::store::tokens::{TokenRow, VaultWrite};
-use tally_domain::token::{StoredState, Token};
+use tally_domain::token::{StoredState, CardToken};
 use tally_domain::{Reason, Refusal, Subject};
 use tally_proto::v1;
-use tally_signer::request::Started;
-use tally_signer::tokens::Done;
+use tally_signer::request::ClearedPermit;
+use tally_signer::tokens::TokenOutcome;
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Pan, TokenCall};
 
@@ -28,32 +28,32 @@ const SHREDDED_MAX: u32 = 1_000;
 /// A started call with its domain.
 pub struct Worker<'a> {
     pub node: &'a Arc<Node>,
-    pub loaded: Arc<Loaded>,
-    pub started: Started<TokenCall>,
-    pub running: &'a Running,
+    pub loaded: Arc<LoadedDomain>,
+    pub started: ClearedPermit<TokenCall>,
+    pub running: &'a RunningRequest,
 }
 
 impl Worker<'_> {
     /// Stores a card number and returns a card token for it.
     pub async fn tokenize(&self, card: Card) -> Result<Vec<u8>, Refusal> {
         let Self { node, loaded, started, running } = self;
-        let answer = |token: &Token, created| {
+        let response = |token: &CardToken, created| {
             let (rule, home) = self.rule_and_home();
             v1::TokenizeResponse { token: token.to_string(), created, rule, home }.encode_to_vec()
         };
-        let issue = Issue::prepare(node, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
+        let issue = Issuance::prepare(node, &started.intent().client, loaded.clone(), vec![Ok(card)]).await?;
         issue.refusal().map_or(Ok(()), Err)?;
-        let step = |writes, outcomes: &[IssueOutcome]| {
-            let (done, result) = match outcomes.first() {
+        let batch = |writes, outcomes: &[IssueOutcome]| {
+            let (outcome, result) = match outcomes.first() {
                 Some(IssueOutcome::Token { token, created }) => {
-                    (Done::one(token.clone()), Some(answer(token, *created)))
+                    (TokenOutcome::one(token.clone()), Some(response(token, *created)))
                 }
-                _ => (Done { tokens: vec![], rows: 1, refused: 1, made: None }, None),
+                _ => (TokenOutcome { tokens: vec![], rows: 1, refused: 1, created: None }, None),
             };
-            running.with_permit(started.step(writes, done, result, &node.boot, now()))
+            running.with_permit(started.batch(writes, outcome, result, &node.boot, now()))
         };
-        match issue.commit(node, step).await?.pop().ok_or(Reason::Bug)? {
-            IssueOutcome::Token { token, created } => Ok(answer(&token, created)),
+        match issue.commit(node, batch).await?.pop().ok_or(Reason::Bug)? {
+            IssueOutcome::Token { token, created } => Ok(response(&token, created)),
             IssueOutcome::Refused(refusal) => Err(refusal),
         }
     }
@@ -62,31 +62,31 @@ impl Worker<'_> {
     pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
         let (token, is_counted) = (row.token.clone(), row.uses_left.is_some());
         if is_counted {
-            home_backup::check_medium(self.node)?;
+            home_backup::check_backup_dir(self.node)?;
         }
-        let pan = self.open(row).await?;
+        let pan = self.decrypt(row).await?;
         let (rule, home) = self.rule_and_home();
         let message = v1::RevealResponse { rule, home, value: Vec::new() }.encode_to_vec();
-        let first = self.running.before.is_none();
+        let first = self.running.previous_result.is_none();
         let count = VaultWrite::Use { domain: self.loaded.domain.clone(), token: token.clone(), at: now() };
-        self.record(first.then_some(count), Done::one(token), first.then(|| message.clone())).await?;
-        self.running.end_wait(&message);
+        self.record(first.then_some(count), TokenOutcome::one(token), first.then(|| message.clone())).await?;
+        self.running.announce_if_approved(&message);
         if is_counted {
             // A restore must not undo the counted use.
-            home_backup::saved(self.node, &self.started.intent().key).await?;
+            home_backup::wait_until_saved(self.node, &self.started.intent().key).await?;
         }
-        Ok(Reply { message, secret: Some(vault::shown(pan, form)) })
+        Ok(Reply { message, secret: Some(vault::revealed_bytes(pan, form)) })
     }
 
     /// Decrypts a row. Retries once if the domain's keys have changed since it was loaded.
-    async fn open(&self, row: TokenRow) -> Result<Pan, Refusal> {
+    async fn decrypt(&self, row: TokenRow) -> Result<Pan, Refusal> {
         let (rows, mut loaded) = ([row], self.loaded.clone());
         for _ in 0..2 {
-            match vault::open(self.node, &loaded, &rows).await?.pop() {
-                Some(OpenedRow::Pan(pan)) => return Ok(pan),
-                Some(OpenedRow::Tampered | OpenedRow::Nothing) | None => break,
-                Some(OpenedRow::OtherKeys) => {
-                    self.node.vaults.forget(&loaded.domain);
+            match vault::decrypt(self.node, &loaded, &rows).await?.pop() {
+                Some(DecryptedRow::Pan(pan)) => return Ok(pan),
+                Some(DecryptedRow::Tampered | DecryptedRow::NoCard) | None => break,
+                Some(DecryptedRow::UnknownKey) => {
+                    self.node.vaults.invalidate(&loaded.domain);
                     loaded = self.node.vaults.load(&loaded.domain)?;
                 }
             }
@@ -99,47 +99,47 @@ impl Worker<'_> {
         let Self { node, loaded, .. } = self;
         let key = loaded.current_index().ok_or(Reason::Tampered)?;
         // Whether or not card tokens are found, there is one HSM call, one store query and one write batch.
-        let prints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
-        let print = (key.number, prints.first().copied().ok_or(Reason::Hsm)?);
-        let found = node.vaults.store.tokens_of_card(&loaded.domain, print, card.subject.as_ref(), FOUND_MAX)?;
+        let fingerprints = vault::fingerprints(node, loaded, key, &[&card.pan]).await?;
+        let fingerprint = (key.number, fingerprints.first().copied().ok_or(Reason::Hsm)?);
+        let found = node.vaults.store.tokens_of_card(&loaded.domain, fingerprint, card.subject.as_ref(), FOUND_MAX)?;
         let tokens = found.iter().map(ToString::to_string).collect();
         let (rule, home) = self.rule_and_home();
         // The stored response omits the card tokens. They may be shredded later, and a repeated intent searches again.
         let stored = v1::SearchResponse { rule, home, tokens: Vec::new() };
-        let done = Done { tokens: found, rows: 1, refused: 0, made: None };
-        self.record(None, done, Some(stored.encode_to_vec())).await?;
+        let outcome = TokenOutcome { tokens: found, rows: 1, refused: 0, created: None };
+        self.record(None, outcome, Some(stored.encode_to_vec())).await?;
         Ok(v1::SearchResponse { tokens, ..stored }.encode_to_vec())
     }
 
     /// Returns a card token's details, without the card number.
-    pub async fn show(&self, token: Token) -> Result<Vec<u8>, Refusal> {
+    pub async fn show(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
         let row = find(self.node, &self.loaded, &token)?;
         let (rule, home) = self.rule_and_home();
         let stored = v1::GetTokenResponse { rule, home, token: None };
-        self.record(None, Done::one(token), Some(stored.encode_to_vec())).await?;
+        self.record(None, TokenOutcome::one(token), Some(stored.encode_to_vec())).await?;
         Ok(v1::GetTokenResponse { token: Some(info(&row)), ..stored }.encode_to_vec())
     }
 
     /// Suspends or resumes a card token. A reveal that is not durable before the suspension is refused.
-    pub async fn suspend(&self, token: Token, suspended: bool) -> Result<Vec<u8>, Refusal> {
+    pub async fn suspend(&self, token: CardToken, suspended: bool) -> Result<Vec<u8>, Refusal> {
         let row = find(self.node, &self.loaded, &token)?;
         if row.state == StoredState::Shredded {
             return Err(Reason::TokenShredded.into());
         }
         let state = if suspended { StoredState::Suspended } else { StoredState::Active };
-        let state = life_of(&TokenRow { state, ..row }).as_str().into();
+        let state = lifecycle_of(&TokenRow { state, ..row }).as_str().into();
         let (rule, home) = self.rule_and_home();
         // `ResumeTokenResponse` has the same fields.
-        let answer = v1::SuspendTokenResponse { rule, home, state }.encode_to_vec();
+        let response = v1::SuspendTokenResponse { rule, home, state }.encode_to_vec();
         let write = VaultWrite::Suspend { domain: self.loaded.domain.clone(), token: token.clone(), suspended };
-        self.record(Some(write), Done::one(token), Some(answer.clone())).await?;
-        Ok(answer)
+        self.record(Some(write), TokenOutcome::one(token), Some(response.clone())).await?;
+        Ok(response)
     }
 
     /// Destroys the card number behind a card token. The request also completes if it was already destroyed.
-    pub async fn delete(&self, token: Token) -> Result<Vec<u8>, Refusal> {
-        let is_left = find(self.node, &self.loaded, &token)?.state != StoredState::Shredded;
-        self.shred_last(is_left.then_some(token).into_iter().collect(), 0).await
+    pub async fn delete(&self, token: CardToken) -> Result<Vec<u8>, Refusal> {
+        let exists = find(self.node, &self.loaded, &token)?.state != StoredState::Shredded;
+        self.shred_last(exists.then_some(token).into_iter().collect(), 0).await
     }
 
     /// Destroys a subject's card numbers in batches. After a crash, the same intent resumes the work. The response then
@@ -158,23 +158,23 @@ impl Worker<'_> {
 
     /// Writes the last batch of a deletion, which stores the response. `earlier` counts the rows of the previous
     /// batches.
-    async fn shred_last(&self, tokens: Vec<Token>, earlier: u64) -> Result<Vec<u8>, Refusal> {
+    async fn shred_last(&self, tokens: Vec<CardToken>, earlier: u64) -> Result<Vec<u8>, Refusal> {
         let (rule, home) = self.rule_and_home();
-        let answer = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
-        self.shred(tokens, Some(answer.clone())).await?;
-        vault::forget_log(self.node).await;
-        Ok(answer)
+        let response = v1::DeleteTokenResponse { rule, home, deleted: earlier + tokens.len() as u64 }.encode_to_vec();
+        self.shred(tokens, Some(response.clone())).await?;
+        vault::scrub_wal(self.node).await;
+        Ok(response)
     }
 
-    async fn shred(&self, tokens: Vec<Token>, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+    async fn shred(&self, tokens: Vec<CardToken>, result: Option<Vec<u8>>) -> Result<(), Refusal> {
         let rows = u32::try_from(tokens.len()).unwrap_or(u32::MAX);
         let shred = VaultWrite::Shred { domain: self.loaded.domain.clone(), tokens: tokens.clone() };
-        self.record(Some(shred), Done { tokens, rows, refused: 0, made: None }, result).await
+        self.record(Some(shred), TokenOutcome { tokens, rows, refused: 0, created: None }, result).await
     }
 
-    async fn record(&self, write: Option<VaultWrite>, done: Done, result: Option<Vec<u8>>) -> Result<(), Refusal> {
+    async fn record(&self, write: Option<VaultWrite>, outcome: TokenOutcome, result: Option<Vec<u8>>) -> Result<(), Refusal> {
         let writes = write.into_iter().map(Write::Vault).collect();
-        self.running.record(self.started.step(writes, done, result, &self.node.boot, now())).await
+        self.running.record(self.started.batch(writes, outcome, result, &self.node.boot, now())).await
     }
 
     fn rule_and_home(&self) -> (String, String) {
@@ -183,16 +183,16 @@ impl Worker<'_> {
 }
 
 fn info(row: &TokenRow) -> v1::TokenInfo {
-    let about = row.about.as_ref();
+    let facts = row.facts.as_ref();
     v1::TokenInfo {
         token: row.token.to_string(),
-        state: life_of(row).as_str().into(),
-        brand: about.map(|a| a.brand.as_str().into()).unwrap_or_default(),
-        bin: about.map(|a| a.bin.as_str().into()).unwrap_or_default(),
-        last4: about.map(|a| a.last4.as_str().into()).unwrap_or_default(),
-        digits: about.map(|a| u32::from(a.digits)).unwrap_or_default(),
+        state: lifecycle_of(row).as_str().into(),
+        brand: facts.map(|a| a.brand.as_str().into()).unwrap_or_default(),
+        bin: facts.map(|a| a.bin.as_str().into()).unwrap_or_default(),
+        last4: facts.map(|a| a.last4.as_str().into()).unwrap_or_default(),
+        digits: facts.map(|a| u32::from(a.digits)).unwrap_or_default(),
         subject: row.subject.as_ref().map(ToString::to_string).unwrap_or_default(),
-        made_at_ms: row.made_at.0,
+        made_at_ms: row.created_at.0,
         expires_at_ms: row.expires_at.map(|at| at.0).unwrap_or_default(),
         uses_left: row.uses_left,
     }

@@ -68,12 +68,12 @@ table! {
     PRESIGNATURES_WANTED = gauge("tally_presignatures_wanted", &[], "Target number of presignatures for requests that this node leads, based on recent demand.");
     ROUNDS = gauge("tally_rounds_pending", &["session", "stage"], "Sessions by the stage whose round is pending.");
     REQUESTS = gauge("tally_requests_inflight", &[], "Requests in progress.");
-    WAITING = gauge("tally_requests_waiting_for_persons", &[], "Requests that are pending approval.");
+    PENDING_APPROVAL = gauge("tally_requests_waiting_for_persons", &[], "Requests that are pending approval.");
     PEER_UP = gauge("tally_peer_reachable", &["peer"], "1 if the last call to the peer succeeded.");
     PEER_FENCED = gauge("tally_peer_fenced", &["peer"], "1 if this node has fenced the peer.");
     CLOCK_OFFSET = gauge("tally_peer_clock_offset_seconds", &["peer"], "The peer's clock minus this node's clock.");
     RECOVERING = gauge("tally_recovering", &[], "1 if peers have fenced this node.");
-    LEARNING = gauge("tally_learning", &[], "1 while this node is a new machine in state sync and does not vote yet.");
+    SYNCING = gauge("tally_learning", &[], "1 while this node is a new machine in state sync and does not vote yet.");
     BANS = gauge("tally_bans", &[], "Bans in force at this node. Each applies to one peer and one key.");
     INTERRUPTED = gauge("tally_interrupted_checks", &["peer"], "Interrupted checks of the peer's messages since a key last got new shares, for the key with the highest count. At 16 the peer is blocked for that key.");
     FREEZES = gauge("tally_freezes", &[], "Freezes in force at this node.");
@@ -81,19 +81,19 @@ table! {
     KEYS_BY_SIGNERS = gauge("tally_keys_by_signers", &["signers"], "Threshold keys by available signers: `all` share holders, enough with some to `spare`, the `last` that suffice, or `none` (the key cannot sign).");
     SHARES_LOST = gauge("tally_shares_lost", &["node"], "Key shares that a node reports as lost.");
     BACKUPS_MISSING = gauge("tally_backups_missing", &[], "Shares and keys of this node that need a backup and have none.");
-    HOME_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Length of the period for which changes to KEKs and cards may be missing from the HSM key backup.");
-    HOME_BACKUP_OUTDATED = gauge("tally_home_backup_outdated", &[], "1 while backup pages of cards are being rewritten and may still contain deleted cards.");
+    HSM_BACKUP_LAG = gauge("tally_home_backup_lag_seconds", &[], "Length of the period for which changes to KEKs and cards may be missing from the HSM key backup.");
+    HSM_BACKUP_OUTDATED = gauge("tally_home_backup_outdated", &[], "1 while backup pages of cards are being rewritten and may still contain deleted cards.");
     BACKUPS_OLD = gauge("tally_backups_old", &[], "Backups that the node no longer needs and that have not been destroyed.");
     BACKUP_FAULTS = gauge("tally_backup_faults", &[], "Faults of the backup directory, and unreadable files in it.");
     RECOVERY_KEY_SHARED = gauge("tally_recovery_key_shared", &[], "Peers that have the same recovery key as this node.");
     DRILL_PASSED = gauge("tally_drill_passed_timestamp_seconds", &[], "Time at which a recovery drill last passed with the current recovery key. 0 if none has passed.");
     DRILL_FAILED = gauge("tally_drill_failed", &[], "1 if the last recovery drill failed or is unfinished.");
     BACKUPS_NEEDED = gauge("tally_backups_needed", &[], "Shares and keys that this node holds and must back up.");
-    CERTIFICATE_END = gauge("tally_certificate_end_timestamp_seconds", &["whose"], "Earliest certificate expiry for this `node`, its `authority`, a `peer` or a `client`. 0 if no certificate has been seen.");
-    LOG_LEAVES = gauge("tally_log_leaves", &[], "Number of audit log entries.");
+    CERTIFICATE_EXPIRY = gauge("tally_certificate_end_timestamp_seconds", &["whose"], "Earliest certificate expiry for this `node`, its `authority`, a `peer` or a `client`. 0 if no certificate has been seen.");
+    LOG_ENTRIES = gauge("tally_log_leaves", &[], "Number of audit log entries.");
     LOG_GROWTH = counter("tally_log_leaves_total", &[], "Number of audit log entries, as a counter for computing rates.");
     BUNDLE = gauge("tally_bundle_version", &[], "Version of the active policy bundle.");
-    BUNDLE_END = gauge("tally_bundle_end_timestamp_seconds", &[], "Expiry time of the active policy bundle. 0 if it does not expire.");
+    BUNDLE_EXPIRY = gauge("tally_bundle_end_timestamp_seconds", &[], "Expiry time of the active policy bundle. 0 if it does not expire.");
     HSM_UP = gauge("tally_hsm_up", &["token"], "1 if the HSM signed successfully when it was tested.");
     HSM_QUEUED = gauge("tally_hsm_queued", &["token"], "HSM operations that are waiting for a worker.");
     HSM_HUNG = gauge("tally_hsm_hung", &["token"], "Workers stuck in a call to the PKCS#11 module.");
@@ -125,9 +125,9 @@ mod tests {
             std::fs::write(newest, TABLE.iter().map(line).collect::<String>()).unwrap();
         }
         for version in versions.lines() {
-            let then = std::fs::read_to_string(path(version)).unwrap();
-            assert!(then.lines().count() > 30, "{version}");
-            for line in then.lines() {
+            let released = std::fs::read_to_string(path(version)).unwrap();
+            assert!(released.lines().count() > 30, "{version}");
+            for line in released.lines() {
                 let mut words = line.split(' ').filter(|word| !word.is_empty());
                 let (name, kind) = (words.next().unwrap(), words.next().unwrap());
                 let now = TABLE.iter().find(|m| m.name == name && format!("{:?}", m.kind) == kind);

@@ -35,10 +35,10 @@ fn dashboard_and_alerts_use_only_exported_metrics() {
 /// Signing by JSON-RPC must be watched as signing by gRPC is.
 #[test]
 fn signing_queries_cover_both_grpc_and_json_rpc() {
-    for (file, text, wanted) in [("deploy/grafana/tally.json", DASHBOARD, 2), ("deploy/alerts.yml", ALERTS, 2)] {
+    for (file, text, expected) in [("deploy/grafana/tally.json", DASHBOARD, 2), ("deploy/alerts.yml", ALERTS, 2)] {
         let text = text.replace("\\\"", "\"");
         let selected: Vec<_> = text.split("method=~\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
-        assert!(selected.len() == wanted && !text.contains("method=\"Sign\""), "{file} selects {selected:?}");
+        assert!(selected.len() == expected && !text.contains("method=\"Sign\""), "{file} selects {selected:?}");
         for method in ["Sign", "eth_signTransaction", "eth_signTypedData_v4", "personal_sign"] {
             let named = |word: &str| word.strip_suffix(".*").map_or(word == method, |start| method.starts_with(start));
             assert!(selected.iter().all(|all| all.split('|').any(named)), "{file} does not watch {method}");
@@ -48,11 +48,11 @@ fn signing_queries_cover_both_grpc_and_json_rpc() {
 
 #[test]
 fn every_exported_metric_is_on_the_dashboard_or_in_the_guide() {
-    let shown: BTreeSet<_> = names(DASHBOARD).union(&names(ALERTS)).copied().collect();
+    let used: BTreeSet<_> = names(DASHBOARD).union(&names(ALERTS)).copied().collect();
     for metric in TABLE {
         // A gauge that only grows has a counter beside it, for rates: one of them is enough.
         let series = ["", "_bucket", "_total"].map(|end| format!("{}{end}", metric.name));
-        assert!(series.iter().any(|name| shown.contains(name.as_str())), "{} is shown nowhere", metric.name);
+        assert!(series.iter().any(|name| used.contains(name.as_str())), "{} is shown nowhere", metric.name);
         assert!(
             GUIDE.contains(&format!("`{}`", metric.name)),
             "docs/reference/metrics.md does not explain {}",
@@ -65,9 +65,9 @@ fn every_exported_metric_is_on_the_dashboard_or_in_the_guide() {
 fn dashboard_is_valid_json_and_each_panel_has_a_query() {
     let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
-    let asking: Vec<_> = panels.iter().filter(|panel| panel["type"] != "row").collect();
-    assert!(asking.len() > 15);
-    for panel in asking {
+    let query_panels: Vec<_> = panels.iter().filter(|panel| panel["type"] != "row").collect();
+    assert!(query_panels.len() > 15);
+    for panel in query_panels {
         for target in panel["targets"].as_array().unwrap() {
             let expr = target["expr"].as_str().unwrap();
             assert!(!names(expr).is_empty(), "{}: {expr}", panel["title"]);
@@ -120,11 +120,11 @@ fn metric_names_are_well_formed_and_unique() {
 fn recorded_metrics_are_exported_and_label_cardinality_is_bounded() {
     let metrics = Metrics::default();
     metrics.count(&names::REFUSALS, &["POLICY_DENIED", "no-\"vendors\"", "client"]);
-    metrics.took(&names::CALL_SECONDS, &["Sign"], Duration::from_millis(3));
+    metrics.observe(&names::CALL_SECONDS, &["Sign"], Duration::from_millis(3));
     metrics.set(&names::CLOCK_OFFSET, &["node-2"], -0.5);
     metrics.add(&names::BLAME, &["node-2"], 0);
     metrics.set(&names::KEYS, &[], 2.0);
-    metrics.took(&names::COMMIT_SECONDS, &[], Duration::from_millis(250));
+    metrics.observe(&names::COMMIT_SECONDS, &[], Duration::from_millis(250));
     let text = metrics.render();
     for line in [
         "tally_refusals_total{reason=\"POLICY_DENIED\",rule=\"no-\\\"vendors\\\"\",from=\"client\"} 1",

@@ -7,19 +7,19 @@ use std::time::Instant;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::ports::Pending;
 use tally_domain::ports::hsm::{
-    BackupHsm, DataKey, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, Installed, KekId, KekMade, KeyCheckValue,
-    ObjectId, PlainRow, Recoverable, RowSeal, Seal, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
+    BackupHsm, DataKey, HomeKey, Hsm, HsmError, HsmStatus, IndexKeyId, InstalledKey, KekId, GeneratedKek, KeyCheckValue,
+    ObjectId, PlainRow, RecoverableKey, RowCiphertext, SealParams, SealedRow, SealingKeyId, StrictKey, VaultHsm, VaultKey,
 };
 use tally_domain::token::Fingerprint;
 use tally_domain::{HsmScheme, PublicKey, SecretBytes};
 
 /// An HSM whose calls are counted and timed.
-pub struct Metered {
+pub struct MeteredHsm {
     inner: Arc<dyn Hsm>,
     metrics: Arc<Metrics>,
 }
 
-impl Metered {
+impl MeteredHsm {
     /// Counts and times all calls to `inner` from now on.
     pub fn new(inner: Arc<dyn Hsm>, metrics: Arc<Metrics>) -> Self {
         metrics.add(&HSM_CALLS, &["sign_identity", "device"], 0);
@@ -35,20 +35,20 @@ impl Metered {
         Box::pin(async move {
             let begin = Instant::now();
             let outcome = work.await;
-            metrics.took(&HSM_SECONDS, &[operation], begin.elapsed());
-            metrics.count(&HSM_CALLS, &[operation, outcome.as_ref().err().map_or("ok", class)]);
+            metrics.observe(&HSM_SECONDS, &[operation], begin.elapsed());
+            metrics.count(&HSM_CALLS, &[operation, outcome.as_ref().err().map_or("ok", error_label)]);
             outcome
         })
     }
 }
 
 /// Returns the label for an error's kind. The error's text must not be a label, because it may name keys.
-fn class(error: &HsmError) -> &'static str {
+fn error_label(error: &HsmError) -> &'static str {
     match error {
         HsmError::Integrity => "integrity",
         HsmError::KeyNotFound { .. } => "key_not_found",
         HsmError::KeyExists { .. } => "key_exists",
-        HsmError::NotOffered { .. } => "not_offered",
+        HsmError::Unsupported { .. } => "not_offered",
         HsmError::Configuration { .. } => "configuration",
         HsmError::PinRefused => "pin_refused",
         HsmError::Device { .. } => "device",
@@ -58,7 +58,7 @@ fn class(error: &HsmError) -> &'static str {
     }
 }
 
-impl Hsm for Metered {
+impl Hsm for MeteredHsm {
     fn identity(&self) -> VerifyingKey {
         self.inner.identity()
     }
@@ -71,8 +71,8 @@ impl Hsm for Metered {
     fn seal(&self, id: SealingKeyId, aad: Vec<u8>, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("seal", self.inner.seal(id, aad, plaintext))
     }
-    fn open(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
-        self.timed("open", self.inner.open(id, aad, sealed))
+    fn unseal(&self, id: SealingKeyId, aad: Vec<u8>, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+        self.timed("open", self.inner.unseal(id, aad, sealed))
     }
     fn destroy_sealing_key(&self, id: SealingKeyId) -> Pending<Result<(), HsmError>> {
         self.timed("destroy_sealing_key", self.inner.destroy_sealing_key(id))
@@ -86,22 +86,22 @@ impl Hsm for Metered {
     fn sign(&self, id: ObjectId, scheme: HsmScheme, to_sign: Vec<u8>) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("sign", self.inner.sign(id, scheme, to_sign))
     }
-    fn create_kek(&self, id: KekId) -> Pending<Result<KekMade, HsmError>> {
+    fn create_kek(&self, id: KekId) -> Pending<Result<GeneratedKek, HsmError>> {
         self.timed("create_kek", self.inner.create_kek(id))
     }
     fn replicate_kek(&self, id: KekId, transfer: Vec<u8>) -> Pending<Result<KeyCheckValue, HsmError>> {
         self.timed("replicate_kek", self.inner.replicate_kek(id, transfer))
     }
-    fn generate_data_key(&self, bytes: usize, under: Seal) -> Pending<Result<DataKey, HsmError>> {
+    fn generate_data_key(&self, bytes: usize, under: SealParams) -> Pending<Result<DataKey, HsmError>> {
         self.timed("generate_data_key", self.inner.generate_data_key(bytes, under))
     }
-    fn wrap(&self, under: Seal, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn wrap(&self, under: SealParams, plaintext: SecretBytes) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("wrap", self.inner.wrap(under, plaintext))
     }
-    fn unwrap(&self, under: Seal, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
+    fn unwrap(&self, under: SealParams, sealed: Vec<u8>) -> Pending<Result<SecretBytes, HsmError>> {
         self.timed("unwrap", self.inner.unwrap(under, sealed))
     }
-    fn rewrap(&self, from: Seal, sealed: Vec<u8>, to: Seal) -> Pending<Result<Vec<u8>, HsmError>> {
+    fn rewrap(&self, from: SealParams, sealed: Vec<u8>, to: SealParams) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("rewrap", self.inner.rewrap(from, sealed, to))
     }
     fn destroy_kek(&self, id: KekId) -> Pending<Result<(), HsmError>> {
@@ -112,7 +112,7 @@ impl Hsm for Metered {
     }
 }
 
-impl VaultHsm for Metered {
+impl VaultHsm for MeteredHsm {
     fn create_vault_key(&self, key: VaultKey) -> Pending<Result<Option<Vec<u8>>, HsmError>> {
         self.timed("create_vault_key", self.inner.create_vault_key(key))
     }
@@ -131,19 +131,19 @@ impl VaultHsm for Metered {
     fn rewrap_strict_key(&self, key: StrictKey, to: KekId) -> Pending<Result<Vec<u8>, HsmError>> {
         self.timed("rewrap_strict_key", self.inner.rewrap_strict_key(key, to))
     }
-    fn seal_rows(&self, key: StrictKey, rows: Vec<PlainRow>) -> Pending<Result<Vec<RowSeal>, HsmError>> {
+    fn seal_rows(&self, key: StrictKey, rows: Vec<PlainRow>) -> Pending<Result<Vec<RowCiphertext>, HsmError>> {
         self.timed("seal_rows", self.inner.seal_rows(key, rows))
     }
-    fn open_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>> {
-        self.timed("open_rows", self.inner.open_rows(key, rows))
+    fn unseal_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>> {
+        self.timed("open_rows", self.inner.unseal_rows(key, rows))
     }
-    fn forget_strict_keys(&self) -> Pending<Result<(), HsmError>> {
-        self.timed("forget_strict_keys", self.inner.forget_strict_keys())
+    fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>> {
+        self.timed("forget_strict_keys", self.inner.evict_strict_keys())
     }
 }
 
-impl BackupHsm for Metered {
-    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>> {
+impl BackupHsm for MeteredHsm {
+    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>> {
         self.timed("create_recoverable", self.inner.create_recoverable(key, modulus))
     }
 
@@ -152,7 +152,7 @@ impl BackupHsm for Metered {
         key: HomeKey,
         carrier: SecretBytes,
         wrapped: Vec<u8>,
-    ) -> Pending<Result<Installed, HsmError>> {
+    ) -> Pending<Result<InstalledKey, HsmError>> {
         self.timed("restore_key", self.inner.restore_key(key, carrier, wrapped))
     }
 }

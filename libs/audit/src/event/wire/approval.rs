@@ -1,11 +1,11 @@
 //! The protobuf form of a request that is pending approval.
 
 use super::{digest, node, request_id, tenant};
-use crate::event::{BadLeaf, Waiting};
+use crate::event::{BadLogEntry, ApprovalPending};
 use tally_domain::UnixMillis;
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WaitingBody {
+pub(super) struct ApprovalPendingBody {
     #[prost(string, tag = "1")]
     tenant: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -22,8 +22,8 @@ pub(super) struct WaitingBody {
     expires_at_ms: u64,
 }
 
-impl From<&Waiting> for WaitingBody {
-    fn from(w: &Waiting) -> Self {
+impl From<&ApprovalPending> for ApprovalPendingBody {
+    fn from(w: &ApprovalPending) -> Self {
         Self {
             tenant: w.tenant.as_str().into(),
             request_id: w.request_id.0.to_vec(),
@@ -36,10 +36,10 @@ impl From<&Waiting> for WaitingBody {
     }
 }
 
-impl TryFrom<WaitingBody> for Waiting {
-    type Error = BadLeaf;
+impl TryFrom<ApprovalPendingBody> for ApprovalPending {
+    type Error = BadLogEntry;
 
-    fn try_from(w: WaitingBody) -> Result<Self, BadLeaf> {
+    fn try_from(w: ApprovalPendingBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
             tenant: tenant(&w.tenant)?,
             request_id: request_id(&w.request_id)?,

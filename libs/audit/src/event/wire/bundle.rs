@@ -1,9 +1,9 @@
 //! [`BundleEvent`] as protobuf.
 
 use super::fields::{digest, node};
-use crate::event::{BadLeaf, BundleEvent};
+use crate::event::{BadLogEntry, BundleEvent};
 use tally_domain::activation::BundleCertificate;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct BundleBody {
@@ -14,13 +14,13 @@ pub(super) struct BundleBody {
 #[derive(Clone, PartialEq, prost::Oneof)]
 enum Kind {
     #[prost(bytes = "vec", tag = "1")]
-    Began(Vec<u8>),
+    Pinned(Vec<u8>),
     #[prost(message, tag = "2")]
     Seen(Seen),
     #[prost(message, tag = "3")]
-    Voted(Statement),
+    Voted(SignedMessage),
     #[prost(message, tag = "4")]
-    Vetoed(Statement),
+    Vetoed(SignedMessage),
     #[prost(message, tag = "5")]
     Activated(Activated),
     #[prost(bytes = "vec", tag = "6")]
@@ -44,7 +44,7 @@ struct Seen {
     #[prost(bytes = "vec", tag = "1")]
     envelope: Vec<u8>,
     #[prost(bool, tag = "2")]
-    tightens: bool,
+    restrictive: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -58,10 +58,10 @@ struct Activated {
 impl From<&BundleEvent> for BundleBody {
     fn from(event: &BundleEvent) -> Self {
         let kind = match event.clone() {
-            BundleEvent::Began { envelope } => Kind::Began(envelope),
-            BundleEvent::Seen { envelope, tightens } => Kind::Seen(Seen { envelope, tightens }),
-            BundleEvent::Voted { statement } => Kind::Voted(statement),
-            BundleEvent::Vetoed { statement } => Kind::Vetoed(statement),
+            BundleEvent::Pinned { envelope } => Kind::Pinned(envelope),
+            BundleEvent::Seen { envelope, restrictive } => Kind::Seen(Seen { envelope, restrictive }),
+            BundleEvent::Voted { message } => Kind::Voted(message),
+            BundleEvent::Vetoed { message } => Kind::Vetoed(message),
             BundleEvent::Activated { certificate, envelope } => {
                 Kind::Activated(Activated { certificate: Some(certificate), envelope })
             }
@@ -75,16 +75,16 @@ impl From<&BundleEvent> for BundleBody {
 }
 
 impl TryFrom<BundleBody> for BundleEvent {
-    type Error = BadLeaf;
+    type Error = BadLogEntry;
 
-    fn try_from(body: BundleBody) -> Result<Self, BadLeaf> {
-        Ok(match body.kind.ok_or(BadLeaf::Field("bundle"))? {
-            Kind::Began(envelope) => Self::Began { envelope },
-            Kind::Seen(Seen { envelope, tightens }) => Self::Seen { envelope, tightens },
-            Kind::Voted(statement) => Self::Voted { statement },
-            Kind::Vetoed(statement) => Self::Vetoed { statement },
+    fn try_from(body: BundleBody) -> Result<Self, BadLogEntry> {
+        Ok(match body.kind.ok_or(BadLogEntry::Field("bundle"))? {
+            Kind::Pinned(envelope) => Self::Pinned { envelope },
+            Kind::Seen(Seen { envelope, restrictive }) => Self::Seen { envelope, restrictive },
+            Kind::Voted(message) => Self::Voted { message },
+            Kind::Vetoed(message) => Self::Vetoed { message },
             Kind::Activated(Activated { certificate, envelope }) => {
-                Self::Activated { certificate: certificate.ok_or(BadLeaf::Field("certificate"))?, envelope }
+                Self::Activated { certificate: certificate.ok_or(BadLogEntry::Field("certificate"))?, envelope }
             }
             Kind::MachineLeft(left) => Self::MachineLeft {
                 node: node("node", &left.node)?,

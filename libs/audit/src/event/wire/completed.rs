@@ -2,7 +2,7 @@
 //! is encoded identically in every release.
 
 use super::fields::{digest, key, request_id, tenant};
-use crate::event::{BadLeaf, LoggedSignature, What};
+use crate::event::{BadLogEntry, LoggedSignature, EventBody};
 use tally_domain::signatures::SIGNATURES_MAX;
 use tally_domain::{DerivationPath, Digest, KeyName, RequestId, Tenant};
 
@@ -25,7 +25,7 @@ pub(super) struct CompletedBody {
     #[prost(bytes = "vec", tag = "8")]
     to_sign: Vec<u8>,
     #[prost(message, repeated, tag = "9")]
-    further: Vec<SignatureBody>,
+    additional: Vec<SignatureBody>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -62,24 +62,24 @@ impl CompletedBody {
             signature,
             public_key,
             to_sign,
-            further: bodies.collect(),
+            additional: bodies.collect(),
         }
     }
 }
 
-impl TryFrom<CompletedBody> for What {
-    type Error = BadLeaf;
+impl TryFrom<CompletedBody> for EventBody {
+    type Error = BadLogEntry;
 
-    fn try_from(body: CompletedBody) -> Result<Self, BadLeaf> {
-        let CompletedBody { path, signature, public_key, to_sign, further, .. } = body;
-        if further.len() >= SIGNATURES_MAX {
-            return Err(BadLeaf::Field("signatures"));
+    fn try_from(body: CompletedBody) -> Result<Self, BadLogEntry> {
+        let CompletedBody { path, signature, public_key, to_sign, additional, .. } = body;
+        if additional.len() >= SIGNATURES_MAX {
+            return Err(BadLogEntry::Field("signatures"));
         }
         let read = |SignatureBody { path, signature, public_key, to_sign }| {
-            let path = DerivationPath::new(path).map_err(|_| BadLeaf::Field("path"))?;
+            let path = DerivationPath::new(path).map_err(|_| BadLogEntry::Field("path"))?;
             Ok(LoggedSignature { path, signature, public_key, to_sign })
         };
-        let all = std::iter::once(SignatureBody { path, signature, public_key, to_sign }).chain(further);
+        let all = std::iter::once(SignatureBody { path, signature, public_key, to_sign }).chain(additional);
         Ok(Self::Completed {
             tenant: tenant(&body.tenant)?,
             request_id: request_id(&body.request_id)?,

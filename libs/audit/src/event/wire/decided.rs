@@ -2,8 +2,8 @@
 
 use super::digest;
 use super::verdict::Verdict_;
-use crate::event::{BadLeaf, LineStood};
-use tally_domain::{LimitId, LineId, UnixMillis};
+use crate::event::{BadLogEntry, BucketSnapshot};
+use tally_domain::{LimitId, BucketId, UnixMillis};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DecidedBody {
@@ -21,16 +21,16 @@ pub(super) struct DecidedBody {
     pub(super) verdict: Option<Verdict_>,
     /// Only where a limit applies.
     #[prost(message, repeated, tag = "8")]
-    pub(super) limits: Vec<LineStoodBody>,
+    pub(super) limits: Vec<BucketSnapshotBody>,
 }
 
 /// The usage of a limit bucket. Amounts are 16 bytes, big-endian.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct LineStoodBody {
+pub(super) struct BucketSnapshotBody {
     #[prost(string, tag = "1")]
     limit: String,
     #[prost(bytes = "vec", tag = "2")]
-    line: Vec<u8>,
+    bucket: Vec<u8>,
     #[prost(bytes = "vec", tag = "3")]
     max: Vec<u8>,
     #[prost(uint64, tag = "4")]
@@ -38,42 +38,42 @@ pub(super) struct LineStoodBody {
     #[prost(bytes = "vec", tag = "5")]
     amount: Vec<u8>,
     #[prost(bytes = "vec", tag = "6")]
-    taken: Vec<u8>,
+    used: Vec<u8>,
     /// Set only if the remaining budget was insufficient.
     #[prost(uint64, optional, tag = "7")]
-    room_at_ms: Option<u64>,
+    available_at_ms: Option<u64>,
 }
 
-impl From<&LineStood> for LineStoodBody {
-    fn from(l: &LineStood) -> Self {
+impl From<&BucketSnapshot> for BucketSnapshotBody {
+    fn from(l: &BucketSnapshot) -> Self {
         Self {
             limit: l.limit.to_string(),
-            line: l.line.0.0.to_vec(),
+            bucket: l.bucket.0.0.to_vec(),
             max: l.max.to_be_bytes().to_vec(),
             window_ms: l.window_ms,
             amount: l.amount.to_be_bytes().to_vec(),
-            taken: l.taken.to_be_bytes().to_vec(),
-            room_at_ms: l.room_at.map(|at| at.0),
+            used: l.used.to_be_bytes().to_vec(),
+            available_at_ms: l.available_at.map(|at| at.0),
         }
     }
 }
 
-impl TryFrom<LineStoodBody> for LineStood {
-    type Error = BadLeaf;
+impl TryFrom<BucketSnapshotBody> for BucketSnapshot {
+    type Error = BadLogEntry;
 
-    fn try_from(l: LineStoodBody) -> Result<Self, BadLeaf> {
+    fn try_from(l: BucketSnapshotBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
-            limit: LimitId::parse(&l.limit).map_err(|_| BadLeaf::Field("limits.limit"))?,
-            line: LineId(digest("limits.line", &l.line)?),
+            limit: LimitId::parse(&l.limit).map_err(|_| BadLogEntry::Field("limits.limit"))?,
+            bucket: BucketId(digest("limits.line", &l.bucket)?),
             max: units("limits.max", &l.max)?,
             window_ms: l.window_ms,
             amount: units("limits.amount", &l.amount)?,
-            taken: units("limits.taken", &l.taken)?,
-            room_at: l.room_at_ms.map(UnixMillis),
+            used: units("limits.taken", &l.used)?,
+            available_at: l.available_at_ms.map(UnixMillis),
         })
     }
 }
 
-fn units(field: &'static str, bytes: &[u8]) -> Result<u128, BadLeaf> {
-    bytes.try_into().map(u128::from_be_bytes).map_err(|_| BadLeaf::Field(field))
+fn units(field: &'static str, bytes: &[u8]) -> Result<u128, BadLogEntry> {
+    bytes.try_into().map(u128::from_be_bytes).map_err(|_| BadLogEntry::Field(field))
 }

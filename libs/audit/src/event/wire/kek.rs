@@ -1,13 +1,13 @@
 //! The protobuf form of audit log entries about KEKs.
 
-use super::{BadLeaf, digest, key, request_id, tenant};
-use crate::event::{Asked, HomeRestored, KekChanged, KekMade, Wrapped};
+use super::{BadLogEntry, digest, key, request_id, tenant};
+use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::ports::store::home_backup::VersionImage;
 use tally_domain::{Action, KekEvent, KekNumber, KekVersion, UnixMillis, WrapKind};
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct AskedBody {
+pub(super) struct CausingRequestBody {
     #[prost(string, tag = "1")]
     tenant: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -17,9 +17,9 @@ pub(super) struct AskedBody {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct KekMadeBody {
+pub(super) struct KekCreatedBody {
     #[prost(message, optional, tag = "1")]
-    by: Option<AskedBody>,
+    cause: Option<CausingRequestBody>,
     #[prost(string, tag = "2")]
     kek: String,
     #[prost(uint32, tag = "3")]
@@ -33,7 +33,7 @@ pub(super) struct KekMadeBody {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct KekChangedBody {
     #[prost(message, optional, tag = "1")]
-    by: Option<AskedBody>,
+    cause: Option<CausingRequestBody>,
     #[prost(string, tag = "2")]
     kek: String,
     #[prost(uint32, tag = "3")]
@@ -48,7 +48,7 @@ pub(super) struct KekChangedBody {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct WrappedBody {
     #[prost(message, optional, tag = "1")]
-    by: Option<AskedBody>,
+    cause: Option<CausingRequestBody>,
     /// The intent's action.
     #[prost(uint32, tag = "2")]
     call: u32,
@@ -63,7 +63,7 @@ pub(super) struct WrappedBody {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct HomeRestoredBody {
+pub(super) struct HsmKeyRestoredBody {
     #[prost(string, tag = "1")]
     key: String,
     #[prost(bytes = "vec", tag = "2")]
@@ -73,36 +73,36 @@ pub(super) struct HomeRestoredBody {
     versions: Vec<VersionImage>,
 }
 
-impl From<&HomeRestored> for HomeRestoredBody {
-    fn from(r: &HomeRestored) -> Self {
+impl From<&HsmKeyRestored> for HsmKeyRestoredBody {
+    fn from(r: &HsmKeyRestored) -> Self {
         let image = |v: &KekVersion| VersionImage {
             number: v.number.0,
             object: v.id.0.to_vec(),
             check_value: v.check_value.0.to_vec(),
             state: v.state.as_str().into(),
             destroy_at: v.state.destroy_at().map(|at| at.0.cast_signed()),
-            made_at: v.made_at.0.cast_signed(),
+            created_at: v.created_at.0.cast_signed(),
             wraps: 0,
         };
         Self { key: r.key.as_str().into(), file: r.file.0.to_vec(), versions: r.versions.iter().map(image).collect() }
     }
 }
 
-impl TryFrom<HomeRestoredBody> for HomeRestored {
-    type Error = BadLeaf;
+impl TryFrom<HsmKeyRestoredBody> for HsmKeyRestored {
+    type Error = BadLogEntry;
 
-    fn try_from(b: HomeRestoredBody) -> Result<Self, BadLeaf> {
+    fn try_from(b: HsmKeyRestoredBody) -> Result<Self, BadLogEntry> {
         let versions: Option<_> = b.versions.iter().map(|v| v.read().filter(|_| v.wraps == 0)).collect();
         Ok(Self {
             key: key(&b.key)?,
             file: digest("file", &b.file)?,
-            versions: versions.ok_or(BadLeaf::Field("versions"))?,
+            versions: versions.ok_or(BadLogEntry::Field("versions"))?,
         })
     }
 }
 
-impl From<&Asked> for AskedBody {
-    fn from(a: &Asked) -> Self {
+impl From<&CausingRequest> for CausingRequestBody {
+    fn from(a: &CausingRequest) -> Self {
         Self {
             tenant: a.tenant.as_str().into(),
             request_id: a.request_id.0.to_vec(),
@@ -111,10 +111,10 @@ impl From<&Asked> for AskedBody {
     }
 }
 
-impl From<&KekMade> for KekMadeBody {
-    fn from(m: &KekMade) -> Self {
+impl From<&KekCreated> for KekCreatedBody {
+    fn from(m: &KekCreated) -> Self {
         Self {
-            by: Some((&m.by).into()),
+            cause: Some((&m.cause).into()),
             kek: m.kek.as_str().into(),
             number: m.number.0,
             id: m.id.0.to_vec(),
@@ -130,7 +130,7 @@ impl From<&KekChanged> for KekChangedBody {
             _ => None,
         };
         Self {
-            by: c.by.as_ref().map(Into::into),
+            cause: c.cause.as_ref().map(Into::into),
             kek: c.kek.as_str().into(),
             number: c.number.0,
             event: c.event.as_str().into(),
@@ -142,7 +142,7 @@ impl From<&KekChanged> for KekChangedBody {
 impl From<&Wrapped> for WrappedBody {
     fn from(w: &Wrapped) -> Self {
         Self {
-            by: Some((&w.by).into()),
+            cause: Some((&w.cause).into()),
             call: w.kind.action().number(),
             kek: w.kek.as_str().into(),
             number: w.number.0,
@@ -152,10 +152,10 @@ impl From<&Wrapped> for WrappedBody {
     }
 }
 
-impl TryFrom<AskedBody> for Asked {
-    type Error = BadLeaf;
+impl TryFrom<CausingRequestBody> for CausingRequest {
+    type Error = BadLogEntry;
 
-    fn try_from(b: AskedBody) -> Result<Self, BadLeaf> {
+    fn try_from(b: CausingRequestBody) -> Result<Self, BadLogEntry> {
         Ok(Self {
             tenant: tenant(&b.tenant)?,
             request_id: request_id(&b.request_id)?,
@@ -164,13 +164,13 @@ impl TryFrom<AskedBody> for Asked {
     }
 }
 
-impl TryFrom<KekMadeBody> for KekMade {
-    type Error = BadLeaf;
+impl TryFrom<KekCreatedBody> for KekCreated {
+    type Error = BadLogEntry;
 
-    fn try_from(b: KekMadeBody) -> Result<Self, BadLeaf> {
-        let bad = |field| move |_| BadLeaf::Field(field);
+    fn try_from(b: KekCreatedBody) -> Result<Self, BadLogEntry> {
+        let bad = |field| move |_| BadLogEntry::Field(field);
         Ok(Self {
-            by: b.by.ok_or(BadLeaf::Field("by"))?.try_into()?,
+            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
             kek: key(&b.kek)?,
             number: number(b.number)?,
             id: KekId(b.id.as_slice().try_into().map_err(bad("id"))?),
@@ -180,9 +180,9 @@ impl TryFrom<KekMadeBody> for KekMade {
 }
 
 impl TryFrom<KekChangedBody> for KekChanged {
-    type Error = BadLeaf;
+    type Error = BadLogEntry;
 
-    fn try_from(b: KekChangedBody) -> Result<Self, BadLeaf> {
+    fn try_from(b: KekChangedBody) -> Result<Self, BadLogEntry> {
         let event = match (b.event.as_str(), b.destroy_at_ms) {
             ("disabled", None) => KekEvent::Disabled,
             ("enabled", None) => KekEvent::Enabled,
@@ -191,21 +191,21 @@ impl TryFrom<KekChangedBody> for KekChanged {
             ("destroying", None) => KekEvent::Destroying,
             ("destroyed", None) => KekEvent::Destroyed,
             ("replicated", None) => KekEvent::Replicated,
-            _ => return Err(BadLeaf::Field("event")),
+            _ => return Err(BadLogEntry::Field("event")),
         };
-        let by = b.by.map(TryInto::try_into).transpose()?;
-        Ok(Self { by, kek: key(&b.kek)?, number: number(b.number)?, event })
+        let cause = b.cause.map(TryInto::try_into).transpose()?;
+        Ok(Self { cause, kek: key(&b.kek)?, number: number(b.number)?, event })
     }
 }
 
 impl TryFrom<WrappedBody> for Wrapped {
-    type Error = BadLeaf;
+    type Error = BadLogEntry;
 
-    fn try_from(b: WrappedBody) -> Result<Self, BadLeaf> {
+    fn try_from(b: WrappedBody) -> Result<Self, BadLogEntry> {
         let kind = Action::from_number(b.call).and_then(WrapKind::of);
         Ok(Self {
-            by: b.by.ok_or(BadLeaf::Field("by"))?.try_into()?,
-            kind: kind.ok_or(BadLeaf::Field("call"))?,
+            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
+            kind: kind.ok_or(BadLogEntry::Field("call"))?,
             kek: key(&b.kek)?,
             number: number(b.number)?,
             from: b.from.map(number).transpose()?,
@@ -214,6 +214,6 @@ impl TryFrom<WrappedBody> for Wrapped {
     }
 }
 
-fn number(n: u32) -> Result<KekNumber, BadLeaf> {
-    if n == 0 { Err(BadLeaf::Field("number")) } else { Ok(KekNumber(n)) }
+fn number(n: u32) -> Result<KekNumber, BadLogEntry> {
+    if n == 0 { Err(BadLogEntry::Field("number")) } else { Ok(KekNumber(n)) }
 }

@@ -1,25 +1,25 @@
 //! The protobuf form of audit log entries about token domains.
 
-use super::kek::AskedBody;
-use super::{BadLeaf, digest, key};
+use super::kek::CausingRequestBody;
+use super::{BadLogEntry, digest, key};
 use crate::event::{DomainChanged, TokensUsed};
 use tally_domain::intent::Action;
-use tally_domain::token::Token;
+use tally_domain::token::CardToken;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DomainChangedBody {
     #[prost(message, optional, tag = "1")]
-    by: Option<AskedBody>,
+    cause: Option<CausingRequestBody>,
     #[prost(string, tag = "2")]
     domain: String,
     #[prost(string, tag = "3")]
-    what: String,
+    description: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct TokensUsedBody {
     #[prost(message, optional, tag = "1")]
-    by: Option<AskedBody>,
+    cause: Option<CausingRequestBody>,
     /// The intent's action.
     #[prost(uint32, tag = "2")]
     action: u32,
@@ -36,19 +36,19 @@ pub(super) struct TokensUsedBody {
     #[prost(uint32, tag = "8")]
     refused: u32,
     #[prost(bytes = "vec", optional, tag = "9")]
-    made: Option<Vec<u8>>,
+    created_digest: Option<Vec<u8>>,
 }
 
 impl From<&DomainChanged> for DomainChangedBody {
     fn from(c: &DomainChanged) -> Self {
-        Self { by: c.by.as_ref().map(Into::into), domain: c.domain.as_str().into(), what: c.what.clone() }
+        Self { cause: c.cause.as_ref().map(Into::into), domain: c.domain.as_str().into(), description: c.description.clone() }
     }
 }
 
 impl From<&TokensUsed> for TokensUsedBody {
     fn from(u: &TokensUsed) -> Self {
         Self {
-            by: Some((&u.by).into()),
+            cause: Some((&u.cause).into()),
             action: u.action.number(),
             domain: u.domain.as_str().into(),
             purpose: u.purpose.clone(),
@@ -56,34 +56,34 @@ impl From<&TokensUsed> for TokensUsedBody {
             tokens: u.tokens.iter().map(ToString::to_string).collect(),
             rows: u.rows,
             refused: u.refused,
-            made: u.made.map(|digest| digest.0.to_vec()),
+            created_digest: u.created_digest.map(|digest| digest.0.to_vec()),
         }
     }
 }
 
 impl TryFrom<DomainChangedBody> for DomainChanged {
-    type Error = BadLeaf;
+    type Error = BadLogEntry;
 
-    fn try_from(b: DomainChangedBody) -> Result<Self, BadLeaf> {
-        Ok(Self { by: b.by.map(TryInto::try_into).transpose()?, domain: key(&b.domain)?, what: b.what })
+    fn try_from(b: DomainChangedBody) -> Result<Self, BadLogEntry> {
+        Ok(Self { cause: b.cause.map(TryInto::try_into).transpose()?, domain: key(&b.domain)?, description: b.description })
     }
 }
 
 impl TryFrom<TokensUsedBody> for TokensUsed {
-    type Error = BadLeaf;
+    type Error = BadLogEntry;
 
-    fn try_from(b: TokensUsedBody) -> Result<Self, BadLeaf> {
-        let tokens = b.tokens.iter().map(|token| Token::parse(token).map_err(|_| BadLeaf::Field("tokens")));
+    fn try_from(b: TokensUsedBody) -> Result<Self, BadLogEntry> {
+        let tokens = b.tokens.iter().map(|token| CardToken::parse(token).map_err(|_| BadLogEntry::Field("tokens")));
         Ok(Self {
-            by: b.by.ok_or(BadLeaf::Field("by"))?.try_into()?,
-            action: Action::from_number(b.action).ok_or(BadLeaf::Field("action"))?,
+            cause: b.cause.ok_or(BadLogEntry::Field("by"))?.try_into()?,
+            action: Action::from_number(b.action).ok_or(BadLogEntry::Field("action"))?,
             domain: key(&b.domain)?,
             purpose: b.purpose,
             form: b.form,
             tokens: tokens.collect::<Result<_, _>>()?,
             rows: b.rows,
             refused: b.refused,
-            made: b.made.map(|bytes| digest("made", &bytes)).transpose()?,
+            created_digest: b.created_digest.map(|bytes| digest("made", &bytes)).transpose()?,
         })
     }
 }

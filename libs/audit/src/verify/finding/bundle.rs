@@ -1,8 +1,8 @@
 //! Findings about policy bundles.
 
 use tally_domain::activation::BundleName;
-use tally_domain::boot::BadStatement;
-use tally_domain::quorum::BadChange;
+use tally_domain::boot::BadSignedMessage;
+use tally_domain::quorum::BadRosterChange;
 use tally_domain::{Digest, NodeName, RequestId};
 
 /// A fault in a log's policy bundles.
@@ -11,10 +11,10 @@ use tally_domain::{Digest, NodeName, RequestId};
 pub enum BundleProblem {
     /// A signed message fails verification.
     #[error("the signed message about a policy bundle fails verification: {0}")]
-    Statement(BadStatement),
+    InvalidMessage(BadSignedMessage),
     /// A bundle was activated with too few votes, or with votes that disagree.
     #[error("a policy bundle became active without matching votes from a quorum of nodes: {0}")]
-    NoQuorum(BadStatement),
+    NoQuorum(BadSignedMessage),
     /// The activated bundle is not the successor of the active one.
     #[error("policy bundle {bundle} became active after {active}, which is not the one that precedes it")]
     BrokenChain {
@@ -24,19 +24,19 @@ pub enum BundleProblem {
         active: Digest,
     },
     /// The activated bundle changes the nodes in a way that is not safe.
-    #[error("policy bundle {version} became active with a change of nodes that is not allowed: {why}")]
-    Nodes {
+    #[error("policy bundle {version} became active with a change of nodes that is not allowed: {cause}")]
+    UnsafeNodeChange {
         /// Its number.
         version: u64,
         /// The rule that it breaks.
-        why: BadChange,
+        cause: BadRosterChange,
     },
     /// A former machine's log is not the one that this node saw.
     #[error(
         "the first {size} audit log entries of {node}'s former machine differ from those that it presented to this \
          node"
     )]
-    OtherFormerLog {
+    FormerLogDiffers {
         /// The former machine's name.
         node: NodeName,
         /// Number of log entries that it had presented.
@@ -46,7 +46,7 @@ pub enum BundleProblem {
     #[error(
         "policy bundle {bundle} became active after version {before}; a node never goes back to an earlier version"
     )]
-    WentBack {
+    Rollback {
         /// The activated bundle.
         bundle: BundleName,
         /// The version before.
@@ -60,7 +60,7 @@ pub enum BundleProblem {
     },
     /// The node started under another bundle than it had stopped under.
     #[error("the node started under policy bundle {now}, but {before} was active when it stopped")]
-    OtherAtStart {
+    ChangedAtStart {
         /// The bundle that was active when the node stopped.
         before: Digest,
         /// The bundle that it started with.
@@ -76,7 +76,7 @@ pub enum BundleProblem {
     },
     /// A decision used a bundle that was not active at the time.
     #[error("request {request} was decided under policy bundle {bundle}, while {active} was active here")]
-    DecidedUnderOther {
+    DecidedUnderInactive {
         /// The request.
         request: RequestId,
         /// The bundle that decided.
@@ -89,13 +89,13 @@ pub enum BundleProblem {
         "policy bundle {bundle} is a permissive change, but the node treated it as a restrictive change, which does \
          not wait for the time lock"
     )]
-    FalselyTight {
+    FalselyRestrictive {
         /// The bundle.
         bundle: BundleName,
     },
     /// The node logged another node's vote as its own.
     #[error("the vote for a policy bundle was signed by {by}, not by this node")]
-    NotItsOwn {
+    ForeignVote {
         /// The node that signed the vote.
         by: NodeName,
     },

@@ -1,7 +1,7 @@
 //! Findings about freezes.
 
-use super::Witness;
-use tally_domain::boot::BadStatement;
+use super::EntryRef;
+use tally_domain::boot::BadSignedMessage;
 use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 
 /// An invalid freeze or lift, or an action that ignores a freeze.
@@ -10,10 +10,10 @@ use tally_domain::{FreezeName, KekNumber, KeyName, NodeName, RequestId};
 pub enum FreezeProblem {
     /// A signed message fails verification.
     #[error("the signed message about freezes fails verification: {0}")]
-    Statement(BadStatement),
+    InvalidMessage(BadSignedMessage),
     /// Freezes were lifted by fewer than a majority, or by votes that disagree.
     #[error("freezes were lifted without matching votes from a majority of nodes: {0}")]
-    NoMajority(BadStatement),
+    NoMajority(BadSignedMessage),
     /// The node used a key after logging its freeze.
     #[error("key {key} was used for request {request} while freeze {freeze} was in force on this node")]
     UsedWhileFrozen {
@@ -39,31 +39,31 @@ pub enum FreezeProblem {
     NotPermitted,
     /// The node logged another node's unfreeze vote as its own.
     #[error("the unfreeze vote was signed by {by}, not by this node")]
-    NotItsOwn {
+    ForeignVote {
         /// The node that signed the vote.
         by: NodeName,
     },
     /// The node signed a message about a freeze or a key's retirement or destruction. Its own log continues past that
     /// time but lacks the message.
     #[error(
-        "{by} signed a message about a freeze or a key's retirement or destruction, as {shown_by} shows, but the \
+        "{by} signed a message about a freeze or a key's retirement or destruction, as {evidence_at} shows, but the \
          message is missing from its own log; entries were removed"
     )]
-    WordRemoved {
+    MessageRemoved {
         /// The node that signed it.
         by: NodeName,
         /// The log entry that contains the message.
-        shown_by: Witness,
+        evidence_at: EntryRef,
     },
     /// The log ends before a message that its node signed, while other logs continue long after it.
     #[error(
         "the log ends before {by} signed the message about a freeze or a key's retirement or destruction that \
-         {shown_by} shows; the log was truncated, or is an older export"
+         {evidence_at} shows; the log was truncated, or is an older export"
     )]
     EndsEarly {
         /// The node that signed it.
         by: NodeName,
         /// The log entry that contains the message.
-        shown_by: Witness,
+        evidence_at: EntryRef,
     },
 }

@@ -11,7 +11,7 @@ pub enum HomeProblem {
         "the quorum certificate for request {request} covers what home node {home} performs alone, but appears in \
          another node's log"
     )]
-    NotItsOwn {
+    ForeignCertificate {
         /// The request.
         request: RequestId,
         /// The home node that the certificate names.
@@ -37,7 +37,7 @@ pub enum HomeProblem {
         "the operation that the node performed for request {request} differs from what the quorum certificate \
          authorises"
     )]
-    OtherWork {
+    OperationMismatch {
         /// The request.
         request: RequestId,
     },

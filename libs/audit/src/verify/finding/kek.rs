@@ -19,7 +19,7 @@ pub enum KekProblem {
         "the operation that the node performed for request {request} with KEK {kek} differs from what the intent \
          specifies"
     )]
-    NotAsked {
+    IntentMismatch {
         /// The request.
         request: RequestId,
         /// The KEK.
@@ -36,7 +36,7 @@ pub enum KekProblem {
         "version {number} of KEK {kek} does not follow the previous version; a version number permanently \
          identifies one key"
     )]
-    NotNext {
+    OutOfSequence {
         /// The KEK.
         kek: KeyName,
         /// The version.
@@ -64,7 +64,7 @@ pub enum KekProblem {
     },
     /// An invalid state transition.
     #[error("invalid state transition: version {number} of KEK {kek} was {event} while it was {state}")]
-    Impossible {
+    InvalidTransition {
         /// The KEK.
         kek: KeyName,
         /// The version.
@@ -84,7 +84,7 @@ pub enum KekProblem {
     },
     /// A version changed without a request.
     #[error("version {number} of KEK {kek} was changed without a request")]
-    Unasked {
+    Unrequested {
         /// The KEK.
         kek: KeyName,
         /// The version.

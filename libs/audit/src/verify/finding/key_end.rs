@@ -1,15 +1,15 @@
 //! Findings about the retirement and destruction of keys.
 
-use tally_domain::boot::BadStatement;
+use tally_domain::boot::BadSignedMessage;
 use tally_domain::{KeyName, RequestId};
 
 /// An invalid retirement or destruction, or an action that ignores one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum KeyEndProblem {
+pub enum RetirementProblem {
     /// The certificate has too few votes, or votes that disagree.
     #[error("a key was retired or destroyed without matching votes from a majority of nodes: {0}")]
-    NoMajority(BadStatement),
+    NoMajority(BadSignedMessage),
     /// The node used a key after logging its retirement.
     #[error("key {key} was used for request {request} after the key was retired on this node")]
     UsedAfterRetirement {

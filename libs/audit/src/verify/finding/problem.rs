@@ -1,11 +1,11 @@
 //! All faults that verification can find. Topics with many faults have their own nested enums.
 
 use super::{
-    ApprovalProblem, BundleProblem, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem, Witness,
+    ApprovalProblem, BundleProblem, FreezeProblem, HomeProblem, KekProblem, RestoreProblem, TokenProblem, EntryRef,
 };
-use crate::event::BadLeaf;
+use crate::event::BadLogEntry;
 use crate::note::BadNote;
-use tally_domain::boot::BadStatement;
+use tally_domain::boot::BadSignedMessage;
 use tally_domain::cancel::BadCancellation;
 use tally_domain::intent::BadIntent;
 use tally_domain::vote::BadCertificate;
@@ -50,16 +50,16 @@ pub enum Problem {
     },
     /// The entry is malformed.
     #[error("{0}")]
-    Leaf(#[from] BadLeaf),
+    Entry(#[from] BadLogEntry),
     /// The entry belongs to another node's log.
-    #[error("the entry belongs to the audit log of {said}")]
+    #[error("the entry belongs to the audit log of {claimed}")]
     OtherNode {
         /// The node that it names.
-        said: NodeName,
+        claimed: NodeName,
     },
     /// The boot certificate fails verification.
     #[error("the boot certificate fails verification: {0}")]
-    BootCert(BadStatement),
+    BootCert(BadSignedMessage),
     /// The boot certificate is for another node or start.
     #[error("the boot certificate is for another node or another start of this node")]
     OtherBoot,
@@ -72,10 +72,10 @@ pub enum Problem {
         now: Incarnation,
     },
     /// The entry's incarnation is not that of the last logged start.
-    #[error("the entry belongs to node start {}, which is not the last start logged before it", .said.0)]
+    #[error("the entry belongs to node start {}, which is not the last start logged before it", .claimed.0)]
     NotBooted {
         /// The start that it names.
-        said: Incarnation,
+        claimed: Incarnation,
     },
     /// The recorded digest is not that of the envelope.
     #[error("the recorded digest does not match the intent")]
@@ -128,16 +128,16 @@ pub enum Problem {
         request: RequestId,
     },
     /// The risk provider attestations in an intent contradict its permit.
-    #[error("request {request} was permitted, but its risk provider attestations contradict that decision: {why}")]
-    AgainstStatements {
+    #[error("request {request} was permitted, but its risk provider attestations contradict that decision: {detail}")]
+    ContradictsAttestations {
         /// The request.
         request: RequestId,
         /// The rule, and what it needs.
-        why: String,
+        detail: String,
     },
     /// The vote fails verification.
     #[error("the vote fails verification: {0}")]
-    Vote(BadStatement),
+    Vote(BadSignedMessage),
     /// The vote of another node or start, recorded as its own.
     #[error("the vote was signed by {voter}, not by this node since its last logged start")]
     OtherVoter {
@@ -162,11 +162,11 @@ pub enum Problem {
     },
     /// Two requests were certified with overlapping reservations in a limit bucket.
     #[error(
-        "requests {request} and {other} were certified with overlapping reservations in limit bucket {line}: the limit was exceeded"
+        "requests {request} and {other} were certified with overlapping reservations in limit bucket {bucket}: the limit was exceeded"
     )]
-    ClaimsOverlap {
+    ReservationsOverlap {
         /// The limit bucket.
-        line: Digest,
+        bucket: Digest,
         /// The request.
         request: RequestId,
         /// The other request.
@@ -177,7 +177,7 @@ pub enum Problem {
         "{voter} voted for overlapping reservations on a limit for requests {request} and {other}: it is malicious \
          or was restored from an older copy; keep its votes as evidence"
     )]
-    ClaimedTwice {
+    ReservedTwice {
         /// The voter.
         voter: NodeName,
         /// The request.
@@ -234,7 +234,7 @@ pub enum Problem {
     },
     /// The promise to abandon an attempt fails verification.
     #[error("the promise to abandon an attempt fails verification: {0}")]
-    Abandonment(BadStatement),
+    Abandonment(BadSignedMessage),
     /// A node released a partial signature for an attempt that it had promised to abandon.
     #[error("{node} released a partial signature for request {request}, attempt {}, which it had promised to abandon", .attempt.0)]
     ReleasedAndAbandoned {
@@ -283,7 +283,7 @@ pub enum Problem {
     },
     /// One node assigned the same name to two different keys.
     #[error("{voter} gave the name {key} to two different keys: keep both logs as evidence")]
-    NameGivenTwice {
+    NameAssignedTwice {
         /// The voter.
         voter: NodeName,
         /// The name.
@@ -310,7 +310,7 @@ pub enum Problem {
     Restore(#[from] RestoreProblem),
     /// The key record fails verification.
     #[error("the key record fails verification: {0}")]
-    Key(BadStatement),
+    Key(BadSignedMessage),
     /// The key record is another cluster's.
     #[error("the record of key {key} belongs to another cluster")]
     OtherCluster {
@@ -341,7 +341,7 @@ pub enum Problem {
     },
     /// The node voted, and its own log continues past that time but lacks the vote.
     #[error(
-        "{voter} voted for request {request}, attempt {}, as {shown_by} shows, but its own log does not contain the vote; entries were removed",
+        "{voter} voted for request {request}, attempt {}, as {evidence_at} shows, but its own log does not contain the vote; entries were removed",
         .attempt.0
     )]
     VoteRemoved {
@@ -352,11 +352,11 @@ pub enum Problem {
         /// The attempt number.
         attempt: Attempt,
         /// Where its vote is.
-        shown_by: Witness,
+        evidence_at: EntryRef,
     },
     /// The node released a partial signature, and its own log continues past that time but lacks the release.
     #[error(
-        "request {request} has a signature, as {shown_by} shows, but the log does not record that {signer} released \
+        "request {request} has a signature, as {evidence_at} shows, but the log does not record that {signer} released \
          its partial signature for attempt {}; entries were removed",
         .attempt.0
     )]
@@ -368,11 +368,11 @@ pub enum Problem {
         /// The attempt number.
         attempt: Attempt,
         /// Where the signature is.
-        shown_by: Witness,
+        evidence_at: EntryRef,
     },
     /// The log ends before an action of its node, while other logs continue long after it.
     #[error(
-        "the log ends before {node} took part in request {request}, attempt {}, as {shown_by} shows; the log was \
+        "the log ends before {node} took part in request {request}, attempt {}, as {evidence_at} shows; the log was \
          truncated, or it is an older export",
         .attempt.0
     )]
@@ -384,7 +384,7 @@ pub enum Problem {
         /// The attempt number.
         attempt: Attempt,
         /// The evidence.
-        shown_by: Witness,
+        evidence_at: EntryRef,
     },
     /// A fault concerning a KEK.
     #[error("{0}")]
@@ -397,7 +397,7 @@ pub enum Problem {
     Freeze(#[from] FreezeProblem),
     /// A fault concerning a key's retirement or destruction.
     #[error(transparent)]
-    KeyEnd(#[from] super::KeyEndProblem),
+    Retirement(#[from] super::RetirementProblem),
     /// A fault concerning approvals.
     #[error("{0}")]
     Approval(#[from] ApprovalProblem),

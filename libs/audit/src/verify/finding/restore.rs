@@ -1,7 +1,7 @@
 //! Findings about the acceptance of a restored node.
 
 use tally_domain::NodeName;
-use tally_domain::boot::BadStatement;
+use tally_domain::boot::BadSignedMessage;
 
 /// A fault in the acceptance by another node's operator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -9,11 +9,11 @@ use tally_domain::boot::BadStatement;
 pub enum RestoreProblem {
     /// The acceptance fails verification.
     #[error("the signed acceptance of this node's restore fails verification: {0}")]
-    Statement(BadStatement),
+    InvalidMessage(BadSignedMessage),
     /// It is about another node.
-    #[error("the operator's acceptance is for a restore of {said}, not of this node")]
+    #[error("the operator's acceptance is for a restore of {claimed}, not of this node")]
     OtherNode {
         /// The node that it names.
-        said: NodeName,
+        claimed: NodeName,
     },
 }

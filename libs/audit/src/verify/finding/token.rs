@@ -18,7 +18,7 @@ pub enum TokenProblem {
     #[error(
         "the node's operation for request {request} in token domain {domain} differs from what the intent specifies"
     )]
-    NotAsked {
+    IntentMismatch {
         /// The request.
         request: RequestId,
         /// The domain.

@@ -5,15 +5,15 @@ use tally_domain::NodeName;
 
 /// An entry in another node's log that serves as evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Witness {
+pub struct EntryRef {
     /// The node that owns the log.
     pub node: NodeName,
     /// Index of the entry.
-    pub leaf: u64,
+    pub entry_index: u64,
 }
 
-impl fmt::Display for Witness {
+impl fmt::Display for EntryRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}'s log entry {}", self.node, self.leaf)
+        write!(f, "{}'s log entry {}", self.node, self.entry_index)
     }
 }

@@ -2,9 +2,9 @@
 //! signature in the same log. No vote or signature may follow a rejection or a cancellation.
 
 use super::{Request, Walk};
-use crate::event::Waiting;
+use crate::event::ApprovalPending;
 use crate::verify::ApprovalLine;
-use crate::verify::basis::Approvers;
+use crate::verify::basis::BundleRules;
 use crate::verify::finding::{ApprovalProblem, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::approval::Verdict;
@@ -13,7 +13,7 @@ use tally_domain::dsse::{Envelope, content_digest};
 use tally_domain::outcome::Outcome;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::vote::VoteBody;
-use tally_domain::{Action, Approval, Digest, Intent, PersonName, RequestId};
+use tally_domain::{Action, Approval, Digest, Intent, ApproverName, RequestId};
 
 /// Maximum time between a permit decision and its entry. A permit is logged again when limit budget becomes available,
 /// which can be at the end of the longest call.
@@ -24,7 +24,7 @@ const DECIDED_BEFORE_MS: u64 = 2 * 60 * 1_000;
 pub(super) struct Trace {
     /// By the digest that votes name them by.
     approvals: BTreeMap<Digest, Approval>,
-    rejected: BTreeMap<Request, PersonName>,
+    rejected: BTreeMap<Request, ApproverName>,
     cancelled: BTreeSet<Request>,
     /// Rule and bundle of the last permit.
     permitted_by: BTreeMap<Request, (String, Digest)>,
@@ -38,15 +38,15 @@ impl Trace {
 
 impl Walk<'_> {
     /// Checks that a request pending approval matches an intent that its client signed.
-    pub(super) fn waiting(&self, waiting: &Waiting) -> Result<(), Problem> {
-        let request = waiting.request_id;
-        let intent = self.intents.get(&waiting.intent_digest).and_then(|intent| intent.as_ref().ok());
+    pub(super) fn approval_pending(&self, pending: &ApprovalPending) -> Result<(), Problem> {
+        let request = pending.request_id;
+        let intent = self.intents.get(&pending.intent_digest).and_then(|intent| intent.as_ref().ok());
         match intent {
             None => Err(Problem::PermitWithoutIntent { request }),
-            Some(i) if (&i.tenant, i.request_id) != (&waiting.tenant, request) => {
+            Some(i) if (&i.tenant, i.request_id) != (&pending.tenant, request) => {
                 Err(Problem::IntentMismatch { request, field: "request_id" })
             }
-            Some(i) if i.expires_at != waiting.expires_at => {
+            Some(i) if i.expires_at != pending.expires_at => {
                 Err(Problem::IntentMismatch { request, field: "expires_at" })
             }
             Some(_) => Ok(()),
@@ -55,14 +55,14 @@ impl Walk<'_> {
 
     pub(super) fn approval(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let approval = Approval::read_checked(envelope).map_err(ApprovalProblem::from)?;
-        if let Some(approvers) = self.approvers_of(approval.bundle) {
-            let person = approval.person.clone();
-            let keys = approvers.keys(&person).ok_or(ApprovalProblem::UnknownPerson { person })?;
-            Approval::open(envelope, &keys).map_err(ApprovalProblem::from)?;
+        if let Some(rules) = self.rules_of(approval.bundle) {
+            let approver = approval.approver.clone();
+            let keys = rules.keys(&approver).ok_or(ApprovalProblem::UnknownApprover { approver })?;
+            Approval::verify(envelope, &keys).map_err(ApprovalProblem::from)?;
         }
-        let (person, request) = (approval.person.clone(), approval.request_id);
+        let (approver, request) = (approval.approver.clone(), approval.request_id);
         if !matches!(self.intents.get(&approval.intent_digest), Some(Ok(_))) {
-            return Err(ApprovalProblem::WithoutIntent { person, request }.into());
+            return Err(ApprovalProblem::WithoutIntent { approver, request }.into());
         }
         let key = envelope.signatures.first().map(|signature| signature.key_id.clone()).unwrap_or_default();
         self.report.approvals.push(ApprovalLine {
@@ -72,42 +72,42 @@ impl Walk<'_> {
         });
         match approval.verdict {
             Verdict::Approve => drop(self.approvals.approvals.insert(content_digest(envelope), approval)),
-            Verdict::Reject => drop(self.approvals.rejected.insert((approval.tenant, request), person)),
+            Verdict::Reject => drop(self.approvals.rejected.insert((approval.tenant, request), approver)),
         }
         Ok(())
     }
 
     pub(super) fn cancelled(&mut self, envelope: &Envelope) -> Result<(), Problem> {
         let client = Cancellation::claimed_client(envelope).map_err(Problem::Cancellation)?;
-        let known = self.roster.client(&client).ok_or(Problem::UnknownClient { client })?;
-        let asked = known.open_cancellation(envelope).map_err(Problem::Cancellation)?;
-        if asked.tenant != known.tenant {
-            return Err(Problem::OtherTenant { client: asked.client });
+        let roster_client = self.roster.client(&client).ok_or(Problem::UnknownClient { client })?;
+        let cancellation = roster_client.verify_cancellation(envelope).map_err(Problem::Cancellation)?;
+        if cancellation.tenant != roster_client.tenant {
+            return Err(Problem::OtherTenant { client: cancellation.client });
         }
-        self.approvals.cancelled.insert((asked.tenant, asked.request_id));
+        self.approvals.cancelled.insert((cancellation.tenant, cancellation.request_id));
         Ok(())
     }
 
     /// Checks that a reported outcome is signed by a client of the request's tenant.
     pub(super) fn reported(&self, envelope: &Envelope) -> Result<(), Problem> {
-        Outcome::open(envelope, self.roster).map(drop).ok_or(Problem::Outcome)
+        Outcome::verify(envelope, self.roster).map(drop).ok_or(Problem::Outcome)
     }
 
     /// Returns the risk provider attestations under which the current entry permits an intent.
-    pub(super) fn statements(&self, intent: &Intent, rule: &str, bundle: Digest) -> Result<Vec<String>, Problem> {
-        let Some(known) = self.approvers_of(bundle).filter(|_| intent.action == Action::Sign) else {
+    pub(super) fn attestations(&self, intent: &Intent, rule: &str, bundle: Digest) -> Result<Vec<String>, Problem> {
+        let Some(rules) = self.rules_of(bundle).filter(|_| intent.action == Action::Sign) else {
             return Ok(Vec::new());
         };
-        let checked = known.statements(rule, intent, self.time.minus(DECIDED_BEFORE_MS));
-        checked.map_err(|why| Problem::AgainstStatements { request: intent.request_id, why })
+        let checked = rules.attestations(rule, intent, self.time.minus(DECIDED_BEFORE_MS));
+        checked.map_err(|detail| Problem::ContradictsAttestations { request: intent.request_id, detail })
     }
 
-    fn approvers_of(&self, bundle: Digest) -> Option<&dyn Approvers> {
-        self.approvers.iter().copied().find(|a| a.bundle() == bundle)
+    fn rules_of(&self, bundle: Digest) -> Option<&dyn BundleRules> {
+        self.rules.iter().copied().find(|a| a.bundle() == bundle)
     }
 
     /// Fails if this node has already logged the request's cancellation.
-    pub(super) fn is_not_cancelled(&self, request: &Request) -> Result<(), Problem> {
+    pub(super) fn check_not_cancelled(&self, request: &Request) -> Result<(), Problem> {
         match self.approvals.cancelled.contains(request) {
             true => Err(Problem::AfterCancellation { request: request.1 }),
             false => Ok(()),
@@ -115,18 +115,18 @@ impl Walk<'_> {
     }
 
     /// Fails if the request was rejected by an approver or cancelled.
-    fn is_not_rejected(&self, request: &Request) -> Result<(), Problem> {
+    fn check_not_rejected(&self, request: &Request) -> Result<(), Problem> {
         match self.approvals.rejected.get(request).cloned() {
-            Some(person) => Err(ApprovalProblem::AfterRejection { request: request.1, person }.into()),
-            None => self.is_not_cancelled(request),
+            Some(approver) => Err(ApprovalProblem::AfterRejection { request: request.1, approver }.into()),
+            None => self.check_not_cancelled(request),
         }
     }
 
     /// Checks that the approvals named by a vote are in the log, apply to this request, and satisfy the rule.
-    pub(super) fn vote_is_approved(&self, body: &VoteBody) -> Result<(), Problem> {
+    pub(super) fn check_vote_approvals(&self, body: &VoteBody) -> Result<(), Problem> {
         let request = body.request_id;
-        self.is_not_rejected(&(body.tenant.clone(), request))?;
-        let mut persons = BTreeSet::new();
+        self.check_not_rejected(&(body.tenant.clone(), request))?;
+        let mut approved_by = BTreeSet::new();
         for digest in &body.approvals {
             let approval = self.approvals.approvals.get(digest).ok_or(ApprovalProblem::NotInLog { request })?;
             let fits = [
@@ -134,35 +134,35 @@ impl Walk<'_> {
                 ("intent_digest", approval.intent_digest == body.intent_digest),
                 ("bundle", approval.bundle == body.bundle),
                 ("expires_at", approval.expires_at.plus(CLOCK_TOLERANCE_MS) > self.time),
-                ("person", persons.insert(approval.person.clone())),
+                ("person", approved_by.insert(approval.approver.clone())),
             ];
             if let Some((field, _)) = fits.into_iter().find(|(_, fits)| !fits) {
-                return Err(ApprovalProblem::DoesNotCount { request, person: approval.person.clone(), field }.into());
+                return Err(ApprovalProblem::Mismatch { request, approver: approval.approver.clone(), field }.into());
             }
         }
-        self.are_enough(request, body.intent_digest, &body.rule, body.bundle, &persons)
+        self.check_enough_approvals(request, body.intent_digest, &body.rule, body.bundle, &approved_by)
     }
 
     /// A key in an HSM signs without votes, so the approvals earlier in the log must be enough.
-    pub(super) fn resident_is_approved(&self, request: &Request, intent: Digest) -> Result<(), Problem> {
-        self.is_not_rejected(request)?;
+    pub(super) fn check_logged_approvals(&self, request: &Request, intent: Digest) -> Result<(), Problem> {
+        self.check_not_rejected(request)?;
         let Some((rule, bundle)) = self.approvals.permitted_by.get(request) else { return Ok(()) };
         let counts = |a: &&Approval| a.intent_digest == intent && a.bundle == *bundle;
-        let persons = self.approvals.approvals.values().filter(counts).map(|a| a.person.clone()).collect();
-        self.are_enough(request.1, intent, rule, *bundle, &persons)
+        let approved_by = self.approvals.approvals.values().filter(counts).map(|a| a.approver.clone()).collect();
+        self.check_enough_approvals(request.1, intent, rule, *bundle, &approved_by)
     }
 
-    fn are_enough(
+    fn check_enough_approvals(
         &self,
         request: RequestId,
         intent: Digest,
         rule: &str,
         bundle: Digest,
-        persons: &BTreeSet<PersonName>,
+        approved_by: &BTreeSet<ApproverName>,
     ) -> Result<(), Problem> {
-        let Some(approvers) = self.approvers_of(bundle) else { return Ok(()) };
+        let Some(rules) = self.rules_of(bundle) else { return Ok(()) };
         let Some(Ok(intent)) = self.intents.get(&intent) else { return Ok(()) };
-        if approvers.enough(rule, &intent.client, persons) {
+        if rules.is_satisfied(rule, &intent.client, approved_by) {
             Ok(())
         } else {
             Err(ApprovalProblem::NotEnough { request, rule: rule.to_owned() }.into())

@@ -4,13 +4,13 @@ use super::Walk;
 use crate::event::BundleEvent;
 use crate::verify::finding::{BundleProblem, Problem};
 use crate::verify::machines::{LastSeen, Machine};
-use crate::verify::warning::Oddity;
+use crate::verify::warning::WarningKind;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::activation::{BundleCertificate, BundleName, BundleVeto, BundleVote, VetoSpec};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::{Envelope, content_digest};
-use tally_domain::quorum::{Change, may_follow};
+use tally_domain::quorum::{RosterChange, check_successor};
 use tally_domain::{Action, Digest, Intent, NodeName, RequestId, UnixMillis};
 
 /// The bundles of a log.
@@ -38,27 +38,27 @@ impl Walk<'_> {
         if before.is_none() && self.joined {
             self.bundles.joined_under = Some(bundle);
         }
-        self.follow(bundle);
+        self.adopt_roster(bundle);
         match before {
-            Some(before) if before != bundle && self.known.get(&before).is_some() => {
-                Err(BundleProblem::OtherAtStart { before, now: bundle }.into())
+            Some(before) if before != bundle && self.signed_bundles.get(&before).is_some() => {
+                Err(BundleProblem::ChangedAtStart { before, now: bundle }.into())
             }
             _ => Ok(()),
         }
     }
 
     /// Takes the roster of the bundle that has become active.
-    fn follow(&mut self, bundle: Digest) {
-        if let Some(facts) = self.known.get(&bundle) {
+    fn adopt_roster(&mut self, bundle: Digest) {
+        if let Some(facts) = self.signed_bundles.get(&bundle) {
             self.roster = &facts.roster;
             self.bundles.version = facts.name.version;
         }
     }
 
-    pub(super) fn is_active(&self, request: RequestId, bundle: Digest) -> Result<(), Problem> {
+    pub(super) fn check_active(&self, request: RequestId, bundle: Digest) -> Result<(), Problem> {
         match self.bundles.active {
             Some(active) if active != bundle => {
-                Err(BundleProblem::DecidedUnderOther { request, bundle, active }.into())
+                Err(BundleProblem::DecidedUnderInactive { request, bundle, active }.into())
             }
             _ => Ok(()),
         }
@@ -66,14 +66,14 @@ impl Walk<'_> {
 
     pub(super) fn bundle(&mut self, event: &BundleEvent) -> Result<(), Problem> {
         match event {
-            BundleEvent::Began { envelope } => self.bundle_began(envelope),
-            BundleEvent::Seen { envelope, tightens } => self.bundle_seen(envelope, *tightens),
-            BundleEvent::Voted { statement } => self.bundle_voted(statement),
-            BundleEvent::Vetoed { statement } => self.bundle_vetoed(statement),
+            BundleEvent::Pinned { envelope } => self.bundle_pinned(envelope),
+            BundleEvent::Seen { envelope, restrictive } => self.bundle_seen(envelope, *restrictive),
+            BundleEvent::Voted { message } => self.bundle_voted(message),
+            BundleEvent::Vetoed { message } => self.bundle_vetoed(message),
             BundleEvent::Activated { certificate, .. } => self.bundle_activated(certificate),
             BundleEvent::MachineLeft { node, size, root } => {
                 let machine = Machine::of(self.roster, node);
-                self.bundles.left.push(LastSeen { leaf: self.leaf, machine, size: *size, root: *root });
+                self.bundles.left.push(LastSeen { entry_index: self.entry_index, machine, size: *size, root: *root });
                 Ok(())
             }
             // A fork is a fault of the admins, not of the node.
@@ -81,55 +81,55 @@ impl Walk<'_> {
         }
     }
 
-    fn bundle_began(&mut self, envelope: &[u8]) -> Result<(), Problem> {
+    fn bundle_pinned(&mut self, envelope: &[u8]) -> Result<(), Problem> {
         let found = digest(envelope)?;
-        match self.known.first() {
+        match self.signed_bundles.first() {
             Some(pinned) if pinned != found && !self.joined => Err(BundleProblem::NotPinned { pinned, found }.into()),
             _ if self.bundles.active != Some(found) => {
                 let now = self.bundles.active.unwrap_or(found);
-                Err(BundleProblem::OtherAtStart { before: found, now }.into())
+                Err(BundleProblem::ChangedAtStart { before: found, now }.into())
             }
             _ => Ok(()),
         }
     }
 
-    fn bundle_seen(&mut self, envelope: &[u8], tightens: bool) -> Result<(), Problem> {
+    fn bundle_seen(&mut self, envelope: &[u8], restrictive: bool) -> Result<(), Problem> {
         let digest = digest(envelope)?;
-        self.bundles.seen.insert(digest, (self.time, tightens));
-        if !self.known.are_given() {
+        self.bundles.seen.insert(digest, (self.time, restrictive));
+        if !self.signed_bundles.are_supplied() {
             return Ok(());
         }
-        let facts = self.known.get(&digest).ok_or(BundleProblem::NotSigned { digest })?;
-        if tightens && !facts.tightens {
-            return Err(BundleProblem::FalselyTight { bundle: facts.name }.into());
+        let facts = self.signed_bundles.get(&digest).ok_or(BundleProblem::NotSigned { digest })?;
+        if restrictive && !facts.restrictive {
+            return Err(BundleProblem::FalselyRestrictive { bundle: facts.name }.into());
         }
         Ok(())
     }
 
-    fn bundle_voted(&mut self, statement: &Statement) -> Result<(), Problem> {
-        let (by, vote) = BundleVote::open(statement, self.roster).map_err(BundleProblem::Statement)?;
+    fn bundle_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (by, vote) = BundleVote::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
         if by != self.report.node {
-            return Err(BundleProblem::NotItsOwn { by }.into());
+            return Err(BundleProblem::ForeignVote { by }.into());
         }
-        self.bundles.votes.push((self.leaf, by, vote.previous, vote.bundle.digest));
-        let next = self.known.get(&vote.bundle.digest);
-        let change = next.map(|next| Change::between(self.roster, &next.roster)).unwrap_or_default();
-        if self.bundles.vetoed.get(&vote.bundle.digest).is_some_and(|by| !by.is_subset(&change.gone)) {
+        self.bundles.votes.push((self.entry_index, by, vote.previous, vote.bundle.digest));
+        let next = self.signed_bundles.get(&vote.bundle.digest);
+        let change = next.map(|next| RosterChange::between(self.roster, &next.roster)).unwrap_or_default();
+        if self.bundles.vetoed.get(&vote.bundle.digest).is_some_and(|by| !by.is_subset(&change.removed)) {
             return Err(BundleProblem::VotedVetoed { bundle: vote.bundle }.into());
         }
-        let wait = self.known.get(&vote.previous).map_or(0, |before| before.loosening_delay_ms);
+        let time_lock = self.signed_bundles.get(&vote.previous).map_or(0, |before| before.time_lock_ms);
         let seen = self.bundles.seen.get(&vote.bundle.digest);
         // A change of nodes waits for the operators instead.
-        let waits = change.is_empty();
+        let is_time_locked = change.is_empty();
         // A development setup may shorten the time lock, so this is only a warning.
-        if waits && seen.is_some_and(|(at, tightens)| !tightens && self.time < at.plus(wait)) {
-            self.warn(Oddity::VotedEarly { version: vote.bundle.version });
+        if is_time_locked && seen.is_some_and(|(at, restrictive)| !restrictive && self.time < at.plus(time_lock)) {
+            self.warn(WarningKind::VotedEarly { version: vote.bundle.version });
         }
         Ok(())
     }
 
-    fn bundle_vetoed(&mut self, statement: &Statement) -> Result<(), Problem> {
-        let (by, veto) = BundleVeto::open(statement, self.roster).map_err(BundleProblem::Statement)?;
+    fn bundle_vetoed(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (by, veto) = BundleVeto::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
         self.bundles.vetoed.entry(veto.bundle.digest).or_default().insert(by.clone());
         if by != self.report.node || self.veto_was_permitted(&veto) {
             return Ok(());
@@ -138,47 +138,47 @@ impl Walk<'_> {
     }
 
     fn veto_was_permitted(&self, veto: &BundleVeto) -> bool {
-        let asked = |intent: &Intent| {
+        let matches_intent = |intent: &Intent| {
             let spec = VetoSpec::from_bytes(&intent.content);
             intent.action == Action::VetoPolicy && spec.is_ok_and(|spec| spec.bundle == veto.bundle)
         };
         let intent = self.intents.get(&veto.intent).and_then(|intent| intent.as_ref().ok());
-        intent.is_some_and(|i| asked(i) && self.has_permitted(&(i.tenant.clone(), i.request_id), veto.intent))
+        intent.is_some_and(|i| matches_intent(i) && self.has_permitted(&(i.tenant.clone(), i.request_id), veto.intent))
     }
 
     fn bundle_activated(&mut self, certificate: &BundleCertificate) -> Result<(), Problem> {
-        let vote = certificate.open(self.roster).map_err(BundleProblem::NoQuorum)?;
-        for statement in &certificate.votes {
-            let (by, vote) = BundleVote::open(statement, self.roster).map_err(BundleProblem::Statement)?;
-            self.bundles.votes.push((self.leaf, by, vote.previous, vote.bundle.digest));
+        let vote = certificate.verify(self.roster).map_err(BundleProblem::NoQuorum)?;
+        for message in &certificate.votes {
+            let (by, vote) = BundleVote::verify(message, self.roster).map_err(BundleProblem::InvalidMessage)?;
+            self.bundles.votes.push((self.entry_index, by, vote.previous, vote.bundle.digest));
         }
         let BundleName { version, digest } = vote.bundle;
-        self.bundles.activations.push((self.leaf, vote.previous, digest));
+        self.bundles.activations.push((self.entry_index, vote.previous, digest));
         let (before, active) = (self.bundles.version, self.bundles.active.replace(digest));
         self.bundles.version = version;
         let voters = self.roster;
-        self.follow(digest);
+        self.adopt_roster(digest);
         if let Some(active) = active.filter(|active| *active != vote.previous) {
             return Err(BundleProblem::BrokenChain { bundle: vote.bundle, active }.into());
         }
         if version <= before {
-            return Err(BundleProblem::WentBack { bundle: vote.bundle, before }.into());
+            return Err(BundleProblem::Rollback { bundle: vote.bundle, before }.into());
         }
-        if self.known.are_given() && self.known.get(&digest).is_none() {
+        if self.signed_bundles.are_supplied() && self.signed_bundles.get(&digest).is_none() {
             return Err(BundleProblem::NotSigned { digest }.into());
         }
-        let change = may_follow(voters, self.roster).map_err(|why| BundleProblem::Nodes { version, why })?;
-        if !change.gone.is_subset(&vote.without) {
-            return Err(BundleProblem::NoQuorum(tally_domain::boot::BadStatement::UnknownNode).into());
+        let change = check_successor(voters, self.roster).map_err(|cause| BundleProblem::UnsafeNodeChange { version, cause })?;
+        if !change.removed.is_subset(&vote.excluded) {
+            return Err(BundleProblem::NoQuorum(tally_domain::boot::BadSignedMessage::UnknownNode).into());
         }
-        for node in &vote.without - &change.gone {
-            self.warn(Oddity::CountedOut { version, node });
+        for node in &vote.excluded - &change.removed {
+            self.warn(WarningKind::NodeExcluded { version, node });
         }
         Ok(())
     }
 }
 
 fn digest(envelope: &[u8]) -> Result<Digest, BundleProblem> {
-    let malformed = BundleProblem::Statement(tally_domain::boot::BadStatement::Malformed);
+    let malformed = BundleProblem::InvalidMessage(tally_domain::boot::BadSignedMessage::Malformed);
     Envelope::decode(envelope).map(|envelope| content_digest(&envelope)).map_err(|_| malformed)
 }

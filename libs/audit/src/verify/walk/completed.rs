@@ -3,8 +3,8 @@
 use super::Walk;
 use crate::event::LoggedSignature;
 use crate::verify::finding::Problem;
-use crate::verify::ledger::{Completion, Fact, How, Request};
-use crate::verify::signature::{self, MadeWith};
+use crate::verify::ledger::{Completion, Fact, SigningMethod, Request};
+use crate::verify::signature::{self, KeyKind};
 use std::rc::Rc;
 use tally_domain::signatures::RawDigest;
 use tally_domain::{Attempt, ContentKind, Digest, Intent};
@@ -17,26 +17,26 @@ impl Walk<'_> {
         completion: Completion,
     ) -> Result<(), Problem> {
         let request_id = request.1;
-        let made = signature::all_verify(&completion.signatures).ok_or(Problem::Signature { request: request_id })?;
+        let logged = signature::all_verify(&completion.signatures).ok_or(Problem::Signature { request: request_id })?;
         self.signatures.insert(request.clone(), completion.signatures.len() as u64);
-        let how = match made {
-            MadeWith::Resident => {
+        let method = match logged {
+            KeyKind::Hsm => {
                 if !self.has_permitted(&request, intent_digest) {
                     return Err(Problem::SignatureNotPermitted { request: request_id });
                 }
-                self.is_not_frozen(&completion.key, request_id)?;
-                self.resident_is_approved(&request, intent_digest)?;
-                self.is_cleared(&request, signature::digest_in_votes(made, &completion.signatures))?;
-                How::Resident
+                self.check_not_frozen(&completion.key, request_id)?;
+                self.check_logged_approvals(&request, intent_digest)?;
+                self.check_cleared(&request, signature::digest_in_votes(logged, &completion.signatures))?;
+                SigningMethod::Hsm
             }
-            MadeWith::Threshold(scheme) => {
+            KeyKind::Threshold(scheme) => {
                 let votes = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
-                How::Threshold { scheme, voted: votes.count() > 0 }
+                SigningMethod::Threshold { scheme, voted: votes.count() > 0 }
             }
         };
         let intent = self.intents.get(&intent_digest).and_then(|intent| intent.as_ref().ok());
         let differs = intent.and_then(|intent| differing_field(intent, &request, &completion));
-        self.fact(Fact::Completion { request, intent_digest, completion: Rc::new(completion), how });
+        self.add_fact(Fact::Completion { request, intent_digest, completion: Rc::new(completion), method });
         differs.map_or(Ok(()), |field| Err(Problem::IntentMismatch { request: request_id, field }))
     }
 }
@@ -53,7 +53,7 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
         signatures if intent.kind == ContentKind::RawDigests => (!are_listed(intent, signatures)).then_some("content"),
         // Which children sign follows from the transaction, which only nodes decode. The votes are for these very digests.
         signatures if matches!(intent.kind, ContentKind::Psbt | ContentKind::SolanaTransaction) => {
-            signatures.iter().any(|made| !made.path.steps().starts_with(intent.path.steps())).then_some("path")
+            signatures.iter().any(|logged| !logged.path.steps().starts_with(intent.path.steps())).then_some("path")
         }
         [only] => (only.path != intent.path).then_some("path"),
         _ => Some("content"),
@@ -63,6 +63,6 @@ fn differing_field(intent: &Intent, request: &Request, completion: &Completion) 
 /// Whether the signatures are exactly those of the intent's list of raw digests, in its order.
 fn are_listed(intent: &Intent, signatures: &[LoggedSignature]) -> bool {
     let Ok(list) = RawDigest::decode_list(&intent.content) else { return false };
-    let asked = list.iter().map(|raw| (raw.path.within(&intent.path), raw.to_bytes()));
-    asked.eq(signatures.iter().map(|made| (Some(&made.path), made.to_sign.clone())))
+    let requested = list.iter().map(|raw| (raw.path.within(&intent.path), raw.to_bytes()));
+    requested.eq(signatures.iter().map(|logged| (Some(&logged.path), logged.to_sign.clone())))
 }

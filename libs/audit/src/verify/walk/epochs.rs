@@ -2,37 +2,37 @@
 //! share must not be erased.
 
 use super::Walk;
-use crate::verify::finding::{KeyEndProblem, Problem};
+use crate::verify::finding::{RetirementProblem, Problem};
 use crate::verify::machines::Machine;
 use tally_domain::Intent;
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyRecord;
-use tally_domain::key::change::{Holders, ShareOrder};
+use tally_domain::key::change::{Holders, ShareChangeParams};
 use tally_domain::key::epoch::{EpochCertificate, EpochVote};
 
 impl Walk<'_> {
-    pub(super) fn epoch_voted(&mut self, statement: &Statement) -> Result<(), Problem> {
+    pub(super) fn epoch_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
         let (by, EpochVote { record, request_id: request, intent }) =
-            EpochVote::open(statement, self.roster).map_err(Problem::Vote)?;
+            EpochVote::verify(message, self.roster).map_err(Problem::Vote)?;
         if by != self.report.node {
             return Err(Problem::OtherVoter { voter: by });
         }
-        self.word(self.machine.clone(), statement);
+        self.record_message(self.machine.clone(), message);
         let before = Holders::of(self.active_record(&record).unwrap_or(&record));
-        let asked = |i: &Intent| {
-            let after = ShareOrder::from_bytes(i.action, &i.content).and_then(|order| order.change.after(&before));
+        let matches_intent = |i: &Intent| {
+            let after = ShareChangeParams::from_bytes(i.action, &i.content).and_then(|params| params.change.after(&before));
             (&i.key, &i.tenant, i.request_id) == (&record.name, &record.tenant, request)
                 && after.is_ok_and(|after| after == Holders::of(&record))
         };
-        self.was_asked(intent, asked).map_err(|_| Problem::VoteNotPermitted { request })?;
-        self.resident_is_approved(&(record.tenant, request), intent)
+        self.check_permitted(intent, matches_intent).map_err(|_| Problem::VoteNotPermitted { request })?;
+        self.check_logged_approvals(&(record.tenant, request), intent)
     }
 
     pub(super) fn epoch_active(&mut self, certificate: &EpochCertificate) -> Result<(), Problem> {
-        let (_, then) = self.open_past(|then| certificate.open(then)).map_err(Problem::Key)?;
-        for statement in &certificate.votes {
-            let (by, _) = EpochVote::open(statement, then).map_err(Problem::Vote)?;
-            self.shown_word(Machine::of(then, &by), statement);
+        let (_, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
+        for message in &certificate.votes {
+            let (by, _) = EpochVote::verify(message, roster).map_err(Problem::Vote)?;
+            self.record_evidence(Machine::of(roster, &by), message);
         }
         self.key_active(&certificate.holders)
     }
@@ -40,7 +40,7 @@ impl Walk<'_> {
     pub(super) fn epoch_erased(&mut self, record: &[u8]) -> Result<(), Problem> {
         let record = KeyRecord::from_bytes(record).map_err(Problem::Key)?;
         if self.active_record(&record).is_some_and(|active| active.epoch == record.epoch) {
-            return Err(KeyEndProblem::ErasedUncertified { key: record.name }.into());
+            return Err(RetirementProblem::ErasedUncertified { key: record.name }.into());
         }
         Ok(())
     }

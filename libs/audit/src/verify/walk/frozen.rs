@@ -1,10 +1,10 @@
 //! Checks one log's freezes: the node does nothing that a freeze in force stops, and signs only permitted statements.
 
 use super::Walk;
-use crate::verify::finding::{FreezeProblem, Problem, Witness};
+use crate::verify::finding::{FreezeProblem, Problem, EntryRef};
 use crate::verify::machines::Machine;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::boot::Statement;
+use tally_domain::boot::SignedMessage;
 use tally_domain::dsse::content_digest;
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::{Action, Digest, Freeze, FreezeName, Intent, KekNumber, KeyName, RequestId, Scope, UnixMillis};
@@ -18,71 +18,71 @@ pub(in crate::verify) struct Trace {
     /// others can change.
     pub(in crate::verify) own: BTreeSet<Digest>,
     /// Messages signed by other nodes.
-    pub(in crate::verify) others: Vec<Word>,
+    pub(in crate::verify) others: Vec<PeerMessage>,
 }
 
 /// Another node's signed message, and its position in the log.
-pub(in crate::verify) struct Word {
+pub(in crate::verify) struct PeerMessage {
     pub(in crate::verify) by: Machine,
     pub(in crate::verify) digest: Digest,
     pub(in crate::verify) time: UnixMillis,
-    pub(in crate::verify) leaf: u64,
+    pub(in crate::verify) entry_index: u64,
 }
 
 impl Walk<'_> {
-    pub(super) fn frozen(&mut self, statement: &Statement) -> Result<(), Problem> {
-        let ((by, freeze), then) =
-            self.open_past(|then| Freeze::open(statement, then)).map_err(FreezeProblem::Statement)?;
+    pub(super) fn frozen(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let ((by, freeze), roster) =
+            self.verify_with_history(|roster| Freeze::verify(message, roster)).map_err(FreezeProblem::InvalidMessage)?;
         let name = FreezeName { by: by.clone(), id: freeze.id };
-        let asked = |intent: &Intent| {
+        let matches_intent = |intent: &Intent| {
             let spec = FreezeSpec::from_bytes(&intent.content);
             intent.action == Action::Freeze && spec.is_ok_and(|spec| spec.scope == freeze.scope)
         };
-        let by = Machine::of(then, &by);
+        let by = Machine::of(roster, &by);
         let own = by == self.machine;
-        self.word(by, statement);
+        self.record_message(by, message);
         if !self.freezes.lifted.contains(&name) {
             self.freezes.in_force.insert(name, freeze.scope.clone());
         }
-        if own { self.was_asked(freeze.intent, asked) } else { Ok(()) }
+        if own { self.check_permitted(freeze.intent, matches_intent) } else { Ok(()) }
     }
 
-    pub(super) fn unfreezing(&mut self, statement: &Statement) -> Result<(), Problem> {
-        let (by, unfreeze) = Unfreeze::open(statement, self.roster).map_err(FreezeProblem::Statement)?;
+    pub(super) fn unfreeze_voted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (by, unfreeze) = Unfreeze::verify(message, self.roster).map_err(FreezeProblem::InvalidMessage)?;
         if by != self.report.node {
-            return Err(FreezeProblem::NotItsOwn { by }.into());
+            return Err(FreezeProblem::ForeignVote { by }.into());
         }
-        self.word(self.machine.clone(), statement);
-        let asked = |intent: &Intent| {
+        self.record_message(self.machine.clone(), message);
+        let matches_intent = |intent: &Intent| {
             let spec = UnfreezeSpec::from_bytes(&intent.content);
             intent.action == Action::Unfreeze && spec.is_ok_and(|spec| spec.lifts == unfreeze.lifts)
         };
-        self.was_asked(unfreeze.intent, asked)
+        self.check_permitted(unfreeze.intent, matches_intent)
     }
 
     pub(super) fn unfrozen(&mut self, certificate: &UnfreezeCertificate) -> Result<(), Problem> {
-        let (unfreeze, then) = self.open_past(|then| certificate.open(then)).map_err(FreezeProblem::NoMajority)?;
+        let (unfreeze, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(FreezeProblem::NoMajority)?;
         for name in unfreeze.lifts {
             self.freezes.in_force.remove(&name);
             self.freezes.lifted.insert(name);
         }
         let mut missing = Ok(());
-        for statement in &certificate.statements {
-            let (by, _) = Unfreeze::open(statement, then).map_err(FreezeProblem::Statement)?;
-            let machine = Machine::of(then, &by);
+        for message in &certificate.votes {
+            let (by, _) = Unfreeze::verify(message, roster).map_err(FreezeProblem::InvalidMessage)?;
+            let machine = Machine::of(roster, &by);
             if machine != self.machine {
-                self.word(machine, statement);
-            } else if !self.freezes.own.contains(&digest(statement)) {
-                let shown_by = Witness { node: by.clone(), leaf: self.leaf };
-                missing = Err(FreezeProblem::WordRemoved { by, shown_by }.into());
+                self.record_message(machine, message);
+            } else if !self.freezes.own.contains(&digest(message)) {
+                let evidence_at = EntryRef { node: by.clone(), entry_index: self.entry_index };
+                missing = Err(FreezeProblem::MessageRemoved { by, evidence_at }.into());
             }
         }
         missing
     }
 
     /// Fails if this node has logged the request's key as frozen or retired.
-    pub(super) fn is_not_frozen(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
-        self.is_not_retired(key, request)?;
+    pub(super) fn check_not_frozen(&self, key: &KeyName, request: RequestId) -> Result<(), Problem> {
+        self.check_not_retired(key, request)?;
         match self.freeze_of(key).cloned() {
             Some(freeze) => Err(FreezeProblem::UsedWhileFrozen { request, key: key.clone(), freeze }.into()),
             None => Ok(()),
@@ -90,7 +90,7 @@ impl Walk<'_> {
     }
 
     /// Fails if the KEK is frozen, because its versions must not be destroyed then.
-    pub(super) fn is_not_destroyed_frozen(&self, kek: &KeyName, number: KekNumber) -> Result<(), Problem> {
+    pub(super) fn check_destruction_not_frozen(&self, kek: &KeyName, number: KekNumber) -> Result<(), Problem> {
         match self.freeze_of(kek).cloned() {
             Some(freeze) => Err(FreezeProblem::DestroyedWhileFrozen { kek: kek.clone(), number, freeze }.into()),
             None => Ok(()),
@@ -102,36 +102,36 @@ impl Walk<'_> {
     }
 
     /// Fails if the intent is known and its key is frozen or retired.
-    pub(super) fn intent_is_not_frozen(&self, intent: Digest) -> Result<(), Problem> {
+    pub(super) fn check_intent_not_frozen(&self, intent: Digest) -> Result<(), Problem> {
         match self.intents.get(&intent) {
-            Some(Ok(intent)) => self.is_not_frozen(&intent.key, intent.request_id),
+            Some(Ok(intent)) => self.check_not_frozen(&intent.key, intent.request_id),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn word(&mut self, by: Machine, statement: &Statement) {
+    pub(super) fn record_message(&mut self, by: Machine, message: &SignedMessage) {
         if by == self.machine {
-            self.freezes.own.insert(digest(statement));
+            self.freezes.own.insert(digest(message));
         } else {
-            self.shown_word(by, statement);
+            self.record_evidence(by, message);
         }
     }
 
     /// Records a signed message that must also appear in its signer's own log.
-    pub(super) fn shown_word(&mut self, by: Machine, statement: &Statement) {
-        self.freezes.others.push(Word { by, digest: digest(statement), time: self.time, leaf: self.leaf });
+    pub(super) fn record_evidence(&mut self, by: Machine, message: &SignedMessage) {
+        self.freezes.others.push(PeerMessage { by, digest: digest(message), time: self.time, entry_index: self.entry_index });
     }
 
     /// Checks that a message signed by this node has a matching intent that the node permitted.
-    pub(super) fn was_asked(&self, digest: Digest, asked: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
+    pub(super) fn check_permitted(&self, digest: Digest, matches_intent: impl Fn(&Intent) -> bool) -> Result<(), Problem> {
         let intent = self.intents.get(&digest).and_then(|intent| intent.as_ref().ok());
         let permitted = intent.is_some_and(|intent| {
-            asked(intent) && self.has_permitted(&(intent.tenant.clone(), intent.request_id), digest)
+            matches_intent(intent) && self.has_permitted(&(intent.tenant.clone(), intent.request_id), digest)
         });
         if permitted { Ok(()) } else { Err(FreezeProblem::NotPermitted.into()) }
     }
 }
 
-fn digest(statement: &Statement) -> Digest {
-    statement.signed.as_ref().map_or(Digest([0; 32]), content_digest)
+fn digest(message: &SignedMessage) -> Digest {
+    message.signed.as_ref().map_or(Digest([0; 32]), content_digest)
 }

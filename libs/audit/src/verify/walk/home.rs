@@ -6,35 +6,35 @@ use crate::verify::finding::{HomeProblem, Problem};
 use crate::verify::ledger::{Fact, Request};
 use crate::verify::machines::Machine;
 use std::rc::Rc;
-use tally_domain::vote::Certificate;
+use tally_domain::vote::QuorumCertificate;
 use tally_domain::{Attempt, Digest};
 
 impl Walk<'_> {
-    pub(super) fn certified(&mut self, certificate: &Certificate) -> Result<(), Problem> {
+    pub(super) fn certified(&mut self, certificate: &QuorumCertificate) -> Result<(), Problem> {
         let roster = self.roster_of_votes(certificate);
         let (body, home) = certificate.open_home(roster)?;
         let (request_id, body) = (body.request_id, Rc::new(body));
         for voter in certificate.voters(roster) {
-            self.fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
+            self.add_fact(Fact::Vote { voter: Machine::of(roster, &voter), body: Rc::clone(&body) });
         }
-        self.fact(Fact::Certificate { body: Rc::clone(&body) });
+        self.add_fact(Fact::Certificate { body: Rc::clone(&body) });
         if home != self.report.node {
-            return Err(HomeProblem::NotItsOwn { request: request_id, home }.into());
+            return Err(HomeProblem::ForeignCertificate { request: request_id, home }.into());
         }
         let request = (body.tenant.clone(), request_id);
         if self.votes.get(&(request.clone(), body.attempt)).is_none_or(|own| **own != *body) {
             return Err(HomeProblem::NotVoted { request: request_id }.into());
         }
         self.cleared.insert(request, body.digest);
-        self.intent_is_not_frozen(body.intent_digest)
+        self.check_intent_not_frozen(body.intent_digest)
     }
 
     /// Checks that a node that has asked for votes has their certificate before it does the work.
-    pub(super) fn is_cleared(&self, request: &Request, done: Option<Digest>) -> Result<(), Problem> {
+    pub(super) fn check_cleared(&self, request: &Request, performed: Option<Digest>) -> Result<(), Problem> {
         let mut own = self.votes.range((request.clone(), Attempt(0))..=(request.clone(), Attempt(u32::MAX)));
         match self.cleared.get(request) {
-            Some(certified) if done == Some(*certified) => Ok(()),
-            Some(_) => Err(HomeProblem::OtherWork { request: request.1 }.into()),
+            Some(certified) if performed == Some(*certified) => Ok(()),
+            Some(_) => Err(HomeProblem::OperationMismatch { request: request.1 }.into()),
             None if own.any(|(_, body)| body.home().is_some()) => {
                 Err(HomeProblem::Uncertified { request: request.1 }.into())
             }

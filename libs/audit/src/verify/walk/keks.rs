@@ -1,7 +1,7 @@
 //! Checks one log's KEKs: versions change state in order, and are used only on request and while enabled.
 
 use super::Walk;
-use crate::event::{Asked, HomeRestored, KekChanged, KekMade, Wrapped};
+use crate::event::{CausingRequest, HsmKeyRestored, KekChanged, KekCreated, Wrapped};
 use crate::verify::finding::{KekProblem, Problem};
 use crate::verify::ledger::{Fact, Request};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,35 +27,35 @@ struct Version {
 }
 
 impl Walk<'_> {
-    pub(super) fn kek_made(&mut self, made: KekMade) -> Result<(), Problem> {
-        let KekMade { by, kek, number, id, check_value } = made;
-        let fits = |intent: &Intent| match (number, KekSpec::from_bytes(&intent.content)) {
+    pub(super) fn kek_created(&mut self, created: KekCreated) -> Result<(), Problem> {
+        let KekCreated { cause, kek, number, id, check_value } = created;
+        let matches_intent = |intent: &Intent| match (number, KekSpec::from_bytes(&intent.content)) {
             (KekNumber::FIRST, Ok(KekSpec::Create { .. })) => intent.action == Action::CreateKek,
             (_, Ok(KekSpec::Change(KekChange::Rotate))) => intent.action == Action::ChangeKek,
             _ => false,
         };
-        self.asked_for(&by, &kek, fits)?;
+        self.check_kek_permitted(&cause, &kek, matches_intent)?;
         let last = (kek.clone(), KekNumber(0))..=(kek.clone(), KekNumber(u32::MAX));
         let last = self.keks.versions.range(last).next_back().map_or(KekNumber(0), |((_, last), _)| *last);
-        let taken = self.keks.versions.values().any(|v| v.id == id);
-        if number != last.next() || taken {
-            return Err(KekProblem::NotNext { kek, number }.into());
+        let id_in_use = self.keks.versions.values().any(|v| v.id == id);
+        if number != last.next() || id_in_use {
+            return Err(KekProblem::OutOfSequence { kek, number }.into());
         }
         self.keks.versions.insert((kek.clone(), number), Version { id, check_value, state: KekState::Enabled });
         if number > KekNumber::FIRST {
-            self.used(kek.clone());
+            self.record_kek_use(kek.clone());
         }
-        self.is_not_frozen(&kek, by.request_id)
+        self.check_not_frozen(&kek, cause.request_id)
     }
 
     /// A restore introduces the first versions of a KEK to a log. It must not change a version that the log already
     /// has.
-    pub(super) fn home_restored(&mut self, restored: HomeRestored) -> Result<(), Problem> {
-        let HomeRestored { key: kek, versions, .. } = restored;
-        for (place, version) in (1..).zip(versions) {
+    pub(super) fn hsm_key_restored(&mut self, restored: HsmKeyRestored) -> Result<(), Problem> {
+        let HsmKeyRestored { key: kek, versions, .. } = restored;
+        for (expected, version) in (1..).zip(versions) {
             let KekVersion { number, id, check_value, state, .. } = version;
-            if number != KekNumber(place) || self.keks.versions.contains_key(&(kek.clone(), number)) {
-                return Err(KekProblem::NotNext { kek, number }.into());
+            if number != KekNumber(expected) || self.keks.versions.contains_key(&(kek.clone(), number)) {
+                return Err(KekProblem::OutOfSequence { kek, number }.into());
             }
             self.keks.versions.insert((kek.clone(), number), Version { id, check_value, state });
         }
@@ -63,26 +63,26 @@ impl Walk<'_> {
     }
 
     pub(super) fn kek_changed(&mut self, changed: KekChanged) -> Result<(), Problem> {
-        let KekChanged { by, kek, number, event } = changed;
-        match (&by, event) {
+        let KekChanged { cause, kek, number, event } = changed;
+        match (&cause, event) {
             (None, KekEvent::Destroying | KekEvent::Destroyed) => {}
-            (Some(by), _) => {
-                let fits = |intent: &Intent| match KekSpec::from_bytes(&intent.content) {
+            (Some(cause), _) => {
+                let matches_intent = |intent: &Intent| match KekSpec::from_bytes(&intent.content) {
                     Ok(KekSpec::Change(change)) => {
                         intent.action == Action::ChangeKek
-                            && asks_for(change, event)
+                            && causes(change, event)
                             && change.version() == Some(number)
                     }
                     _ => false,
                 };
-                self.asked_for(by, &kek, fits)?;
+                self.check_kek_permitted(cause, &kek, matches_intent)?;
             }
-            (None, _) => return Err(KekProblem::Unasked { kek, number }.into()),
+            (None, _) => return Err(KekProblem::Unrequested { kek, number }.into()),
         }
         let time = self.time;
         let version = self.keks.versions.get_mut(&(kek.clone(), number));
         let version = version.ok_or_else(|| KekProblem::NoVersion { kek: kek.clone(), number })?;
-        let next = version.state.after(event).ok_or_else(|| KekProblem::Impossible {
+        let next = version.state.after(event).ok_or_else(|| KekProblem::InvalidTransition {
             kek: kek.clone(),
             number,
             state: version.state.as_str(),
@@ -91,64 +91,64 @@ impl Walk<'_> {
         let early =
             matches!((version.state, next), (KekState::PendingDestruction { at }, KekState::Destroying) if time < at);
         version.state = next;
-        self.used(kek.clone());
+        self.record_kek_use(kek.clone());
         if early {
             return Err(KekProblem::TooEarly { kek, number }.into());
         }
-        match by {
-            Some(by) => self.is_not_frozen(&kek, by.request_id),
-            None => self.is_not_destroyed_frozen(&kek, number),
+        match cause {
+            Some(cause) => self.check_not_frozen(&kek, cause.request_id),
+            None => self.check_destruction_not_frozen(&kek, number),
         }
     }
 
     pub(super) fn wrapped(&mut self, wrapped: Wrapped) -> Result<(), Problem> {
         self.report.wraps += 1;
-        let Wrapped { by, kind, kek, number, from, blob } = wrapped;
-        let fits = |intent: &Intent| match WrapSpec::from_bytes(&intent.content) {
-            Ok(WrapSpec { call: WrapCall::Unwrap { blob: opened }, .. }) => kind == WrapKind::Unwrap && opened == blob,
+        let Wrapped { cause, kind, kek, number, from, blob } = wrapped;
+        let matches_intent = |intent: &Intent| match WrapSpec::from_bytes(&intent.content) {
+            Ok(WrapSpec { call: WrapCall::Unwrap { blob: unwrapped }, .. }) => kind == WrapKind::Unwrap && unwrapped == blob,
             Ok(WrapSpec { call, .. }) => call.kind() == kind && intent.action == kind.action(),
             Err(_) => false,
         };
-        self.asked_for(&by, &kek, fits)?;
-        if !self.keks.outcomes.insert((by.tenant.clone(), by.request_id)) {
-            return Err(KekProblem::TwoOutcomes { request: by.request_id }.into());
+        self.check_kek_permitted(&cause, &kek, matches_intent)?;
+        if !self.keks.outcomes.insert((cause.tenant.clone(), cause.request_id)) {
+            return Err(KekProblem::TwoOutcomes { request: cause.request_id }.into());
         }
-        self.is_cleared(&(by.tenant.clone(), by.request_id), Some(by.intent_digest))?;
+        self.check_cleared(&(cause.tenant.clone(), cause.request_id), Some(cause.intent_digest))?;
         for number in [Some(number), from].into_iter().flatten() {
             let version = self.keks.versions.get(&(kek.clone(), number));
             let version = version.ok_or_else(|| KekProblem::NoVersion { kek: kek.clone(), number })?;
             if version.state != KekState::Enabled {
-                let (request, state) = (by.request_id, version.state.as_str());
+                let (request, state) = (cause.request_id, version.state.as_str());
                 return Err(KekProblem::NotEnabled { request, kek, number, state }.into());
             }
         }
-        self.used(kek.clone());
-        self.is_not_frozen(&kek, by.request_id)
+        self.record_kek_use(kek.clone());
+        self.check_not_frozen(&kek, cause.request_id)
     }
 
     /// Checks that the node has permitted an intent for exactly this operation.
-    fn asked_for(&self, by: &Asked, kek: &KeyName, fits: impl FnOnce(&Intent) -> bool) -> Result<(), Problem> {
-        let request = (by.tenant.clone(), by.request_id);
-        let not_permitted = KekProblem::NotPermitted { request: by.request_id, kek: kek.clone() };
-        let Some(Ok(intent)) = self.intents.get(&by.intent_digest) else { return Err(not_permitted.into()) };
-        if !self.has_permitted(&request, by.intent_digest) {
+    fn check_kek_permitted(&self, cause: &CausingRequest, kek: &KeyName, matches_intent: impl FnOnce(&Intent) -> bool) -> Result<(), Problem> {
+        let request = (cause.tenant.clone(), cause.request_id);
+        let not_permitted = KekProblem::NotPermitted { request: cause.request_id, kek: kek.clone() };
+        let Some(Ok(intent)) = self.intents.get(&cause.intent_digest) else { return Err(not_permitted.into()) };
+        if !self.has_permitted(&request, cause.intent_digest) {
             return Err(not_permitted.into());
         }
-        if intent.key == *kek && fits(intent) {
+        if intent.key == *kek && matches_intent(intent) {
             return Ok(());
         }
-        Err(KekProblem::NotAsked { request: by.request_id, kek: kek.clone() }.into())
+        Err(KekProblem::IntentMismatch { request: cause.request_id, kek: kek.clone() }.into())
     }
 
-    fn used(&mut self, kek: KeyName) {
+    fn record_kek_use(&mut self, kek: KeyName) {
         if self.keks.used.insert(kek.clone()) {
             let first = self.keks.versions.get(&(kek.clone(), KekNumber::FIRST)).map(|v| (v.id, v.check_value));
-            self.fact(Fact::KekUse { kek, first });
+            self.add_fact(Fact::KekUse { kek, first });
         }
     }
 }
 
-fn asks_for(change: KekChange, event: KekEvent) -> bool {
+fn causes(change: KekChange, event: KekEvent) -> bool {
     matches!(
         (change, event),
         (KekChange::Disable(_), KekEvent::Disabled)

@@ -22,14 +22,14 @@ impl Walk<'_> {
     }
 
     pub(super) fn key_active(&mut self, certificate: &KeyCertificate) -> Result<(), Problem> {
-        let (record, _) = self.open_past(|then| certificate.open(then)).map_err(Problem::Key)?;
+        let (record, _) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         if record.cluster != self.roster.cluster {
             return Err(Problem::OtherCluster { key: record.name });
         }
         self.keys.insert(record.name.clone());
         let record = Rc::new(record);
         self.records.insert(record.name.clone(), Rc::clone(&record));
-        self.fact(Fact::Key { record });
+        self.add_fact(Fact::Key { record });
         Ok(())
     }
 
@@ -39,19 +39,19 @@ impl Walk<'_> {
             return Err(Problem::OtherCluster { key: record.name });
         }
         let voter = self.machine.clone();
-        self.fact(Fact::Name { voter, record: Rc::new(record) });
+        self.add_fact(Fact::Name { voter, record: Rc::new(record) });
         Ok(())
     }
 
     pub(super) fn hsm_key_active(&mut self, certificate: &HsmKeyCertificate) -> Result<(), Problem> {
-        let (record, then) = self.open_past(|then| certificate.open(then)).map_err(Problem::Key)?;
+        let (record, roster) = self.verify_with_history(|roster| certificate.verify(roster)).map_err(Problem::Key)?;
         let record = Rc::new(record);
-        for statement in &certificate.statements {
-            let (voter, _) = HsmKeyRecord::open(statement, then).map_err(Problem::Key)?;
-            self.fact(Fact::Name { voter: Machine::of(then, &voter), record: Rc::clone(&record) });
+        for message in &certificate.signed_records {
+            let (voter, _) = HsmKeyRecord::verify(message, roster).map_err(Problem::Key)?;
+            self.add_fact(Fact::Name { voter: Machine::of(roster, &voter), record: Rc::clone(&record) });
         }
         self.keys.insert(record.name.clone());
-        self.fact(Fact::HsmKey { record });
+        self.add_fact(Fact::HsmKey { record });
         Ok(())
     }
 }

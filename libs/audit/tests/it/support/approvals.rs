@@ -3,50 +3,50 @@
 
 use super::world::*;
 use std::collections::BTreeSet;
-use tally_audit::event::{Waiting, What};
-use tally_audit::verify::Approvers;
+use tally_audit::event::{ApprovalPending, EventBody};
+use tally_audit::verify::BundleRules;
 use tally_domain::approval::Verdict;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::{Envelope, SigningKey, content_digest};
-use tally_domain::passkey::PersonKey;
+use tally_domain::passkey::ApproverKey;
 use tally_domain::*;
 
 /// The rule that requires two approvals.
 pub const LARGE: &str = "payouts-large";
 
 /// The note that marks an intent whose risk provider attestations rule out a permit.
-pub const AGAINST_STATEMENTS: &str = "risky";
+pub const CONTRADICTS_ATTESTATIONS: &str = "risky";
 
-pub fn key_of(person: &str) -> SigningKey {
-    let number = ["alice", "bob", "carol", "stranger"].iter().position(|name| *name == person).unwrap();
+pub fn key_of(approver: &str) -> SigningKey {
+    let number = ["alice", "bob", "carol", "stranger"].iter().position(|name| *name == approver).unwrap();
     SigningKey::ed25519(&[50 + u8::try_from(number).unwrap(); 32])
 }
 
 /// A stub for the bundle's approvers and rules.
-pub struct Persons;
+pub struct StubRules;
 
-impl Approvers for Persons {
+impl BundleRules for StubRules {
     fn bundle(&self) -> Digest {
         bundle()
     }
 
-    fn keys(&self, person: &PersonName) -> Option<Vec<PersonKey>> {
-        let named = ["alice", "bob", "carol"].contains(&person.as_str());
-        named.then(|| vec![key_of(person.as_str()).verifying_key().into()])
+    fn keys(&self, approver: &ApproverName) -> Option<Vec<ApproverKey>> {
+        let named = ["alice", "bob", "carol"].contains(&approver.as_str());
+        named.then(|| vec![key_of(approver.as_str()).verifying_key().into()])
     }
 
-    fn enough(&self, rule: &str, client: &ClientId, persons: &BTreeSet<PersonName>) -> bool {
+    fn is_satisfied(&self, rule: &str, client: &ClientId, approvers: &BTreeSet<ApproverName>) -> bool {
         assert_eq!(client.as_str(), "payouts");
-        rule != LARGE || persons.iter().filter(|p| p.as_str() != "carol").count() >= 2
+        rule != LARGE || approvers.iter().filter(|p| p.as_str() != "carol").count() >= 2
     }
 
-    fn statements(&self, _: &str, intent: &Intent, _: UnixMillis) -> Result<Vec<String>, String> {
-        if intent.note == AGAINST_STATEMENTS { Err("rule risky forbids it".into()) } else { Ok(Vec::new()) }
+    fn attestations(&self, _: &str, intent: &Intent, _: UnixMillis) -> Result<Vec<String>, String> {
+        if intent.note == CONTRADICTS_ATTESTATIONS { Err("rule risky forbids it".into()) } else { Ok(Vec::new()) }
     }
 }
 
-pub fn waiting(intent: &Intent) -> What {
-    What::Waiting(Waiting {
+pub fn approval_pending(intent: &Intent) -> EventBody {
+    EventBody::ApprovalPending(ApprovalPending {
         tenant: tenant(),
         request_id: intent.request_id,
         intent_digest: intent.digest(),
@@ -57,7 +57,7 @@ pub fn waiting(intent: &Intent) -> What {
     })
 }
 
-pub fn statement(intent: &Intent, person: &str, verdict: Verdict) -> Approval {
+pub fn approval_of(intent: &Intent, approver: &str, verdict: Verdict) -> Approval {
     Approval {
         cluster: intent.cluster.clone(),
         tenant: tenant(),
@@ -66,26 +66,26 @@ pub fn statement(intent: &Intent, person: &str, verdict: Verdict) -> Approval {
         summary_digest: Digest([8; 32]),
         bundle: bundle(),
         verdict,
-        person: PersonName::parse(person).unwrap(),
+        approver: ApproverName::parse(approver).unwrap(),
         expires_at: UnixMillis(1_000_000),
     }
 }
 
 pub fn signed(approval: &Approval) -> Envelope {
-    approval.sign(&key_of(approval.person.as_str()))
+    approval.sign(&key_of(approval.approver.as_str()))
 }
 
-pub fn digest(intent: &Intent, person: &str) -> Digest {
-    content_digest(&signed(&statement(intent, person, Verdict::Approve)))
+pub fn digest(intent: &Intent, approver: &str) -> Digest {
+    content_digest(&signed(&approval_of(intent, approver, Verdict::Approve)))
 }
 
 impl World {
-    pub fn said(&self, intent: &Intent, person: &str, verdict: Verdict) -> What {
-        What::Said { approval: signed(&statement(intent, person, verdict)) }
+    pub fn approver_decided(&self, intent: &Intent, approver: &str, verdict: Verdict) -> EventBody {
+        EventBody::ApproverDecided { approval: signed(&approval_of(intent, approver, verdict)) }
     }
 
     /// A cancellation signed by the client, or forged with the key `by`.
-    pub fn cancelled(&self, intent: &Intent, by: Option<&SigningKey>) -> What {
+    pub fn cancelled(&self, intent: &Intent, by: Option<&SigningKey>) -> EventBody {
         let cancellation = Cancellation {
             cluster: intent.cluster.clone(),
             tenant: tenant(),
@@ -95,6 +95,6 @@ impl World {
             key: intent.key.clone(),
             action: intent.action,
         };
-        What::Cancelled { cancellation: cancellation.sign(by.unwrap_or(&self.client)) }
+        EventBody::Cancelled { cancellation: cancellation.sign(by.unwrap_or(&self.client)) }
     }
 }

@@ -2,8 +2,8 @@
 
 use super::world::*;
 use std::collections::BTreeSet;
-use tally_audit::event::What;
-use tally_domain::boot::Statement;
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
 use tally_domain::freeze::{FreezeSpec, Unfreeze, UnfreezeCertificate, UnfreezeSpec};
 use tally_domain::*;
 
@@ -40,7 +40,7 @@ impl World {
     }
 
     /// Node `i`'s signed freeze with ID `n`, for request `n`.
-    pub fn freeze_word(&self, i: usize, n: u8, scope: &Scope) -> Statement {
+    pub fn freeze_message(&self, i: usize, n: u8, scope: &Scope) -> SignedMessage {
         let freeze = Freeze {
             cluster: self.roster.cluster.clone(),
             scope: scope.clone(),
@@ -51,23 +51,23 @@ impl World {
         freeze.sign(&self.boots[i].0, &self.boots[i].1)
     }
 
-    pub fn frozen(&self, i: usize, n: u8, scope: &Scope) -> What {
-        What::Frozen { statement: self.freeze_word(i, n, scope) }
+    pub fn frozen(&self, i: usize, n: u8, scope: &Scope) -> EventBody {
+        EventBody::Frozen { message: self.freeze_message(i, n, scope) }
     }
 
     /// Node `i`'s unfreeze vote for an intent.
-    pub fn unfreeze_word(&self, i: usize, intent: &Intent) -> Statement {
+    pub fn unfreeze_vote(&self, i: usize, intent: &Intent) -> SignedMessage {
         let lifts = UnfreezeSpec::from_bytes(&intent.content).unwrap().lifts;
         let unfreeze = Unfreeze { cluster: self.roster.cluster.clone(), intent: intent.digest(), lifts };
         unfreeze.sign(&self.boots[i].0, &self.boots[i].1)
     }
 
-    pub fn unfreezing(&self, i: usize, intent: &Intent) -> What {
-        What::Unfreezing { statement: self.unfreeze_word(i, intent) }
+    pub fn unfreeze_voted(&self, i: usize, intent: &Intent) -> EventBody {
+        EventBody::UnfreezeVoted { message: self.unfreeze_vote(i, intent) }
     }
 
-    pub fn unfrozen(&self, intent: &Intent, by: &[usize]) -> What {
-        let statements = by.iter().map(|i| self.unfreeze_word(*i, intent)).collect();
-        What::Unfrozen { certificate: UnfreezeCertificate { statements } }
+    pub fn unfrozen(&self, intent: &Intent, by: &[usize]) -> EventBody {
+        let votes = by.iter().map(|i| self.unfreeze_vote(*i, intent)).collect();
+        EventBody::Unfrozen { certificate: UnfreezeCertificate { votes } }
     }
 }

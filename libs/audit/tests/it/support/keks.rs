@@ -1,7 +1,7 @@
 //! KEKs of the cluster of [`World`].
 
 use super::world::*;
-use tally_audit::event::{Asked, KekChanged, KekMade, What, Wrapped};
+use tally_audit::event::{CausingRequest, KekChanged, KekCreated, EventBody, Wrapped};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};
 use tally_domain::*;
 
@@ -12,8 +12,8 @@ pub fn kek_key(n: u8) -> (KekId, KeyCheckValue) {
     (KekId([n; 16]), KeyCheckValue([n, 0, n]))
 }
 
-pub fn asked(intent: &Intent) -> Asked {
-    Asked { tenant: intent.tenant.clone(), request_id: intent.request_id, intent_digest: intent.digest() }
+pub fn causing_request(intent: &Intent) -> CausingRequest {
+    CausingRequest { tenant: intent.tenant.clone(), request_id: intent.request_id, intent_digest: intent.digest() }
 }
 
 impl World {
@@ -36,52 +36,52 @@ impl World {
         Intent { action, kind, content, purpose, path: DerivationPath::default(), ..self.intent(n, VAULT) }
     }
 
-    pub fn kek_wish(&self, n: u8, spec: &KekSpec) -> Intent {
+    pub fn kek_spec_intent(&self, n: u8, spec: &KekSpec) -> Intent {
         let action = if matches!(spec, KekSpec::Create { .. }) { Action::CreateKek } else { Action::ChangeKek };
         self.kek_intent(n, action, ContentKind::KekSpec, spec.to_bytes())
     }
 
-    pub fn wrap_wish(&self, n: u8, call: WrapCall) -> Intent {
+    pub fn wrap_intent(&self, n: u8, call: WrapCall) -> Intent {
         let spec = WrapSpec { context: EncryptionContext::default(), call };
         self.kek_intent(n, spec.call.kind().action(), ContentKind::WrapSpec, spec.to_bytes())
     }
 
     /// The events that a node logs when it creates `vault`.
-    pub fn kek_birth(&self, i: usize) -> Vec<What> {
-        let wish = self.kek_wish(100, &KekSpec::Create { home: node_name(i) });
+    pub fn kek_creation(&self, i: usize) -> Vec<EventBody> {
+        let intent = self.kek_spec_intent(100, &KekSpec::Create { home: node_name(i) });
         let record = self.kek_record(i);
-        let named = What::HsmKeyPending { record: record.to_bytes() };
-        let made = kek_made(&wish, 1, 1);
-        vec![self.received(&wish), self.permitted(&wish), named, made, self.hsm_active(&record, &[0, 1])]
+        let named = EventBody::HsmKeyPending { record: record.to_bytes() };
+        let created = kek_created(&intent, 1, 1);
+        vec![self.received(&intent), self.permitted(&intent), named, created, self.hsm_active(&record, &[0, 1])]
     }
 
     /// The events that a node logs when it changes `vault`.
-    pub fn kek_change(&self, n: u8, change: KekChange, event: KekEvent) -> Vec<What> {
-        let wish = self.kek_wish(n, &KekSpec::Change(change));
+    pub fn kek_change(&self, n: u8, change: KekChange, event: KekEvent) -> Vec<EventBody> {
+        let intent = self.kek_spec_intent(n, &KekSpec::Change(change));
         let number = change.version().unwrap();
-        let changed = KekChanged { by: Some(asked(&wish)), kek: key_name(VAULT), number, event };
-        vec![self.received(&wish), self.permitted(&wish), What::KekChanged(changed)]
+        let changed = KekChanged { cause: Some(causing_request(&intent)), kek: key_name(VAULT), number, event };
+        vec![self.received(&intent), self.permitted(&intent), EventBody::KekChanged(changed)]
     }
 
-    pub fn kek_rotation(&self, n: u8, number: u32) -> Vec<What> {
-        let wish = self.kek_wish(n, &KekSpec::Change(KekChange::Rotate));
-        let made = kek_made(&wish, number, u8::try_from(number).unwrap());
-        vec![self.received(&wish), self.permitted(&wish), made]
+    pub fn kek_rotation(&self, n: u8, number: u32) -> Vec<EventBody> {
+        let intent = self.kek_spec_intent(n, &KekSpec::Change(KekChange::Rotate));
+        let created = kek_created(&intent, number, u8::try_from(number).unwrap());
+        vec![self.received(&intent), self.permitted(&intent), created]
     }
 
     /// The events that a node logs when it wraps or unwraps with a version.
-    pub fn kek_call(&self, n: u8, call: WrapCall, number: u32, from: Option<u32>) -> Vec<What> {
-        let wish = self.wrap_wish(n, call);
-        vec![self.received(&wish), self.permitted(&wish), wrapped(&wish, number, from)]
+    pub fn kek_call(&self, n: u8, call: WrapCall, number: u32, from: Option<u32>) -> Vec<EventBody> {
+        let intent = self.wrap_intent(n, call);
+        vec![self.received(&intent), self.permitted(&intent), wrapped(&intent, number, from)]
     }
 
     /// A full KEK lifecycle: creation, use, rotation, further use, and destruction of the first version.
-    pub fn kek_life(&self, i: usize) -> Vec<What> {
+    pub fn kek_lifecycle(&self, i: usize) -> Vec<EventBody> {
         let first = KekNumber(1);
         let at = UnixMillis(1);
         [
-            self.kek_birth(i),
-            self.kek_call(101, draw(), 1, None),
+            self.kek_creation(i),
+            self.kek_call(101, generate_data_key(), 1, None),
             self.kek_rotation(102, 2),
             self.kek_call(103, rewrap(), 2, Some(1)),
             self.kek_change(104, KekChange::Disable(first), KekEvent::Disabled),
@@ -97,26 +97,26 @@ impl World {
 }
 
 /// A change to version 1 that happens without a request.
-pub fn due(event: KekEvent) -> What {
-    What::KekChanged(KekChanged { by: None, kek: key_name(VAULT), number: KekNumber(1), event })
+pub fn due(event: KekEvent) -> EventBody {
+    EventBody::KekChanged(KekChanged { cause: None, kek: key_name(VAULT), number: KekNumber(1), event })
 }
 
-pub fn kek_made(wish: &Intent, number: u32, key: u8) -> What {
+pub fn kek_created(intent: &Intent, number: u32, key: u8) -> EventBody {
     let (id, check_value) = kek_key(key);
-    What::KekMade(KekMade { by: asked(wish), kek: key_name(VAULT), number: KekNumber(number), id, check_value })
+    EventBody::KekCreated(KekCreated { cause: causing_request(intent), kek: key_name(VAULT), number: KekNumber(number), id, check_value })
 }
 
-pub fn wrapped(wish: &Intent, number: u32, from: Option<u32>) -> What {
-    let kind = WrapKind::of(wish.action).unwrap();
+pub fn wrapped(intent: &Intent, number: u32, from: Option<u32>) -> EventBody {
+    let kind = WrapKind::of(intent.action).unwrap();
     let (number, from) = (KekNumber(number), from.map(KekNumber));
-    What::Wrapped(Wrapped { by: asked(wish), kind, kek: key_name(VAULT), number, from, blob: blob() })
+    EventBody::Wrapped(Wrapped { cause: causing_request(intent), kind, kek: key_name(VAULT), number, from, blob: blob() })
 }
 
 pub fn blob() -> Digest {
     Digest([0xb1; 32])
 }
 
-pub fn draw() -> WrapCall {
+pub fn generate_data_key() -> WrapCall {
     WrapCall::GenerateDataKey { bytes: 32, plaintext: false, version: None }
 }
 

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use p256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{LoggedSignature, What};
+use tally_audit::event::{LoggedSignature, EventBody};
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::*;
 
@@ -20,16 +20,16 @@ impl World {
         }
     }
 
-    pub fn hsm_active(&self, record: &HsmKeyRecord, signers: &[usize]) -> What {
+    pub fn hsm_active(&self, record: &HsmKeyRecord, signers: &[usize]) -> EventBody {
         let sign = |i: &usize| record.sign(&self.boots[*i].0, &self.boots[*i].1);
-        What::HsmKeyActive { certificate: HsmKeyCertificate { statements: signers.iter().map(sign).collect() } }
+        EventBody::HsmKeyActive { certificate: HsmKeyCertificate { signed_records: signers.iter().map(sign).collect() } }
     }
 
     /// A signature of [`World::hsm_record`]'s key.
-    pub fn hsm_completed(&self, intent: &Intent, seed: u8) -> What {
+    pub fn hsm_completed(&self, intent: &Intent, seed: u8) -> EventBody {
         let to_sign = Digest::of(&intent.content).0.to_vec();
         let signature: p256::ecdsa::Signature = p256_key(seed).sign_prehash(&to_sign).unwrap();
-        What::Completed {
+        EventBody::Completed {
             tenant: tenant(),
             request_id: intent.request_id,
             intent_digest: intent.digest(),

@@ -2,17 +2,17 @@
 
 use bip32::{ChildNumber, XPrv};
 use k256::ecdsa::signature::hazmat::PrehashSigner as _;
-use tally_audit::event::{Event, LoggedSignature, Origin, Verdict, What};
+use tally_audit::event::{Event, LoggedSignature, Origin, Verdict, EventBody};
 use tally_audit::merkle::{Frontier, leaf_hash};
 use tally_audit::verify::ExportedLog;
 use tally_audit::{Checkpoint, checkpoint};
-use tally_domain::boot::{self, Believed, BootCert, Statement};
+use tally_domain::boot::{self, BootCertCache, BootCert, SignedMessage};
 use tally_domain::dsse::{Envelope, SigningKey, content_digest};
 use tally_domain::intent::{self, Action, ContentKind, Intent};
 use tally_domain::key::{KeyCertificate, KeyRecord};
 use tally_domain::quorum::Tolerance;
 use tally_domain::roster::{NodeRole, Roster, RosterClient, RosterNode};
-use tally_domain::vote::{Abandonment, Certificate, VoteBody};
+use tally_domain::vote::{Abandonment, QuorumCertificate, VoteBody};
 use tally_domain::*;
 
 pub const HOT: &str = "hot";
@@ -77,23 +77,23 @@ impl World {
                 groups: vec![],
                 operators: Vec::new(),
             }],
-            tolerance: Tolerance::usual(3, 3),
+            tolerance: Tolerance::default_for(3, 3),
             earlier: vec![],
-            boots: Believed::default(),
+            boot_cache: BootCertCache::default(),
         };
         let boots = (0..3).map(|i| boot_of(&cluster, &identities[i], i, 1)).collect();
         let secp = XPrv::new(&[7u8; 32]).unwrap();
         Self { roster, client, identities, boots, secp, ed: SigningKey::ed25519(&[8; 32]) }
     }
 
-    pub fn boot(&self, i: usize) -> What {
-        What::Boot { boot_cert: self.boots[i].1.clone(), bundle: bundle(), version: "0.1.0".into() }
+    pub fn boot(&self, i: usize) -> EventBody {
+        EventBody::Boot { boot_cert: self.boots[i].1.clone(), bundle: bundle(), version: "0.1.0".into() }
     }
 
     /// The second start of a node, with its boot key.
-    pub fn second_boot(&self, i: usize) -> (What, SigningKey, Envelope) {
+    pub fn second_boot(&self, i: usize) -> (EventBody, SigningKey, Envelope) {
         let (key, cert) = boot_of(&self.roster.cluster, &self.identities[i], i, 2);
-        (What::Boot { boot_cert: cert.clone(), bundle: bundle(), version: "0.1.0".into() }, key, cert)
+        (EventBody::Boot { boot_cert: cert.clone(), bundle: bundle(), version: "0.1.0".into() }, key, cert)
     }
 
     pub fn record(&self, name: &str) -> KeyRecord {
@@ -119,7 +119,7 @@ impl World {
     }
 
     pub fn key_certificate(&self, record: &KeyRecord) -> KeyCertificate {
-        KeyCertificate { statements: self.boots.iter().map(|(key, cert)| record.sign(key, cert)).collect() }
+        KeyCertificate { signed_records: self.boots.iter().map(|(key, cert)| record.sign(key, cert)).collect() }
     }
 
     pub fn intent(&self, n: u8, key: &str) -> Intent {
@@ -144,13 +144,13 @@ impl World {
         }
     }
 
-    pub fn received(&self, intent: &Intent) -> What {
+    pub fn received(&self, intent: &Intent) -> EventBody {
         let envelope = self.client.seal(intent::PAYLOAD_TYPE, intent.to_bytes());
         let digest = content_digest(&envelope);
-        What::IntentReceived { envelope, digest, from: Origin::Client(intent.client.clone()) }
+        EventBody::IntentReceived { envelope, digest, from: Origin::Client(intent.client.clone()) }
     }
 
-    pub fn permitted(&self, intent: &Intent) -> What {
+    pub fn permitted(&self, intent: &Intent) -> EventBody {
         decided(intent, Verdict::Permitted { rule: "payouts-small".into() })
     }
 
@@ -161,7 +161,7 @@ impl World {
 
     pub fn vote_body(&self, intent: &Intent, attempt: u32, signers: &[usize]) -> VoteBody {
         let to_sign = self.to_sign(intent);
-        let once = format!("{}/{attempt}", intent.request_id);
+        let label = format!("{}/{attempt}", intent.request_id);
         VoteBody {
             tenant: tenant(),
             request_id: intent.request_id,
@@ -169,26 +169,26 @@ impl World {
             attempt: Attempt(attempt),
             signers: signers.iter().map(|i| node_name(*i)).collect(),
             digest: Digest::from_slice(&to_sign).unwrap_or_else(|| Digest::of(&to_sign)),
-            nonce_binding: Digest::of(format!("nonce {once}").as_bytes()),
-            session: Digest::of(format!("session {once}").as_bytes()),
+            nonce_binding: Digest::of(format!("nonce {label}").as_bytes()),
+            session: Digest::of(format!("session {label}").as_bytes()),
             bundle: bundle(),
             rule: "payouts-small".into(),
-            claims: None,
+            reservations: None,
             approvals: Vec::new(),
-            once: None,
+            exclusion_key: None,
         }
     }
 
-    pub fn vote(&self, i: usize, body: &VoteBody) -> Statement {
+    pub fn vote(&self, i: usize, body: &VoteBody) -> SignedMessage {
         body.sign(&self.boots[i].0, &self.boots[i].1)
     }
 
-    pub fn certificate(&self, body: &VoteBody, signers: &[usize]) -> Certificate {
-        Certificate { votes: signers.iter().map(|i| self.vote(*i, body)).collect() }
+    pub fn certificate(&self, body: &VoteBody, signers: &[usize]) -> QuorumCertificate {
+        QuorumCertificate { votes: signers.iter().map(|i| self.vote(*i, body)).collect() }
     }
 
-    pub fn released(&self, body: &VoteBody, signers: &[usize], partial: &[u8]) -> What {
-        What::Released {
+    pub fn released(&self, body: &VoteBody, signers: &[usize], partial: &[u8]) -> EventBody {
+        EventBody::Released {
             tenant: body.tenant.clone(),
             request_id: body.request_id,
             attempt: body.attempt,
@@ -197,16 +197,16 @@ impl World {
         }
     }
 
-    pub fn abandoned(&self, i: usize, n: u8, attempt: u32) -> What {
+    pub fn abandoned(&self, i: usize, n: u8, attempt: u32) -> EventBody {
         let promise = Abandonment { tenant: tenant(), request_id: request(n), attempt: Attempt(attempt) };
-        What::Abandoned { statement: promise.sign(&self.boots[i].0, &self.boots[i].1) }
+        EventBody::Abandoned { message: promise.sign(&self.boots[i].0, &self.boots[i].1) }
     }
 
-    pub fn completed(&self, intent: &Intent) -> What {
+    pub fn completed(&self, intent: &Intent) -> EventBody {
         self.completed_over(intent, self.to_sign(intent))
     }
 
-    pub fn completed_over(&self, intent: &Intent, to_sign: Vec<u8>) -> What {
+    pub fn completed_over(&self, intent: &Intent, to_sign: Vec<u8>) -> EventBody {
         let (signature, public_key) = if intent.key.as_str() == HOT {
             let child = self.child(&intent.path);
             let signature: k256::ecdsa::Signature = child.private_key().sign_prehash(&to_sign).unwrap();
@@ -214,7 +214,7 @@ impl World {
         } else {
             (self.ed.sign(&to_sign), ed_public(&self.ed))
         };
-        What::Completed {
+        EventBody::Completed {
             tenant: tenant(),
             request_id: intent.request_id,
             intent_digest: intent.digest(),
@@ -228,27 +228,27 @@ impl World {
         path.steps().iter().fold(self.secp.clone(), |key, step| key.derive_child(ChildNumber(*step)).unwrap())
     }
 
-    pub fn key_active(&self, name: &str) -> What {
-        What::KeyActive { certificate: self.key_certificate(&self.record(name)) }
+    pub fn key_active(&self, name: &str) -> EventBody {
+        EventBody::KeyActive { certificate: self.key_certificate(&self.record(name)) }
     }
 
     /// The events that a signer logs for one request, from the intent to its release.
-    pub fn request_at(&self, i: usize, intent: &Intent, signers: &[usize]) -> Vec<What> {
+    pub fn request_at(&self, i: usize, intent: &Intent, signers: &[usize]) -> Vec<EventBody> {
         let body = self.vote_body(intent, 1, signers);
         vec![
             self.received(intent),
             self.permitted(intent),
-            What::Voted { vote: self.vote(i, &body) },
+            EventBody::Voted { vote: self.vote(i, &body) },
             self.released(&body, signers, b"partial"),
         ]
     }
 
     /// A valid log with many kinds of entries. Nodes 1 and 2 sign two requests, and node 3 only receives the results.
-    pub fn honest(&self, i: usize) -> Vec<What> {
+    pub fn honest(&self, i: usize) -> Vec<EventBody> {
         let record = self.record(HOT);
         let mut log = vec![
             self.boot(i),
-            What::KeyPending { record: record.to_bytes() },
+            EventBody::KeyPending { record: record.to_bytes() },
             self.key_active(HOT),
             self.key_active(NOTES),
         ];
@@ -269,9 +269,9 @@ impl World {
                 condition: "context.tx.to in List::\"vendors\"".into(),
             },
         ));
-        log.push(What::SessionFailed {
+        log.push(EventBody::SessionFailed {
             request_id: Some(request(4)),
-            what: Reason::SessionAborted.as_str().into(),
+            reason: Reason::SessionAborted.as_str().into(),
             culprit: None,
             missing: Vec::new(),
         });
@@ -279,28 +279,28 @@ impl World {
         log
     }
 
-    pub fn events(&self, i: usize, log: Vec<What>) -> Vec<Event> {
+    pub fn events(&self, i: usize, log: Vec<EventBody>) -> Vec<Event> {
         let mut incarnation = 0;
         let timed = log.into_iter().enumerate();
         timed
-            .map(|(n, what)| {
-                incarnation += u64::from(matches!(what, What::Boot { .. }));
+            .map(|(n, body)| {
+                incarnation += u64::from(matches!(body, EventBody::Boot { .. }));
                 Event {
                     node: node_name(i),
                     incarnation: Incarnation(incarnation),
                     time: UnixMillis(1_000 + n as u64),
-                    what,
+                    body,
                 }
             })
             .collect()
     }
 
     /// A log with its checkpoint, signed by the node whatever it says.
-    pub fn export(&self, i: usize, log: Vec<What>) -> ExportedLog {
-        self.seal(i, self.events(i, log).iter().map(Event::to_leaf).collect())
+    pub fn export(&self, i: usize, log: Vec<EventBody>) -> ExportedLog {
+        self.sign_log(i, self.events(i, log).iter().map(Event::to_entry).collect())
     }
 
-    pub fn seal(&self, i: usize, entries: Vec<Vec<u8>>) -> ExportedLog {
+    pub fn sign_log(&self, i: usize, entries: Vec<Vec<u8>>) -> ExportedLog {
         let mut frontier = Frontier::new();
         entries.iter().for_each(|e| frontier.append(leaf_hash(e)));
         let c = Checkpoint::of(&self.roster.cluster, &node_name(i), &frontier);
@@ -311,8 +311,8 @@ impl World {
     }
 }
 
-pub fn decided(intent: &Intent, verdict: Verdict) -> What {
-    What::Decided {
+pub fn decided(intent: &Intent, verdict: Verdict) -> EventBody {
+    EventBody::Decided {
         tenant: intent.tenant.clone(),
         request_id: intent.request_id,
         intent_digest: intent.digest(),
@@ -331,8 +331,8 @@ fn boot_of(cluster: &ClusterId, identity: &SigningKey, i: usize, incarnation: u6
         incarnation: Incarnation(incarnation),
         boot_key: boot_key.verifying_key(),
     };
-    let sealed = identity.seal(boot::PAYLOAD_TYPE, cert.to_bytes());
-    (boot_key, sealed)
+    let envelope = identity.seal(boot::PAYLOAD_TYPE, cert.to_bytes());
+    (boot_key, envelope)
 }
 
 fn ed_public(key: &SigningKey) -> Vec<u8> {

@@ -16,25 +16,25 @@ pub enum BadTransactionRequest {
     Other(OtherDocument),
     /// The transaction is within another object.
     #[error("the transaction is inside `{field}`; pass only that object")]
-    Inside {
+    Nested {
         /// The field that it is in.
         field: String,
     },
     /// Fields that no transaction has.
-    #[error("{} not valid in a transaction; remove {}", are(fields), it(fields))]
+    #[error("{} not valid in a transaction; remove {}", list_with_verb(fields), pronoun(fields))]
     Unknown {
         /// Their names.
         fields: Vec<String>,
     },
     /// Required fields are missing. They are never fetched from the chain.
-    #[error("{} missing; supply {}, because nothing is fetched from the chain", are(fields), it(fields))]
+    #[error("{} missing; supply {}, because nothing is fetched from the chain", list_with_verb(fields), pronoun(fields))]
     Missing {
         /// Their names, and where there is a choice, what to choose from.
         fields: Vec<String>,
     },
     /// Two names of one field, with different values.
     #[error("`{first}` and `{second}` are aliases of the same field, but have different values")]
-    Differ {
+    AliasConflict {
         /// The first name.
         first: String,
         /// The second name.
@@ -42,7 +42,7 @@ pub enum BadTransactionRequest {
     },
     /// One field twice, with different values.
     #[error("`{field}` appears twice with different values; remove the wrong one")]
-    Twice {
+    Duplicate {
         /// The field.
         field: String,
     },
@@ -122,7 +122,7 @@ pub enum BadTransactionRequest {
     #[error(
         "`{field}` belongs to transactions with blobs (EIP-4844) or that delegate accounts (EIP-7702), which are not signed; build an EIP-1559 transaction (type 2) without it"
     )]
-    OfType {
+    UnsupportedField {
         /// The field.
         field: String,
     },
@@ -148,17 +148,17 @@ pub enum BadTransactionRequest {
         field: String,
     },
     /// Several errors together.
-    #[error("{}", sentences(.0))]
+    #[error("{}", join_errors(.0))]
     Several(Vec<Self>),
 }
 
 /// Whether the list takes a singular verb. The entry for the fees is plural.
-fn is_one(fields: &[String]) -> bool {
+fn is_singular(fields: &[String]) -> bool {
     matches!(fields, [only] if only.starts_with('`'))
 }
 
-fn are(fields: &[String]) -> String {
-    let verb = if is_one(fields) { "is" } else { "are" };
+fn list_with_verb(fields: &[String]) -> String {
+    let verb = if is_singular(fields) { "is" } else { "are" };
     match fields.split_last() {
         Some((last, [])) => format!("{last} {verb}"),
         Some((last, before)) => format!("{} and {last} {verb}", before.join(", ")),
@@ -166,8 +166,8 @@ fn are(fields: &[String]) -> String {
     }
 }
 
-fn it(fields: &[String]) -> &'static str {
-    if is_one(fields) { "it" } else { "them" }
+fn pronoun(fields: &[String]) -> &'static str {
+    if is_singular(fields) { "it" } else { "them" }
 }
 
 fn unit(field: &str) -> &'static str {
@@ -175,6 +175,6 @@ fn unit(field: &str) -> &'static str {
     if wei { " of wei" } else { "" }
 }
 
-fn sentences(all: &[BadTransactionRequest]) -> String {
+fn join_errors(all: &[BadTransactionRequest]) -> String {
     all.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }

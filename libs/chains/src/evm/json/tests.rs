@@ -26,7 +26,7 @@ fn with(name: &str, given: Value) -> Result<TransactionRequest, Bad> {
     read(value)
 }
 
-fn wrong(tx: Value) -> String {
+fn error(tx: Value) -> String {
     read(tx).unwrap_err().to_string()
 }
 
@@ -126,13 +126,13 @@ fn integer_in_float_notation_is_accepted_only_if_exact() {
     }
     // The last digits of a rounded number are unknown.
     for given in ["1.2345678901234567e+19", "1e+23", "10000000000000000001.0", "\"1e3\""] {
-        let wrong = TransactionRequest::from_json(&value_text("value", given), None).unwrap_err();
-        let said = wrong.to_string();
-        assert!(matches!(wrong, Bad::Rounded { .. }) && said.contains(given) && !said.contains("bigint"), "{said}");
+        let error = TransactionRequest::from_json(&value_text("value", given), None).unwrap_err();
+        let message = error.to_string();
+        assert!(matches!(error, Bad::Rounded { .. }) && message.contains(given) && !message.contains("bigint"), "{message}");
     }
-    let said = TransactionRequest::from_json(&value_text("value", "1e23"), None).unwrap_err().to_string();
+    let message = TransactionRequest::from_json(&value_text("value", "1e23"), None).unwrap_err().to_string();
     let why = "a number that JSON parsers may round; it must be a whole number of wei with all of its digits, in quotes";
-    assert_eq!(said, format!("`value` is 1e+23, {why}"));
+    assert_eq!(message, format!("`value` is 1e+23, {why}"));
 }
 
 fn value_text(name: &str, given: &str) -> String {
@@ -150,12 +150,12 @@ fn field_aliases_must_have_the_same_value() {
     tx["input"] = "0xa9".into();
     assert_eq!(read(tx.clone()).unwrap().fields.input, [0xa9]);
     tx["input"] = "0xaa".into();
-    assert_eq!(read(tx), Err(Bad::Differ { first: "data".into(), second: "input".into() }));
+    assert_eq!(read(tx), Err(Bad::AliasConflict { first: "data".into(), second: "input".into() }));
     assert_eq!(with("gasLimit", 21_000.into()).unwrap(), read(value()).unwrap());
-    assert_eq!(with("gasLimit", 21_001.into()), Err(Bad::Differ { first: "gas".into(), second: "gasLimit".into() }));
+    assert_eq!(with("gasLimit", 21_001.into()), Err(Bad::AliasConflict { first: "gas".into(), second: "gasLimit".into() }));
     let twice = r#"{"value":"1","value":"2"}"#;
-    let wrong = TransactionRequest::from_json(twice, None).unwrap_err().to_string();
-    assert!(wrong.contains("`value` appears twice with different values; remove the wrong one"), "{wrong}");
+    let error = TransactionRequest::from_json(twice, None).unwrap_err().to_string();
+    assert!(error.contains("`value` appears twice with different values; remove the wrong one"), "{error}");
 }
 
 #[test]
@@ -177,17 +177,17 @@ fn chain_name_is_parsed_if_known_and_never_ignored() {
     for (name, id) in [("mainnet", 1), ("sepolia", 11_155_111), ("goerli", 5), ("137", 137), ("eip155:10", 10)] {
         assert_eq!(named(name, id.into()).unwrap().fields.chain_id, id);
         assert_eq!(named(name, Value::Null).unwrap().fields.chain_id, id);
-        assert!(matches!(named(name, 56.into()), Err(Bad::Differ { .. })), "{name}");
+        assert!(matches!(named(name, 56.into()), Err(Bad::AliasConflict { .. })), "{name}");
     }
-    let said = named("polygon", 1.into()).unwrap_err().to_string();
-    assert_eq!(said, "`chain` is \"polygon\"; name the chain by its id, as `chainId`, and leave its name out");
+    let message = named("polygon", 1.into()).unwrap_err().to_string();
+    assert_eq!(message, "`chain` is \"polygon\"; name the chain by its id, as `chainId`, and leave its name out");
     // The fields that web3.js sends for Polygon.
     let mut tx = value();
     (tx["chain"], tx["hardfork"], tx["chainId"], tx["networkId"]) =
         ("mainnet".into(), "merge".into(), "0x89".into(), "0x89".into());
     assert_eq!(read(tx.clone()).unwrap().fields.chain_id, 137);
     tx["chain"] = "sepolia".into();
-    assert!(matches!(read(tx), Err(Bad::Differ { .. })));
+    assert!(matches!(read(tx), Err(Bad::AliasConflict { .. })));
 }
 
 #[test]
@@ -213,9 +213,9 @@ fn error_for_another_document_kind_names_it_and_how_to_sign_it() {
         ),
         (json!({ "x402Version": 1, "accepts": [] }), OtherDocument::X402, "EIP-3009"),
     ] {
-        let wrong = read(document).unwrap_err();
-        assert_eq!(wrong, Bad::Other(kind));
-        assert!(wrong.to_string().contains(part), "{wrong}");
+        let error = read(document).unwrap_err();
+        assert_eq!(error, Bad::Other(kind));
+        assert!(error.to_string().contains(part), "{error}");
     }
 }
 
@@ -234,26 +234,26 @@ fn all_missing_and_invalid_fields_are_reported_together() {
     for (name, field) in [("nonce", "nonce"), ("gas", "gasLimit"), ("maxPriorityFeePerGas", "maxPriorityFeePerGas")] {
         assert_eq!(with(name, Value::Null), Err(missing(&[field])));
     }
-    let said = wrong(json!({ "to": TO, "value": "5" }));
+    let message = error(json!({ "to": TO, "value": "5" }));
     let all = "`chainId`, `nonce`, `gasLimit` and the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`) are \
                missing; supply them, because nothing is fetched from the chain";
-    assert_eq!(said, all);
-    let said = wrong(json!({ "chainId": 1, "nonce": 0, "gas": 21_000, "to": TO }));
+    assert_eq!(message, all);
+    let message = error(json!({ "chainId": 1, "nonce": 0, "gas": 21_000, "to": TO }));
     let fees = "the fees (`maxFeePerGas` and `maxPriorityFeePerGas`, or `gasPrice`)";
-    assert_eq!(said, format!("{fees} are missing; supply them, because nothing is fetched from the chain"));
+    assert_eq!(message, format!("{fees} are missing; supply them, because nothing is fetched from the chain"));
     let mut tx = value();
     (tx["nonce"], tx["data"], tx["petrol"], tx["gas"]) = ("0x1 ".into(), "0xabc".into(), 1.into(), Value::Null);
-    let said = wrong(tx);
+    let message = error(tx);
     for part in [
         "`nonce` is \"0x1 \";",
         "`data` is not hex: it has 3 digits, an odd",
         "`petrol` is not valid in",
         "`gasLimit` is missing",
     ] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(message.contains(part), "{part}: {message}");
     }
-    let said = wrong(json!({ "method": "eth_sendTransaction", "txParams": value() }));
-    assert!(said.contains("inside `txParams`"), "{said}");
+    let message = error(json!({ "method": "eth_sendTransaction", "txParams": value() }));
+    assert!(message.contains("inside `txParams`"), "{message}");
 }
 
 #[test]
@@ -264,8 +264,8 @@ fn oversized_number_is_reported_as_too_large_rather_than_malformed() {
     }
     assert_eq!(with("value", "0x".into()).unwrap().fields.value, Amount::from(0), "web3.js");
     for given in [json!(""), json!(1e30), json!("0.5"), json!("5 ether"), json!(-1), json!([1]), json!({ "hex": 1 })] {
-        let said = wrong(json!({ "value": given }));
-        assert!(said.contains("`value` is ") && said.contains("a whole number of wei"), "{said}");
+        let message = error(json!({ "value": given }));
+        assert!(message.contains("`value` is ") && message.contains("a whole number of wei"), "{message}");
     }
 }
 
@@ -321,8 +321,8 @@ fn chain_specific_eip_1191_checksum_is_accepted() {
     assert_eq!(on(30, rootstock), on(30, ethereum));
     assert!(on(30, rootstock).is_ok());
     for (chain, to) in [(1, rootstock), (31, rootstock), (30, "0x5aaEB6053f3e94c9b9a09f33669435E7ef1beAeD")] {
-        let said = on(chain, to).unwrap_err().to_string();
-        assert!(said.starts_with("`to`: `0x5aaEB6") && said.contains("write it in lower case"), "{said}");
+        let message = on(chain, to).unwrap_err().to_string();
+        assert!(message.starts_with("`to`: `0x5aaEB6") && message.contains("write it in lower case"), "{message}");
     }
 }
 
@@ -331,10 +331,10 @@ fn blobs_and_delegations_are_rejected_with_a_hint() {
     for kind in [json!("0x3"), json!(4), json!("eip7702")] {
         assert_eq!(with("type", kind), Err(Bad::Type));
     }
-    for field in UNSIGNED_TYPES {
-        assert_eq!(with(field, json!([])), Err(Bad::OfType { field: field.into() }));
+    for field in UNSUPPORTED_FIELDS {
+        assert_eq!(with(field, json!([])), Err(Bad::UnsupportedField { field: field.into() }));
         assert!(with(field, Value::Null).is_ok(), "null counts as absent");
     }
-    let said = Bad::OfType { field: "authorizationList".into() }.to_string();
-    assert!(said.contains("EIP-7702") && said.contains("build an EIP-1559 transaction"), "{said}");
+    let message = Bad::UnsupportedField { field: "authorizationList".into() }.to_string();
+    assert!(message.contains("EIP-7702") && message.contains("build an EIP-1559 transaction"), "{message}");
 }

@@ -4,13 +4,13 @@ use super::bad::BadTransactionRequest as Bad;
 use crate::evm::AccessListItem;
 use crate::json::{BIGINT, decimal, is_exact};
 use crate::parse_evm_address_on;
-use crate::shown::shown;
+use crate::shown::excerpt;
 use alloy_primitives::{U256, hex};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 
 /// `BigInt` suffixes: the one that ox writes in JSON, and JavaScript's own.
-const BIGINT_ENDS: [&str; 2] = ["#__bigint", "n"];
+const BIGINT_SUFFIXES: [&str; 2] = ["#__bigint", "n"];
 
 /// Members that hold the number in big-integer wrapper objects. ethers 5 writes `{"type":"BigNumber","hex":"0x1"}`,
 /// ethers 4 `{"_hex":"0x1"}`, and `JSON.stringify` replacers such as wagmi's `{"__type":"bigint","value":"1"}`.
@@ -21,7 +21,7 @@ const BIGINT_MARKS: [&str; 4] = ["type", "__type", "_type", "_isBigNumber"];
 
 pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
     let as_written = value.get(BIGINT).and_then(Value::as_str);
-    let given = || shown(&as_written.map_or_else(|| value.to_string(), str::to_owned));
+    let given = || excerpt(&as_written.map_or_else(|| value.to_string(), str::to_owned));
     let bad = || Bad::Number { field: field.into(), given: given() };
     let rounded = || Bad::Rounded { field: field.into(), given: given() };
     // A text of digits alone can only be too large.
@@ -30,38 +30,38 @@ pub(super) fn number(field: &str, value: &Value) -> Result<U256, Bad> {
     let text = match value {
         Value::Number(n) => Cow::Owned(n.to_string()),
         Value::String(text) => Cow::Borrowed(text.as_str()),
-        Value::Object(object) => Cow::Borrowed(wrapped(object).ok_or_else(bad)?),
+        Value::Object(object) => Cow::Borrowed(unwrap_bigint(object).ok_or_else(bad)?),
         _ => return Err(bad()),
     };
     let (digits, radix) = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(hex) => (hex, 16),
-        None => (BIGINT_ENDS.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(&text), 10),
+        None => (BIGINT_SUFFIXES.iter().find_map(|end| text.strip_suffix(end)).unwrap_or(&text), 10),
     };
     if !digits.is_empty() && digits.bytes().all(|b| char::from(b).is_digit(radix)) {
         return sized(digits, radix.into());
     }
-    match whole(digits).filter(|_| radix == 10) {
+    match integer_digits(digits).filter(|_| radix == 10) {
         // A point or exponent is allowed only in a JSON number, not in a string.
-        Some(whole) if !value.is_string() && is_exact(&whole) => sized(&whole, 10),
+        Some(integer_digits) if !value.is_string() && is_exact(&integer_digits) => sized(&integer_digits, 10),
         Some(_) => Err(rounded()),
         None => Err(bad()),
     }
 }
 
 /// How many coins are sent; web3.js writes none as `0x`.
-pub(super) fn coins(field: &str, value: &Value) -> Result<U256, Bad> {
+pub(super) fn wei(field: &str, value: &Value) -> Result<U256, Bad> {
     if value == "0x" { Ok(U256::ZERO) } else { number(field, value) }
 }
 
 /// The digits of a whole number that is written with a point or an exponent: programs that have computed with fractions write
 /// `21000.0`, and Python's `json.dumps(0.01 * 10**18)` gives `1e+16`.
-fn whole(number: &str) -> Option<String> {
+fn integer_digits(number: &str) -> Option<String> {
     let (digits, zeros) = decimal(number)?;
     let zeros = usize::try_from(zeros).ok().filter(|zeros| *zeros <= f64::MAX_10_EXP as usize)?;
     Some(if digits.is_empty() { "0".to_owned() } else { digits + &"0".repeat(zeros) })
 }
 
-fn wrapped(object: &Map<String, Value>) -> Option<&str> {
+fn unwrap_bigint(object: &Map<String, Value>) -> Option<&str> {
     let known = |name: &String| BIGINT_MARKS.contains(&name.as_str()) || BIGINT_MEMBERS.contains(&name.as_str());
     let mut numbers = BIGINT_MEMBERS.iter().filter_map(|name| object.get(*name));
     match (object.keys().all(known), numbers.next(), numbers.next()) {
@@ -70,7 +70,7 @@ fn wrapped(object: &Map<String, Value>) -> Option<&str> {
     }
 }
 
-pub(super) fn small<T: TryFrom<U256>>(field: &str, value: &Value) -> Result<T, Bad> {
+pub(super) fn uint<T: TryFrom<U256>>(field: &str, value: &Value) -> Result<T, Bad> {
     T::try_from(number(field, value)?).map_err(|_| Bad::TooLarge { field: field.into() })
 }
 
@@ -82,7 +82,7 @@ pub(super) fn kind(field: &str, value: &Value) -> Result<u64, Bad> {
         Some("eip2930") => Ok(1),
         Some("eip1559") => Ok(2),
         Some(name) if name.starts_with("eip") => Err(Bad::Type),
-        _ => match small(field, value)? {
+        _ => match uint(field, value)? {
             kind @ 0..=2 => Ok(kind),
             _ => Err(Bad::Type),
         },
@@ -97,13 +97,13 @@ const CHAIN_NAMES: [(&str, u64); 6] =
 pub(super) fn chain_id(field: &str, value: &Value) -> Result<u64, Bad> {
     let named = |text: &str| CHAIN_NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text)).map(|(_, id)| *id);
     match value {
-        Value::Object(chain) if chain.contains_key("id") => small(field, chain.get("id").unwrap_or(&Value::Null)),
+        Value::Object(chain) if chain.contains_key("id") => uint(field, chain.get("id").unwrap_or(&Value::Null)),
         // CAIP-2, as it is written everywhere else here.
-        Value::String(text) if text.starts_with("eip155:") => small(field, &text.replacen("eip155:", "", 1).into()),
+        Value::String(text) if text.starts_with("eip155:") => uint(field, &text.replacen("eip155:", "", 1).into()),
         Value::String(text) if text.starts_with(char::is_alphabetic) => {
-            named(text).ok_or_else(|| Bad::ChainName { field: field.into(), given: shown(&value.to_string()) })
+            named(text).ok_or_else(|| Bad::ChainName { field: field.into(), given: excerpt(&value.to_string()) })
         }
-        _ => small(field, value),
+        _ => uint(field, value),
     }
 }
 
@@ -119,11 +119,11 @@ pub(super) fn bytes(field: &str, value: &Value) -> Result<Vec<u8>, Bad> {
     if let Some(bytes) = buffer(value) {
         return Ok(bytes);
     }
-    let text = value.as_str().ok_or_else(|| bad(format!("{} is not a string", shown(&value.to_string()))))?;
+    let text = value.as_str().ok_or_else(|| bad(format!("{} is not a string", excerpt(&value.to_string()))))?;
     let digits = text.strip_prefix("0x").unwrap_or(text);
     if let Some((at, c)) = digits.char_indices().find(|(_, c)| !c.is_ascii_hexdigit()) {
-        let place = text.len() - digits.len() + at + 1;
-        return Err(bad(format!("its character {place} is {c:?} (U+{:04X})", u32::from(c))));
+        let position = text.len() - digits.len() + at + 1;
+        return Err(bad(format!("its character {position} is {c:?} (U+{:04X})", u32::from(c))));
     }
     hex::decode(digits)
         .map_err(|_| bad(format!("it has {} digits, an odd number, and each byte has two", digits.len())))
@@ -138,7 +138,7 @@ pub(super) fn address(field: &str, value: &Value, chain_id: Option<u64>) -> Resu
 /// A list of objects, or of pairs, or an object of lists, as ethers takes it, too.
 pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> Result<Vec<AccessListItem>, Bad> {
     let bad = || Bad::AccessList { field: field.into() };
-    let item = |of: &Value, keys: &Value| {
+    let item = |account: &Value, keys: &Value| {
         let keys = match keys {
             Value::Null => &[],
             Value::Array(keys) => keys.as_slice(),
@@ -146,7 +146,7 @@ pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> 
         };
         let key = |key: &Value| <[u8; 32]>::try_from(bytes(field, key)?.as_slice()).map_err(|_| bad());
         let storage_keys = keys.iter().map(key).collect::<Result<_, _>>()?;
-        Ok(AccessListItem { address: address(field, of, chain_id)?, storage_keys })
+        Ok(AccessListItem { address: address(field, account, chain_id)?, storage_keys })
     };
     match value {
         Value::Array(items) => items
@@ -162,18 +162,18 @@ pub(super) fn access_list(field: &str, value: &Value, chain_id: Option<u64>) -> 
                 _ => Err(bad()),
             })
             .collect(),
-        Value::Object(all) => all.iter().map(|(of, keys)| item(&Value::from(of.as_str()), keys)).collect(),
+        Value::Object(all) => all.iter().map(|(account, keys)| item(&Value::from(account.as_str()), keys)).collect(),
         _ => Err(bad()),
     }
 }
 
 /// Whether the value is a placeholder for a signature component in an unsigned transaction.
-pub(super) fn is_nothing(value: &Value) -> bool {
+pub(super) fn is_placeholder(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Number(n) => n.as_u64() == Some(0),
         Value::String(text) => text.strip_prefix("0x").unwrap_or(text).bytes().all(|b| b == b'0'),
-        Value::Object(object) => wrapped(object).is_some_and(|text| is_nothing(&text.into())),
+        Value::Object(object) => unwrap_bigint(object).is_some_and(|text| is_placeholder(&text.into())),
         _ => false,
     }
 }

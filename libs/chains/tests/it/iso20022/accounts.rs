@@ -73,12 +73,12 @@ fn ibans_are_checked_against_the_registry_with_specific_errors() {
     };
     // Right check digits, and one digit less than the country's have.
     let short = "DE3320000000008765432";
-    assert_eq!(why(short), BadIban::Length { country: "DE".into(), want: 22, has: 21 });
+    assert_eq!(why(short), BadIban::Length { country: "DE".into(), expected: 22, actual: 21 });
     assert!(matches!(why("US64SVBKUS6S3300958879"), BadIban::Country { .. }));
-    assert_eq!(why("\u{202a}NL91ABNA0417164300\u{202c}"), BadIban::Hidden('\u{202a}'));
-    assert_eq!(why("NL91\u{a0}ABNA\u{a0}0417\u{a0}1643\u{a0}00"), BadIban::Hidden('\u{a0}'));
-    let said = fault(&with(V3, "NL91ABNA0417164300", "\u{202a}NL91ABNA0417164300")).to_string();
-    assert!(said.contains("there is an invisible character (U+202A) in the IBAN"), "{said}");
+    assert_eq!(why("\u{202a}NL91ABNA0417164300\u{202c}"), BadIban::HiddenChar('\u{202a}'));
+    assert_eq!(why("NL91\u{a0}ABNA\u{a0}0417\u{a0}1643\u{a0}00"), BadIban::HiddenChar('\u{a0}'));
+    let message = fault(&with(V3, "NL91ABNA0417164300", "\u{202a}NL91ABNA0417164300")).to_string();
+    assert!(message.contains("there is an invisible character (U+202A) in the IBAN"), "{message}");
     assert!(
         matches!(fault(&with(V3, "ABNANL2A", "ABNA\u{200b}NL2A")), Fault::Hidden { element, .. } if element == "BIC")
     );

@@ -11,7 +11,7 @@ use tally_domain::facts::Facts;
 /// Returns the classification of a PSBT's second output.
 fn verdict(owner: &Owner, psbt: &bitcoin::Psbt) -> String {
     match owner.decode(&psbt.serialize()).map(|decoded| decoded.facts) {
-        Ok(Facts::Spend(facts)) => facts.kept.first().map_or("paid".into(), |kept| kept.path.to_string()),
+        Ok(Facts::Spend(facts)) => facts.retained.first().map_or("paid".into(), |kept| kept.path.to_string()),
         Err(error) if error.reason() != Reason::TxUnsafe => panic!("{error}"),
         Err(ChainError::Psbt(bad)) => match bad.fault {
             PsbtFault::LostChange { .. } => "lost".into(),
@@ -72,7 +72,7 @@ fn change_of_another_type_or_account_does_not_pass_for_change() {
 fn multisig_output_is_change_only_if_it_matches_the_wallet_of_all_inputs() {
     let signers = [1, 2, 3].map(Owner::seeded);
     let thieves = [1, 8, 9].map(Owner::seeded);
-    let honest = shared_payment(&signers, Wrap::P2wsh);
+    let honest = multisig_payment(&signers, Wrap::P2wsh);
     let with = |(script, output): (ScriptBuf, Output)| {
         let mut psbt = honest.clone();
         (psbt.unsigned_tx.output[1].script_pubkey, psbt.outputs[1]) = (script, output);

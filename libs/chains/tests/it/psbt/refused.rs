@@ -30,14 +30,14 @@ fn refused(change: impl FnOnce(&mut Psbt), fault: F, reason: Reason) {
 #[test]
 fn input_amounts_must_be_proven() {
     let more = Amount::from_sat(2 * COIN);
-    refused(|p| p.inputs[1].non_witness_utxo.as_mut().unwrap().output[1].value = more, F::UntruePrevious, TxUnproven);
-    refused(|p| p.inputs[1].witness_utxo.as_mut().unwrap().value = more, F::TwoPrevious, TxUnproven);
+    refused(|p| p.inputs[1].non_witness_utxo.as_mut().unwrap().output[1].value = more, F::TxidMismatch, TxUnproven);
+    refused(|p| p.inputs[1].witness_utxo.as_mut().unwrap().value = more, F::UtxoMismatch, TxUnproven);
     refused(|p| p.unsigned_tx.input[0].previous_output.vout = 2, F::NoSuchOutput { index: 2, outputs: 2 }, TxUnproven);
     refused(|p| p.inputs[0].non_witness_utxo = None, F::UnprovenAmount, TxUnproven);
-    refused(|p| (p.inputs[0].non_witness_utxo, p.inputs[0].witness_utxo) = (None, None), F::NoPrevious, TxUnproven);
-    refused(|p| p.inputs[1].redeem_script = Some(vendor()), F::OtherScript, TxUnproven);
-    refused(|p| p.inputs[1].redeem_script = None, F::OtherScript, TxUnproven);
-    refused(|p| p.inputs[0].witness_script = Some(vendor()), F::OtherScript, TxUnproven);
+    refused(|p| (p.inputs[0].non_witness_utxo, p.inputs[0].witness_utxo) = (None, None), F::MissingUtxo, TxUnproven);
+    refused(|p| p.inputs[1].redeem_script = Some(vendor()), F::ScriptMismatch, TxUnproven);
+    refused(|p| p.inputs[1].redeem_script = None, F::ScriptMismatch, TxUnproven);
+    refused(|p| p.inputs[0].witness_script = Some(vendor()), F::ScriptMismatch, TxUnproven);
 
     // The signature of a single SegWit input commits to the whole amount spent. A legacy signature commits to no
     // amount.
@@ -56,7 +56,7 @@ fn psbts_that_could_lose_funds_are_rejected() {
     for kind in [2, 3, 0x81, 0x82, 0x83, 0x41, 0x101] {
         refused(|p| p.inputs[1].sighash_type = Some(PsbtSighashType::from_u32(kind)), F::Sighash { kind }, TxUnsafe);
     }
-    refused(|p| add_output(p, 293, vendor()), F::Dust { amount: 293, least: 294 }, TxUnsafe);
+    refused(|p| add_output(p, 293, vendor()), F::Dust { amount: 293, min: 294 }, TxUnsafe);
     refused(|p| add_output(p, 1, ScriptBuf::new_op_return(b"x")), F::Burn { amount: 1 }, TxUnsafe);
     let of_others = Owner::seeded(9).payment(&[AddressType::P2wpkh]);
     let foreign = |p: &mut Psbt| {
@@ -77,7 +77,7 @@ fn unrelayable_transactions_are_rejected_in_both_psbt_versions() {
     refused(|p| p.unsigned_tx.version = transaction::Version(4), F::TransactionVersion { version: 4 }, TxType);
     refused(|p| p.unsigned_tx.version = transaction::Version(0), F::TransactionVersion { version: 0 }, TxType);
     refused(|p| p.inputs[0].final_script_witness = Some(Witness::from_slice(&[[1]])), F::Final, TxType);
-    refused(|p| p.unsigned_tx.input[1] = p.unsigned_tx.input[0].clone(), F::SameCoin, TxUnparseable);
+    refused(|p| p.unsigned_tx.input[1] = p.unsigned_tx.input[0].clone(), F::DuplicateInput, TxUnparseable);
     refused(|p| add_output(p, FEE + 1, vendor()), F::Overspent, TxUnparseable);
     refused(|p| add_output(p, u64::MAX, vendor()), F::Amount, TxUnparseable);
     refused(|p| (p.unsigned_tx.output, p.outputs) = Default::default(), F::Empty, TxUnparseable);
@@ -89,12 +89,12 @@ fn truncated_files_and_trailing_bytes_are_rejected() {
     let (owner, psbt) = two_coins();
     for bytes in [psbt.serialize(), version_two(&psbt, 0)] {
         assert_eq!(owner.fault(&[&bytes[..], &[0]].concat()), F::TrailingBytes { count: 1 });
-        (5..bytes.len()).for_each(|cut| assert_eq!(owner.fault(&bytes[..cut]), F::CutOff, "{cut}"));
+        (5..bytes.len()).for_each(|cut| assert_eq!(owner.fault(&bytes[..cut]), F::Truncated, "{cut}"));
     }
     let with = |map: usize, key: &[u8], value: &[u8]| {
         let mut maps = maps(&psbt.serialize());
         maps[map].push((key.into(), value.into()));
-        owner.fault(&written(&maps))
+        owner.fault(&encode_maps(&maps))
     };
     assert_eq!(with(1, &[1], &[]), F::Duplicate { kind: 1 });
     assert_eq!(with(0, &[0xfb], &[1, 0, 0, 0]), F::Version { version: 1 });
@@ -109,9 +109,9 @@ fn truncated_files_and_trailing_bytes_are_rejected() {
     // No allocation is sized by a number read from the file.
     let mut maps = maps(&version_two(&psbt, 0));
     maps[0].iter_mut().find(|(key, _)| *key == [4]).unwrap().1 = vec![0xff, 0, 0, 0, 0, 16, 0, 0, 0];
-    assert_eq!(owner.fault(&written(&maps)), F::TooManyInputs { count: 1 << 36 });
+    assert_eq!(owner.fault(&encode_maps(&maps)), F::TooManyInputs { count: 1 << 36 });
     let many = (0..40_000_u32).map(|n| ([&[0xf0], &n.to_be_bytes()[..]].concat(), Vec::new()));
-    assert_eq!(owner.fault(&written(&[many.collect()])), F::TooManyRecords);
+    assert_eq!(owner.fault(&encode_maps(&[many.collect()])), F::TooManyRecords);
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn memos_and_lock_times_are_facts_and_a_script_without_an_address_is_opaque() {
 
     add_output(&mut psbt, 1_000, vec![0x51].into());
     let Facts::Opaque(opaque) = owner.decode(&psbt.serialize()).unwrap().facts else { panic!() };
-    assert_eq!(opaque.why, "output 4 pays a script that has no address");
+    assert_eq!(opaque.description, "output 4 pays a script that has no address");
     let anyone = ScriptBuf::from(vec![0x51]);
     let input = bitcoin::psbt::Input { witness_script: Some(anyone.clone()), ..Default::default() };
     let unknown = spending(vec![(anyone.to_p2wsh(), input)], (vendor(), Output::default()));

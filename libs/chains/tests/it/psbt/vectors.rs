@@ -9,7 +9,7 @@ use bitcoin::psbt::{Input, PsbtSighashType};
 use bitcoin::{Psbt, TapNodeHash};
 use serde_json::Value;
 use tally_chains::bitcoin::{Account, AddressType, PsbtFault, address, replacing};
-use tally_chains::{ChainError, Made, Wallet, assemble};
+use tally_chains::{ChainError, ProducedSignature, Wallet, assemble};
 use tally_domain::facts::{Facts, SpendTerms};
 use tally_domain::{DerivationPath, Digest, Edition, Network, Scheme, WalletKind};
 
@@ -17,11 +17,11 @@ fn vectors() -> Value {
     serde_json::from_str(include_str!("../../vectors/bips/bitcoin.json")).unwrap()
 }
 
-fn of_base64(value: &Value) -> Vec<u8> {
+fn from_base64(value: &Value) -> Vec<u8> {
     BASE64_STANDARD.decode(value.as_str().unwrap()).unwrap()
 }
 
-fn of_hex(value: &Value) -> Vec<u8> {
+fn from_hex(value: &Value) -> Vec<u8> {
     hex::decode(value.as_str().unwrap()).unwrap()
 }
 
@@ -37,13 +37,13 @@ fn bip_174_and_bip_371_vectors_are_accepted_or_rejected_as_specified() {
         let [invalid, valid] = ["invalid", "valid"].map(|which| vectors[bip][which].as_array().unwrap());
         assert_eq!([invalid.len(), valid.len()], counts);
         // `replacing` parses the whole PSBT and needs no key.
-        for psbt in invalid.iter().map(of_base64) {
+        for psbt in invalid.iter().map(from_base64) {
             assert!(replacing(&psbt, &psbt).is_err(), "{}", hex::encode(psbt));
         }
-        for psbt in valid.iter().map(of_base64) {
+        for psbt in valid.iter().map(from_base64) {
             let mut marked = maps(&replacing(&psbt, &psbt).unwrap());
             marked[0].pop();
-            assert_eq!(written(&marked), psbt);
+            assert_eq!(encode_maps(&marked), psbt);
         }
     }
 }
@@ -51,17 +51,17 @@ fn bip_174_and_bip_371_vectors_are_accepted_or_rejected_as_specified() {
 #[test]
 fn assembling_the_bip_371_signature_gives_the_published_signed_psbt() {
     let valid = &vectors()["bip371"]["valid"];
-    let (unsigned, signed) = (of_base64(&valid[0]), Psbt::deserialize(&of_base64(&valid[1])).unwrap());
+    let (unsigned, signed) = (from_base64(&valid[0]), Psbt::deserialize(&from_base64(&valid[1])).unwrap());
     let Input { tap_internal_key, tap_key_sig, witness_utxo, .. } = signed.inputs[0].clone();
     let wallet = single(Scheme::Taproot, [&[2][..], &tap_internal_key.unwrap().serialize()].concat());
     let jobs = wallet.decode(Edition::Two, WalletKind::Psbt, Network::BitcoinTestnet.chain(), &unsigned).unwrap().jobs;
     let (script, signature) = (witness_utxo.unwrap().script_pubkey, tap_key_sig.unwrap().to_vec());
-    let made = Made {
+    let produced = ProducedSignature {
         public_key: &script.as_bytes()[2..],
         signed_bytes: jobs.first().to_sign.message(),
         signature: &signature,
     };
-    let assembled = assemble(WalletKind::Psbt, &unsigned, &[made]).unwrap();
+    let assembled = assemble(WalletKind::Psbt, &unsigned, &[produced]).unwrap();
     assert_eq!(Psbt::deserialize(&assembled.payload).unwrap(), signed);
     assert_valid(&signed, &assembled.transaction);
 }
@@ -73,17 +73,17 @@ fn lock_times_match_bip_370() {
     psbt.unsigned_tx.input[0].sequence = bitcoin::Sequence::ZERO;
     for case in vectors()["bip370"].as_array().unwrap() {
         // The vectors have no coins, so their lock time requirements are copied into a PSBT that does.
-        let (theirs, mut ours) = (maps(&of_base64(&case["psbt"])), maps(&version_two(&psbt, 0)));
+        let (theirs, mut ours) = (maps(&from_base64(&case["psbt"])), maps(&version_two(&psbt, 0)));
         let inputs = theirs.iter().skip(1).take_while(|map| map.iter().any(|(key, _)| *key == [0x0e]));
         for (map, ours) in inputs.zip(&mut ours[1..]) {
             ours.extend(map.iter().filter(|(key, _)| *key == [0x11] || *key == [0x12]).cloned());
         }
-        match (owner.decode(&written(&ours)), case["lock_time"].as_u64()) {
+        match (owner.decode(&encode_maps(&ours)), case["lock_time"].as_u64()) {
             (Ok(tally_chains::Decoded { facts: Facts::Spend(facts), .. }), Some(expected)) => {
                 assert!(
                     matches!(facts.terms, SpendTerms::Bitcoin { lock_time, .. } if u64::from(lock_time) == expected)
                 );
-                assert!(replacing(&of_base64(&case["psbt"]), &of_base64(&case["psbt"])).is_ok());
+                assert!(replacing(&from_base64(&case["psbt"]), &from_base64(&case["psbt"])).is_ok());
             }
             (Err(ChainError::Psbt(bad)), None) => assert_eq!(bad.fault, PsbtFault::LockTimes),
             other => panic!("{other:?}"),
@@ -96,30 +96,30 @@ fn outputs_and_digests_match_bip_341() {
     let vectors = &vectors()["bip341"];
     for output in vectors["outputs"].as_array().unwrap() {
         let root = (!output["merkle_root"].is_null())
-            .then(|| TapNodeHash::from_slice(&of_hex(&output["merkle_root"])).unwrap());
-        let coin = (of_hex(&output["script"]).into(), Input { tap_merkle_root: root, ..Input::default() });
+            .then(|| TapNodeHash::from_slice(&from_hex(&output["merkle_root"])).unwrap());
+        let coin = (from_hex(&output["script"]).into(), Input { tap_merkle_root: root, ..Input::default() });
         let psbt = spending(vec![coin], (vendor(), Default::default())).serialize();
-        let wallet = single(Scheme::Taproot, [vec![2], of_hex(&output["internal_key"])].concat());
+        let wallet = single(Scheme::Taproot, [vec![2], from_hex(&output["internal_key"])].concat());
         let decoded = wallet.decode(Edition::Two, WalletKind::Psbt, Network::Bitcoin.chain(), &psbt).unwrap();
         assert_eq!(decoded.jobs.first().to_sign.merkle_root(), root.map(|root| Digest(root.to_byte_array())));
     }
-    let mut unsigned = Psbt::from_unsigned_tx(deserialize(&of_hex(&vectors["transaction"])).unwrap()).unwrap();
+    let mut unsigned = Psbt::from_unsigned_tx(deserialize(&from_hex(&vectors["transaction"])).unwrap()).unwrap();
     for (input, spent) in unsigned.inputs.iter_mut().zip(vectors["spent"].as_array().unwrap()) {
-        input.witness_utxo = Some(pay(spent["amountSats"].as_u64().unwrap(), of_hex(&spent["scriptPubKey"]).into()));
+        input.witness_utxo = Some(pay(spent["amountSats"].as_u64().unwrap(), from_hex(&spent["scriptPubKey"]).into()));
     }
     for case in vectors["inputs"].as_array().unwrap() {
         let (index, kind) = (case["index"].as_u64().unwrap() as usize, case["hash_type"].as_u64().unwrap() as u32);
         let mut psbt = unsigned.clone();
         psbt.inputs[index].sighash_type = Some(PsbtSighashType::from_u32(kind));
-        let (script, witness) = (of_hex(&vectors["spent"][index]["scriptPubKey"]), of_hex(&case["witness"]));
-        let made = Made { public_key: &script[2..], signed_bytes: &of_hex(&case["digest"]), signature: &witness[..64] };
-        match assemble(WalletKind::Psbt, &psbt.serialize(), &[made]) {
+        let (script, witness) = (from_hex(&vectors["spent"][index]["scriptPubKey"]), from_hex(&case["witness"]));
+        let produced = ProducedSignature { public_key: &script[2..], signed_bytes: &from_hex(&case["digest"]), signature: &witness[..64] };
+        match assemble(WalletKind::Psbt, &psbt.serialize(), &[produced]) {
             Ok(signed) if kind <= 1 => {
                 assert_eq!(
                     Psbt::deserialize(&signed.payload).unwrap().inputs[index].tap_key_sig.unwrap().to_vec(),
                     witness
                 );
-                let other = Made { signed_bytes: &[7; 32], ..made };
+                let other = ProducedSignature { signed_bytes: &[7; 32], ..produced };
                 assert_eq!(assemble(WalletKind::Psbt, &psbt.serialize(), &[other]), Err(ChainError::StraySignature));
             }
             Err(ChainError::Psbt(bad)) if kind > 1 => assert_eq!(bad.fault, PsbtFault::Sighash { kind }),
@@ -156,8 +156,8 @@ fn bip_322_signatures_interoperate_with_other_implementations() {
         let key = bitcoin::secp256k1::PublicKey::from_slice(&witness[1]).unwrap();
         let signed = bitcoin::secp256k1::Message::from_digest_slice(digest).unwrap();
         bitcoin::key::Secp256k1::new().verify_ecdsa(&signed, &signature, &key).unwrap();
-        let made = Made { public_key: &witness[1], signed_bytes: digest, signature: &signature.serialize_compact() };
-        assert_eq!(assemble(WalletKind::BitcoinMessage, message.as_bytes(), &[made]).unwrap().payload, bytes);
+        let produced = ProducedSignature { public_key: &witness[1], signed_bytes: digest, signature: &signature.serialize_compact() };
+        assert_eq!(assemble(WalletKind::BitcoinMessage, message.as_bytes(), &[produced]).unwrap().payload, bytes);
     }
     for kind in [AddressType::P2wpkh, AddressType::P2tr] {
         let owner = Owner { account: vec![0, 7], ..Owner::of(kind) };

@@ -12,7 +12,7 @@ use bitcoin::{
     TxIn, TxOut, VarInt, absolute, opcodes, transaction,
 };
 use tally_chains::bitcoin::{AddressType, PsbtFault};
-use tally_chains::{Assembled, ChainError, Decoded, Job, Made, Wallet, assemble};
+use tally_chains::{Assembled, ChainError, Decoded, Job, ProducedSignature, Wallet, assemble};
 use tally_domain::facts::{Facts, SpendFacts};
 use tally_domain::{DerivationPath, Digest, Edition, Network, Scheme, WalletKind};
 
@@ -145,9 +145,9 @@ impl Owner {
         let wallet = self.wallet();
         let jobs = wallet.decode(Edition::Two, kind, Network::Bitcoin.chain(), content).unwrap().jobs;
         let signed: Vec<_> = jobs.within(&wallet.account).unwrap().iter().map(|job| self.signature(job)).collect();
-        let made =
-            signed.iter().map(|[public_key, signed_bytes, signature]| Made { public_key, signed_bytes, signature });
-        assemble(kind, content, &made.collect::<Vec<_>>()).unwrap()
+        let produced =
+            signed.iter().map(|[public_key, signed_bytes, signature]| ProducedSignature { public_key, signed_bytes, signature });
+        assemble(kind, content, &produced.collect::<Vec<_>>()).unwrap()
     }
 
     fn signature(&self, job: &Job) -> [Vec<u8>; 3] {
@@ -203,7 +203,7 @@ pub fn sorted(signers: &[Owner], steps: &[u32]) -> Vec<(PublicKey, KeySource)> {
 }
 
 /// Spends two coins of a wallet in which two of the signers must sign.
-pub fn shared_payment(signers: &[Owner], wrap: Wrap) -> Psbt {
+pub fn multisig_payment(signers: &[Owner], wrap: Wrap) -> Psbt {
     let at = |steps: [u32; 2]| multisig(&sorted(signers, &steps), 2, wrap);
     let xpub = signers.iter().map(|signer| (signer.xpub(), signer.source(&[]))).collect();
     Psbt { xpub, ..spending(vec![coin(at([0, 0])), coin(at([0, 1]))], at([1, 3])) }
@@ -254,7 +254,7 @@ pub fn maps(psbt: &[u8]) -> Vec<Vec<Record>> {
     maps
 }
 
-pub fn written(maps: &[Vec<Record>]) -> Vec<u8> {
+pub fn encode_maps(maps: &[Vec<Record>]) -> Vec<u8> {
     let map = |map: &Vec<Record>| {
         map.iter().flat_map(|(key, value)| [serialize(key), serialize(value)].concat()).chain([0]).collect::<Vec<_>>()
     };
@@ -288,5 +288,5 @@ pub fn version_two(psbt: &Psbt, modifiable: u8) -> Vec<u8> {
         map.extend(fields.into_iter().map(|(kind, value)| (vec![kind], value)));
         map.sort_by_key(|(key, _)| (1..=tx.input.len()).contains(&at) && matches!(key[0], 0x02 | 0x13));
     }
-    written(&maps)
+    encode_maps(&maps)
 }

@@ -1,6 +1,6 @@
 //! Sums of reserved units.
 
-use super::Voted;
+use super::VotedReservation;
 
 /// A sum of units that may exceed a `u128`. Reservations made at different times reuse units, so their sum can exceed
 /// the bucket's budget.
@@ -11,21 +11,21 @@ pub struct Units {
 }
 
 /// Returns the size of a request's largest reservation. The others do not count, because a request is signed once.
-pub fn most<'a>(claims: impl IntoIterator<Item = &'a Voted>) -> u128 {
-    claims.into_iter().map(Voted::units).max().unwrap_or(0)
+pub fn largest_reservation<'a>(reservations: impl IntoIterator<Item = &'a VotedReservation>) -> u128 {
+    reservations.into_iter().map(VotedReservation::units).max().unwrap_or(0)
 }
 
 impl Units {
     /// The sum with these units added.
     #[must_use]
-    pub fn and(self, units: u128) -> Self {
+    pub fn plus(self, units: u128) -> Self {
         let (low, carried) = self.low.overflowing_add(units);
         Self { low, high: self.high.saturating_add(carried.into()) }
     }
 
     /// The sum without these units, which must be a part of it.
     #[must_use]
-    pub fn less(self, units: u128) -> Self {
+    pub fn minus(self, units: u128) -> Self {
         let (low, borrowed) = self.low.overflowing_sub(units);
         Self { low, high: self.high.saturating_sub(borrowed.into()) }
     }

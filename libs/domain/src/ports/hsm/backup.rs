@@ -30,7 +30,7 @@ impl HomeKey {
 
 /// A key that the HSM has unwrapped and will not export.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Installed {
+pub struct InstalledKey {
     /// The check value, of a [`HomeKey::Kek`].
     pub check_value: Option<KeyCheckValue>,
     /// The key wrapped under the transfer key, if it must be copied to a standby HSM.
@@ -40,9 +40,9 @@ pub struct Installed {
 /// A new key and its only backup copy. The copy has the two parts of `CKM_RSA_AES_KEY_WRAP`, a mechanism that few HSMs
 /// offer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Recoverable {
+pub struct RecoverableKey {
     /// The key in the HSM.
-    pub installed: Installed,
+    pub installed: InstalledKey,
     /// The public key, for a signing key.
     pub public_key: Option<PublicKey>,
     /// An AES-256 key for this one copy, under the recovery key: RSA-OAEP with SHA-1 and no label.
@@ -54,10 +54,10 @@ pub struct Recoverable {
 /// The HSM operations for key backup. Only the primary HSM performs them.
 pub trait BackupHsm {
     /// Creates a key, and wraps it to the RSA key with this modulus and exponent 65537. Fails if the ID exists. Returns
-    /// [`HsmError::NotOffered`], leaving nothing behind, if the HSM cannot wrap this kind of signing key.
-    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<Recoverable, HsmError>>;
+    /// [`HsmError::Unsupported`], leaving nothing behind, if the HSM cannot wrap this kind of signing key.
+    fn create_recoverable(&self, key: HomeKey, modulus: Vec<u8>) -> Pending<Result<RecoverableKey, HsmError>>;
 
     /// Unwraps a backup copy, given its decrypted carrier key. An existing key is left unchanged.
     fn restore_key(&self, key: HomeKey, carrier: SecretBytes, wrapped: Vec<u8>)
-    -> Pending<Result<Installed, HsmError>>;
+    -> Pending<Result<InstalledKey, HsmError>>;
 }

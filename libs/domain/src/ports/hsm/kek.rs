@@ -20,7 +20,7 @@ impl std::fmt::Display for KeyCheckValue {
 
 /// A KEK that the HSM has just created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KekMade {
+pub struct GeneratedKek {
     /// Its check value.
     pub check_value: KeyCheckValue,
     /// The KEK wrapped under the transfer key that the node's two HSMs share (AES-KW, RFC 3394), for
@@ -30,7 +30,7 @@ pub struct KekMade {
 
 /// Encryption parameters: the KEK, and the AAD to bind the ciphertext to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seal {
+pub struct SealParams {
     /// The KEK.
     pub kek: KekId,
     /// Additional authenticated data.

@@ -43,7 +43,7 @@ pub struct PlainRow {
 
 /// A card number encrypted with AES-256-GCM.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RowSeal {
+pub struct RowCiphertext {
     /// The IV.
     pub iv: [u8; 12],
     /// Ciphertext and tag.
@@ -56,7 +56,7 @@ pub struct SealedRow {
     /// Additional authenticated data.
     pub aad: Vec<u8>,
     /// The encrypted card number.
-    pub seal: RowSeal,
+    pub seal: RowCiphertext,
 }
 
 /// The HSM operations for the card vault. Calls with more than [`ROWS_MAX`] rows are rejected.
@@ -84,11 +84,11 @@ pub trait VaultHsm {
     fn rewrap_strict_key(&self, key: StrictKey, to: KekId) -> Pending<Result<Vec<u8>, HsmError>>;
 
     /// Encrypts each row inside the HSM.
-    fn seal_rows(&self, key: StrictKey, rows: Vec<PlainRow>) -> Pending<Result<Vec<RowSeal>, HsmError>>;
+    fn seal_rows(&self, key: StrictKey, rows: Vec<PlainRow>) -> Pending<Result<Vec<RowCiphertext>, HsmError>>;
 
     /// Decrypts each row inside the HSM. Returns `None` for a row that was modified or is bound to a different AAD.
-    fn open_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>>;
+    fn unseal_rows(&self, key: StrictKey, rows: Vec<SealedRow>) -> Pending<Result<Vec<Option<SecretBytes>>, HsmError>>;
 
     /// Removes all unwrapped data keys from the node's HSMs.
-    fn forget_strict_keys(&self) -> Pending<Result<(), HsmError>>;
+    fn evict_strict_keys(&self) -> Pending<Result<(), HsmError>>;
 }

@@ -3,7 +3,7 @@
 use super::StoreError;
 use crate::approval::Verdict;
 use crate::digest::Digest;
-use crate::ids::{NodeName, PersonName, RequestId, Tenant};
+use crate::ids::{NodeName, ApproverName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
 /// Maximum number of ended requests that are retained per tenant for review.
@@ -14,7 +14,7 @@ pub const ENDED_MAX: u32 = 1_000;
 pub enum ApprovalWrite {
     /// Marks a request as pending approval. Its ID must be reserved. Repeating the write replaces the summary and the
     /// bundle. It has no effect on a completed request.
-    Await(WaitingRow),
+    MarkPending(PendingApprovalRow),
     /// Stores an approver's verdict. An approval replaces that approver's earlier one. A rejection is final and denies
     /// the request. Any later approval fails with [`super::Conflict::Rejected`].
     Put(ApprovalRow),
@@ -44,7 +44,7 @@ pub enum ApprovalWrite {
 
 /// A request that is pending approval, or that an approver has rejected and that has not expired yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WaitingRow {
+pub struct PendingApprovalRow {
     /// Tenant.
     pub tenant: Tenant,
     /// Request.
@@ -72,7 +72,7 @@ pub struct ApprovalRow {
     /// Request.
     pub request: RequestId,
     /// The approver.
-    pub person: PersonName,
+    pub approver: ApproverName,
     /// The verdict.
     pub verdict: Verdict,
     /// Encoded envelope.
@@ -100,19 +100,19 @@ pub trait Approvals {
     ///
     /// # Errors
     /// [`StoreError`], here and below.
-    fn waiting(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<WaitingRow>, StoreError>;
+    fn pending_approval(&self, tenant: &Tenant, request: &RequestId) -> Result<Option<PendingApprovalRow>, StoreError>;
 
     /// All requests that are pending approval, earliest expiry first.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn all_waiting(&self) -> Result<Vec<WaitingRow>, StoreError>;
+    fn pending_approvals(&self) -> Result<Vec<PendingApprovalRow>, StoreError>;
 
     /// A tenant's ended requests, most recent first.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn ended_waiting(&self, tenant: &Tenant) -> Result<Vec<WaitingRow>, StoreError>;
+    fn ended_approvals(&self, tenant: &Tenant) -> Result<Vec<PendingApprovalRow>, StoreError>;
 
     /// The verdicts on a request, ordered by approver.
     ///

@@ -29,7 +29,7 @@ pub enum BundleWrite {
         /// Encoded signed bundle.
         envelope: Vec<u8>,
         /// Whether all of its changes to the previous bundle are restrictive.
-        tightens: bool,
+        restrictive: bool,
         /// When this node first saw it.
         at: UnixMillis,
         /// When this node votes for it, unless it is vetoed.
@@ -45,9 +45,9 @@ pub enum BundleWrite {
         /// The bundle.
         bundle: BundleName,
         /// The encoded signed vote.
-        statement: Vec<u8>,
+        message: Vec<u8>,
         /// Nodes whose machines the bundle removes or replaces. Their vetoes do not count.
-        unseated: Vec<NodeName>,
+        removed_nodes: Vec<NodeName>,
     },
     /// Stores any node's veto, even of a bundle that this node has not seen. Only each node's first veto is retained.
     Veto {
@@ -56,7 +56,7 @@ pub enum BundleWrite {
         /// The node.
         by: NodeName,
         /// The encoded signed veto.
-        statement: Vec<u8>,
+        message: Vec<u8>,
         /// When this node stored it.
         at: UnixMillis,
     },
@@ -94,7 +94,7 @@ pub struct BundleRow {
     /// When this node votes for it, unless it is vetoed.
     pub due: UnixMillis,
     /// Whether all of its changes to the previous bundle are restrictive.
-    pub tightens: bool,
+    pub restrictive: bool,
     /// Encoded vote of this node, if it has voted for it.
     pub vote: Option<Vec<u8>>,
     /// The encoded quorum certificate and the time it was stored, if the bundle was activated.
@@ -109,7 +109,7 @@ pub struct VetoRow {
     /// The node that vetoed it.
     pub by: NodeName,
     /// The encoded signed veto.
-    pub statement: Vec<u8>,
+    pub message: Vec<u8>,
 }
 
 /// Reads of stored bundles, votes and vetoes.

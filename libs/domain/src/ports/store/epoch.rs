@@ -24,7 +24,7 @@ pub enum EpochWrite {
         /// As in `Prepare`.
         from: Epoch,
         /// Whether this node is a new holder, and so must have prepared this very record.
-        holds: bool,
+        is_holder: bool,
     },
     /// Makes a certified epoch the active one, with the share that was prepared for it, and overwrites all earlier shares.
     Switch {
@@ -87,7 +87,7 @@ pub enum EpochState {
         /// Set if the next epoch has different signer sets, which are not guaranteed to intersect this epoch's. A
         /// leader then queries this epoch's holders about requests that it first saw up to this time. The value is
         /// [`UNTIL_COPIED`] until the node has copied their request IDs.
-        ask_until: Option<UnixMillis>,
+        query_until: Option<UnixMillis>,
     },
 }
 
@@ -96,7 +96,7 @@ pub const UNTIL_COPIED: UnixMillis = UnixMillis(u64::MAX);
 
 impl EpochRow {
     /// The encrypted share of an epoch that may still become active. It is empty if this node is not a holder.
-    pub fn open_share(&self) -> Option<&[u8]> {
+    pub fn pending_share(&self) -> Option<&[u8]> {
         match &self.state {
             EpochState::Prepared { sealed_share, .. } | EpochState::Voted { sealed_share } => Some(sealed_share),
             EpochState::Active { .. } | EpochState::Discarded | EpochState::Replaced { .. } => None,
@@ -104,7 +104,7 @@ impl EpochRow {
     }
 
     /// See [`EpochState::Replaced`].
-    pub fn ask_until(&self) -> Option<UnixMillis> {
-        if let EpochState::Replaced { ask_until, .. } = self.state { ask_until } else { None }
+    pub fn query_until(&self) -> Option<UnixMillis> {
+        if let EpochState::Replaced { query_until, .. } = self.state { query_until } else { None }
     }
 }

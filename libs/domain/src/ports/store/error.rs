@@ -1,10 +1,10 @@
 //! The errors of a write batch.
 
 use super::tokens;
-use crate::claim::Excluded;
+use crate::claim::ReservationConflict;
 use crate::freeze::{FreezeName, Scope};
-use crate::ids::PersonName;
-use crate::limit::LineId;
+use crate::ids::ApproverName;
+use crate::limit::BucketId;
 
 /// A failed precondition of a write. Nothing of the write batch was stored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,13 +62,13 @@ pub enum Conflict {
     Frozen(FreezeName, Scope),
     /// An approver has rejected the request.
     #[error("{0} has rejected the request")]
-    Rejected(PersonName),
+    Rejected(ApproverName),
     /// The client has cancelled the request.
     #[error("the client has cancelled the request")]
     Cancelled,
     /// This machine is new and has not completed state sync with enough nodes.
     #[error("this machine has not finished state sync")]
-    Learning,
+    Syncing,
     /// Another bundle is the active one.
     #[error("another bundle is the active one")]
     OtherBundle,
@@ -82,12 +82,12 @@ pub enum Conflict {
     #[error("a counter would decrease")]
     Backwards,
     /// The reservation conflicts with another one, or with this node's record of the limit bucket.
-    #[error("the reservation in limit bucket {} failed: {why}", .line.0)]
-    Claim {
+    #[error("the reservation in limit bucket {} failed: {cause}", .bucket.0)]
+    Reservation {
         /// The limit bucket.
-        line: LineId,
+        bucket: BucketId,
         /// The reason.
-        why: Excluded,
+        cause: ReservationConflict,
     },
 }
 
@@ -102,15 +102,15 @@ pub enum StoreError {
     #[error(transparent)]
     Vault(#[from] tokens::VaultConflict),
     /// The disk or storage engine failed. Nothing of the write batch was stored.
-    #[error("the store cannot write: {what}")]
+    #[error("the store cannot write: {detail}")]
     Unavailable {
         /// A description for the operator.
-        what: String,
+        detail: String,
     },
     /// A stored row is corrupt.
-    #[error("stored data is damaged: {what}")]
+    #[error("stored data is damaged: {detail}")]
     Damaged {
         /// The affected table and row.
-        what: String,
+        detail: String,
     },
 }

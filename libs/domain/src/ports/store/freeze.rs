@@ -17,7 +17,7 @@ pub enum FreezeWrite {
         /// The scope of the freeze.
         scope: Scope,
         /// The encoded signed message of the node that imposed it.
-        statement: Vec<u8>,
+        message: Vec<u8>,
         /// When this node stored it.
         at: UnixMillis,
     },
@@ -35,7 +35,7 @@ pub enum FreezeWrite {
     },
     /// A precondition that writes nothing. The write batch fails with [`super::Conflict::Frozen`] if an active freeze
     /// covers the key. Retirement acts as a permanent freeze, and fails it with [`super::Conflict::Retired`].
-    Unfrozen {
+    NotFrozen {
         /// The key.
         key: KeyName,
     },
@@ -58,7 +58,7 @@ pub enum FreezeState {
         /// The scope of the freeze.
         scope: Scope,
         /// The encoded signed message of the node that imposed it.
-        statement: Vec<u8>,
+        message: Vec<u8>,
     },
     /// It was permanently lifted.
     Lifted,

@@ -2,17 +2,17 @@
 //! and cancellations), limit reservations and key names from its peers.
 
 use super::rules::{Read, RequestRef};
-use super::{HsmKeyRow, NamedLine};
-use crate::bound::BoundRequest;
-use crate::claim::Voted;
-use crate::{Action, Digest, KeyName, LineId, NodeName, RequestId, Tenant, UnixMillis};
+use super::{HsmKeyRow, NamedBucket};
+use crate::bound::InheritedRequest;
+use crate::claim::VotedReservation;
+use crate::{Action, Digest, KeyName, BucketId, NodeName, RequestId, Tenant, UnixMillis};
 
 /// One state sync write at a new machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HandOverWrite {
+pub enum StateSyncWrite {
     /// Starts state sync. Repeating the write has no effect.
     ///
-    /// Until [`Self::Finish`], the store returns [`super::Conflict::Learning`] for every request except freezes and
+    /// Until [`Self::Finish`], the store returns [`super::Conflict::Syncing`] for every request except freezes and
     /// vetoes, and for every vote, promise to abandon an attempt, new key name and key use.
     Begin {
         /// The number of sync sources required.
@@ -20,16 +20,16 @@ pub enum HandOverWrite {
     },
     /// Records a sync source's progress, including the other writes in this batch. Fails with
     /// [`super::Conflict::Backwards`] after [`Self::Finish`], or unless the page count increases by exactly one.
-    Progress(TellerRow),
+    Progress(SyncSourceRow),
     /// Adds constraints on a request. They are never removed.
-    Request(BoundRequest),
+    Request(InheritedRequest),
     /// Stores a reservation as if this node had voted for it, even if it overlaps others. The store renumbers it.
-    Claim(LineId, Voted),
+    Reservation(BucketId, VotedReservation),
     /// Records that a sync source may have pruned this bucket's reservations that were last issued before this time.
-    Forgotten(LineId, UnixMillis),
+    PrunedBefore(BucketId, UnixMillis),
     /// Records a sync source's assignment of a name to a key. Only its first report is retained. Assigning the name to
     /// another key then fails with [`super::Conflict::KeyExists`].
-    Name(ToldName),
+    Name(SyncedKeyName),
     /// Stores a certified HSM key. This is not a vote, so it is allowed during state sync and regardless of the names
     /// that sync sources reported. Fails with [`super::Conflict::KeyExists`] if the name has a different record at this
     /// node.
@@ -41,14 +41,14 @@ pub enum HandOverWrite {
         /// The time of the write.
         at: UnixMillis,
     },
-    /// Ends state sync, so that the machine can vote. Fails with [`super::Conflict::Learning`] unless enough sync
+    /// Ends state sync, so that the machine can vote. Fails with [`super::Conflict::Syncing`] unless enough sync
     /// sources have sent everything.
     Finish,
 }
 
 /// The status of this machine's state sync. A founding node of the cluster has none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HandOverRow {
+pub struct StateSyncRow {
     /// The number of sync sources required.
     pub needed: u32,
     /// Whether state sync is complete, so that the machine votes.
@@ -57,9 +57,9 @@ pub struct HandOverRow {
 
 /// The progress of one sync source.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TellerRow {
+pub struct SyncSourceRow {
     /// The node.
-    pub teller: NodeName,
+    pub sync_source: NodeName,
     /// The cursor of its next page, in its own encoding. `None` once it has sent everything.
     pub next: Option<Vec<u8>>,
     /// Pages so far.
@@ -67,15 +67,15 @@ pub struct TellerRow {
     /// Request ids so far.
     pub ids: u64,
     /// Reservations so far.
-    pub claims: u64,
+    pub reservations: u64,
     /// Names so far.
     pub names: u64,
 }
 
-impl TellerRow {
+impl SyncSourceRow {
     /// A sync source that has sent nothing yet.
-    pub fn new(teller: NodeName) -> Self {
-        Self { teller, next: Some(Vec::new()), pages: 0, ids: 0, claims: 0, names: 0 }
+    pub fn new(sync_source: NodeName) -> Self {
+        Self { sync_source, next: Some(Vec::new()), pages: 0, ids: 0, reservations: 0, names: 0 }
     }
 
     /// Whether it has sent everything.
@@ -86,11 +86,11 @@ impl TellerRow {
 
 /// A key name as one sync source reported it, unverified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ToldName {
+pub struct SyncedKeyName {
     /// The name.
     pub name: KeyName,
     /// The sync source.
-    pub teller: NodeName,
+    pub sync_source: NodeName,
     /// The encoded record of a threshold or HSM key. Empty if the name is disputed at the sync source.
     pub record: Vec<u8>,
     /// The encoded certificate of the record. Empty unless the key is active at the sync source.
@@ -119,44 +119,44 @@ pub struct RequestIdRow {
 }
 
 /// The sort key of reservations across all limit buckets: claimant, bucket, request and number.
-pub type ClaimPlace = (Digest, LineId, RequestId, u32);
+pub type ReservationKey = (Digest, BucketId, RequestId, u32);
 
 /// Returns the sort key of a reservation.
-pub fn claim_place(line: LineId, voted: &Voted) -> ClaimPlace {
-    (voted.by.once, line, voted.by.request, voted.nth)
+pub fn reservation_key(bucket: BucketId, voted: &VotedReservation) -> ReservationKey {
+    (voted.claimant.exclusion_key, bucket, voted.claimant.request, voted.nth)
 }
 
 /// A limit bucket without its reservations.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LineRow {
+pub struct BucketRow {
     /// The bucket's ID.
-    pub line: LineId,
-    /// As [`crate::claim::LineMemory::forgotten`].
-    pub forgotten: UnixMillis,
+    pub bucket: BucketId,
+    /// As [`crate::claim::BucketLedger::pruned_before`].
+    pub pruned_before: UnixMillis,
     /// Its name, if it has one.
-    pub named: Option<NamedLine>,
+    pub named: Option<NamedBucket>,
 }
 
 /// Reads for both sides of state sync. Each list returns at most `limit` rows after `after`, in key order, so writes
 /// between two pages cannot cause other rows to be skipped.
-pub trait HandOvers {
+pub trait StateSyncStore {
     /// The status of this machine's state sync.
-    fn hand_over(&self) -> Read<Option<HandOverRow>>;
+    fn state_sync(&self) -> Read<Option<StateSyncRow>>;
     /// The sync sources that have sent data, ordered by name.
-    fn tellers(&self) -> Read<Vec<TellerRow>>;
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>>;
     /// The constraints received for a request.
-    fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>>;
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>>;
     /// The reports received for a key name, ordered by sync source.
-    fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>>;
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>>;
 
     /// This node's own requests.
     fn list_request_ids(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<RequestIdRow>>;
     /// The requests received in state sync.
-    fn list_bound_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<BoundRequest>>;
+    fn list_inherited_requests(&self, after: Option<RequestRef<'_>>, limit: u32) -> Read<Vec<InheritedRequest>>;
     /// The reservations in all limit buckets.
-    fn list_claims(&self, after: Option<ClaimPlace>, limit: u32) -> Read<Vec<(LineId, Voted)>>;
+    fn list_reservations(&self, after: Option<ReservationKey>, limit: u32) -> Read<Vec<(BucketId, VotedReservation)>>;
     /// The limit buckets that have ever had a reservation.
-    fn list_lines(&self, after: Option<LineId>, limit: u32) -> Read<Vec<LineRow>>;
+    fn list_buckets(&self, after: Option<BucketId>, limit: u32) -> Read<Vec<BucketRow>>;
     /// The names of threshold and HSM keys, and the names received in state sync.
     fn list_names(&self, after: Option<&KeyName>, limit: u32) -> Read<Vec<KeyName>>;
 }

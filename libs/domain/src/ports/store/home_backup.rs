@@ -28,7 +28,7 @@ pub enum BackupWrite {
     PutCopy(KeyCopy),
     /// Starts tracking a key, and does one page of maintenance. It either adds rows that predate the tracking, or
     /// empties the lowest page whose file has stale rows.
-    Tend(KeyName),
+    Maintain(KeyName),
     /// Records files that were written to the backup directory.
     Saved {
         /// The key.
@@ -48,7 +48,7 @@ pub enum BackupWrite {
     /// Files of keys and a manifest with this number are about to be written.
     Generation(u64),
     /// Records that a manifest covering the backup copies of these keys was read back.
-    Proven(Vec<[u8; 16]>),
+    Verified(Vec<[u8; 16]>),
     /// Begins to restore a key whose record the store has: writes its versions.
     Restore {
         /// The key.
@@ -56,7 +56,7 @@ pub enum BackupWrite {
         /// Digest of the file that it comes from.
         file: Digest,
         /// As in [`RestoreRow`].
-        seen: UnixMillis,
+        newest_manifest_at: UnixMillis,
         /// The contents of that file.
         image: Box<KeyImage>,
         /// Versions of a KEK under this machine's transfer key.
@@ -92,13 +92,13 @@ pub struct TrackedKey {
     pub file: Option<Digest>,
     /// Whether it has changed since.
     pub changed: bool,
-    /// Whether [`BackupWrite::Tend`] has work to do.
-    pub untended: bool,
+    /// Whether [`BackupWrite::Maintain`] has work to do.
+    pub needs_maintenance: bool,
 }
 
 /// A consistent snapshot of a key's changes that are not backed up yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unsaved {
+pub struct UnsavedChanges {
     /// Changed pages: number, count of changes, rows.
     pub pages: Vec<(u32, u64, PageImage)>,
     /// The key and its count of changes, if no other page has changed. It lists the unchanged pages.
@@ -113,13 +113,13 @@ pub struct RestoreRow {
     /// Digest of the file that it came from.
     pub file: Digest,
     /// The time of the newest manifest of a former machine that the restore has read.
-    pub seen: UnixMillis,
+    pub newest_manifest_at: UnixMillis,
     /// Whether the restore is complete.
     pub done: bool,
 }
 
 /// Reads for backups.
-pub trait HomeBackupStore: Send + Sync {
+pub trait HsmBackupStore: Send + Sync {
     /// The keys that are tracked, and the KEKs and domains that are not yet, by name.
     ///
     /// # Errors
@@ -127,12 +127,12 @@ pub trait HomeBackupStore: Send + Sync {
     fn tracked_keys(&self) -> Result<Vec<TrackedKey>, StoreError>;
 
     /// Returns a tracked key's changes that are not backed up yet, up to `pages_max` pages.
-    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<Unsaved, StoreError>;
+    fn unsaved(&self, name: &KeyName, pages_max: u32) -> Result<UnsavedChanges, StoreError>;
 
     /// Returns a tracked key's current image, whether or not its pages are backed up.
     fn key_image(&self, name: &KeyName) -> Result<KeyImage, StoreError>;
 
-    /// Returns the backup copy of a key in the HSM, and whether it is [`BackupWrite::Proven`].
+    /// Returns the backup copy of a key in the HSM, and whether it is [`BackupWrite::Verified`].
     fn key_copy(&self, object: &[u8; 16]) -> Result<Option<(KeyCopy, bool)>, StoreError>;
 
     /// The number of the last manifest; 0 before the first.

@@ -1,17 +1,17 @@
 //! Writes and rows of retired and destroyed keys.
 
 use crate::ids::KeyName;
-use crate::key::end::{EndState, KeyEnd};
+use crate::key::end::{RetirementState, KeyRetirement};
 
 /// One write for a key's retirement or destruction. The node need not hold the key: a witness stores these too.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum KeyEndWrite {
-    /// Stores the quorum certificate of a retirement or destruction. From then on, [`super::FreezeWrite::Unfrozen`]
+pub enum RetirementWrite {
+    /// Stores the quorum certificate of a retirement or destruction. From then on, [`super::FreezeWrite::NotFrozen`]
     /// fails for the key. A destruction certificate replaces a retirement certificate. Otherwise the first one is
     /// retained.
     Certified {
         /// Retirement or destruction.
-        end: KeyEnd,
+        stage: KeyRetirement,
         /// The encoded quorum certificate.
         certificate: Vec<u8>,
     },
@@ -27,11 +27,11 @@ pub enum KeyEndWrite {
 
 /// One node's record of a key's retirement or destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyEndRow {
+pub struct RetirementRow {
     /// The key.
     pub key: KeyName,
     /// This node's progress.
-    pub state: EndState,
+    pub state: RetirementState,
     /// The encoded quorum certificate of the latest transition.
     pub certificate: Vec<u8>,
 }

@@ -2,13 +2,13 @@
 //! it applies to.
 
 use crate::ids::LimitId;
-use crate::limit::LineId;
+use crate::limit::BucketId;
 
 /// A limit bucket with its limit's name and the field values that select it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NamedLine {
+pub struct NamedBucket {
     /// The bucket's ID.
-    pub line: LineId,
+    pub bucket: BucketId,
     /// The limit.
     pub limit: LimitId,
     /// The fields of `limits.toml` that the limit counts separately by, with their values, in the order of the limit's

@@ -13,7 +13,7 @@ pub struct SinkRow {
     /// The sink.
     pub name: SinkName,
     /// The audit log entry of the first event that it has not acknowledged.
-    pub leaf: u64,
+    pub entry_index: u64,
     /// The slot of that event within the entry.
     pub slot: u32,
     /// The configured `since` value to which the sink was last repositioned. Empty if none is configured.
@@ -34,7 +34,7 @@ pub struct RequestOrigin {
     /// Its action.
     pub action: Action,
     /// The first audit log entry of the write batch that reserved the ID. `None` if that was before store schema 23.
-    pub first_leaf: Option<u64>,
+    pub first_entry: Option<u64>,
 }
 
 /// Reads for event sinks. They must not delay reads for requests, however far behind a sink is.

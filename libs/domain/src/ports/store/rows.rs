@@ -11,7 +11,7 @@ use crate::time::UnixMillis;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Committed {
     /// The index of the batch's first audit log entry, or the log's size if the batch had none.
-    pub first_leaf: u64,
+    pub first_entry: u64,
 }
 
 /// Names an attempt at a request. A node has one vote for it.
@@ -48,22 +48,22 @@ pub struct ReserveId {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestRow {
     /// The intent that its ID is reserved for.
-    pub claim: ReserveId,
+    pub reserved_id: ReserveId,
     /// Its state.
     pub state: RequestState,
     /// Last change.
     pub updated_at: UnixMillis,
     /// Its position in the order in which this node first saw its requests.
-    pub place: u64,
+    pub position: u64,
 }
 
 impl RequestRow {
     /// Whether another intent of this client may reuse the request ID. This is allowed only if the request was rejected
     /// because its validity period was too long. That is not a decision on the content, and the client signs again with
     /// a shorter period.
-    pub fn yields_to(&self, client: &ClientId) -> bool {
-        let too_long = |word: &String| word == Reason::ValidityTooLong.as_str();
-        self.claim.client == *client && matches!(&self.state, RequestState::Refused(word) if too_long(word))
+    pub fn is_reusable_by(&self, client: &ClientId) -> bool {
+        let too_long = |code: &String| code == Reason::ValidityTooLong.as_str();
+        self.reserved_id.client == *client && matches!(&self.state, RequestState::Refused(code) if too_long(code))
     }
 }
 
@@ -156,7 +156,7 @@ pub struct BanRow {
     /// The peer.
     pub peer: NodeName,
     /// The check that failed.
-    pub what: String,
+    pub check: String,
 }
 
 /// A check that was pending when the node went down (S-3.16).

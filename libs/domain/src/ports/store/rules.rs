@@ -3,7 +3,7 @@
 //!
 //! [`edits`] validates a write against the rows that [`Tables`] reads. Limit buckets and the card vault are too large
 //! to pass in whole. For those, the engine selects the relevant rows while it stores the write, and passes them to
-//! [`claim`] or [`vault`].
+//! [`check_reservation`] or [`vault`].
 
 mod approvals;
 mod attempts;
@@ -17,12 +17,12 @@ mod requests;
 mod tables;
 pub mod vault;
 
-pub use hand_over::told_claim;
+pub use hand_over::merge_synced_reservation;
 pub use tables::*;
 
 use super::{Conflict, EpochRow, InterruptedCheck, KeyRow, ReserveId, StoreError, Write};
-use crate::bound::BoundRequest;
-use crate::claim::{Claimant, LineClaim, LineMemory, Voted};
+use crate::bound::InheritedRequest;
+use crate::claim::{Claimant, BucketReservation, BucketLedger, VotedReservation};
 use crate::ids::{Epoch, KeyName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
@@ -46,9 +46,9 @@ pub enum Edit<'a> {
         at: UnixMillis,
     },
     /// Delete a request's pending-approval row, if there is one. Approvers' verdicts are retained.
-    StopWaiting(RequestRef<'a>),
+    ClearPending(RequestRef<'a>),
     /// Store the merged constraints on a request that a new machine received in state sync.
-    Bind(BoundRequest),
+    PutInherited(InheritedRequest),
     /// Store the new count of a peer's interrupted checks.
     CountInterrupted(InterruptedCheck),
     /// Delete all counts of a key's interrupted checks.
@@ -74,12 +74,12 @@ type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
 pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>, StoreError> {
     hand_over::gate(tables, write)?;
     match write {
-        Write::ReserveId(claim) => requests::reserve(tables, claim),
-        Write::Unclaim { tenant, request } => requests::free(tables, (tenant, request)),
+        Write::ReserveId(id) => requests::reserve(tables, id),
+        Write::FreeId { tenant, request } => requests::free(tables, (tenant, request)),
         Write::Refuse { tenant, request, reason, at } => requests::refuse(tables, (tenant, request), reason, *at),
         Write::Complete { tenant, request, result, .. } => requests::complete(tables, (tenant, request), result),
-        Write::Vote { attempt, statement, .. } => attempts::vote(tables, attempt, statement),
-        Write::Spend(presignature) => attempts::spend(tables, presignature),
+        Write::Vote { attempt, message, .. } => attempts::vote(tables, attempt, message),
+        Write::SpendPresignature(presignature) => attempts::spend(tables, presignature),
         Write::Release { attempt, partial, .. } => attempts::release(tables, attempt, partial),
         Write::Abandon { attempt, .. } => attempts::abandon(tables, attempt),
         Write::PutPendingKey { name, request, .. } => keys::put_pending(tables, name, request),
@@ -90,10 +90,10 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::Epoch(record, write) => epochs::edits(tables, record, write),
         Write::PutHsmKey { name, record, .. } => keys::put_in_hsm(tables, name, record),
         Write::ActivateHsmKey { name, record, .. } => keys::activate_in_hsm(tables, name, record),
-        Write::KeyEnd(name, write) => keys::end(tables, name, write),
+        Write::Retirement(name, write) => keys::retirement(tables, name, write),
         Write::Kek(write) => keys::kek(tables, write),
         Write::Freeze(write) => freezes::edits(tables, write),
-        Write::HandOver(write) => hand_over::edits(tables, write),
+        Write::StateSync(write) => hand_over::edits(tables, write),
         Write::Approval(write) => approvals::edits(tables, write),
         Write::Bundle(write) => bundles::edits(tables, write),
         Write::CheckInterrupted { key, peer, at } => counters::interrupted(tables, key, peer, *at),
@@ -101,28 +101,28 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::PeerIncarnation { node, incarnation } => counters::peer_start(tables, node, *incarnation),
         Write::PeerHead { node, size, root } => counters::peer_head(tables, node, *size, root),
         Write::Checkpoint { size, .. } => counters::checkpoint(tables, *size),
-        // The engine calls `claim` and `vault` row by row.
-        Write::Claim { .. } | Write::Vault(_) => store(),
-        Write::NameLine(_)
+        // The engine calls `id` and `vault` row by row.
+        Write::ReserveBudget { .. } | Write::Vault(_) => store(),
+        Write::NameBucket(_)
         | Write::IndexContent(_)
         | Write::Ban { .. }
         | Write::LiftBan { .. }
         | Write::CheckPending { .. }
         | Write::CheckDone { .. }
-        | Write::PeerKept { .. }
+        | Write::PeerState { .. }
         | Write::Sink(_)
         | Write::FencePeer { .. }
         | Write::AcceptPeer { .. } => store(),
     }
 }
 
-/// Validates a [`Write::Claim`] for one limit bucket, and returns the record to store. `memory` may be a [partial
+/// Validates a [`Write::ReserveBudget`] for one limit bucket, and returns the record to store. `ledger` may be a [partial
 /// view](LineMemory::part).
 ///
 /// # Errors
-/// [`Conflict::Claim`].
-pub fn claim(memory: &LineMemory, by: &Claimant, claim: &LineClaim, issued_at: UnixMillis) -> Result<Voted, Conflict> {
-    memory.consider(by, claim, issued_at).map_err(|why| Conflict::Claim { line: claim.line(), why })
+/// [`Conflict::Reservation`].
+pub fn check_reservation(ledger: &BucketLedger, claimant: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<VotedReservation, Conflict> {
+    ledger.evaluate(claimant, reservation, issued_at).map_err(|cause| Conflict::Reservation { bucket: reservation.bucket(), cause })
 }
 
 fn store<'a>() -> Edits<'a> {

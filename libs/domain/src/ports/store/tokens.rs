@@ -13,7 +13,7 @@ use crate::ids::{KeyName, NodeName, Subject};
 use crate::kek::KekNumber;
 use crate::time::UnixMillis;
 use crate::token::{
-    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, Token, TokenDomain,
+    Bin, Brand, DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Last4, Reuse, CardToken, TokenDomain,
 };
 
 /// Lifetime limit on encryptions under one data key: half of what NIST SP 800-38D allows with random 96-bit nonces.
@@ -68,7 +68,7 @@ pub enum VaultWrite {
         /// The domain.
         domain: TokenDomain,
         /// The token.
-        token: Token,
+        token: CardToken,
         /// Time of the write.
         at: UnixMillis,
     },
@@ -77,7 +77,7 @@ pub enum VaultWrite {
         /// The domain.
         domain: TokenDomain,
         /// The token.
-        token: Token,
+        token: CardToken,
         /// `true` to suspend the token, `false` to resume it.
         suspended: bool,
     },
@@ -87,10 +87,10 @@ pub enum VaultWrite {
         /// The domain.
         domain: TokenDomain,
         /// The tokens.
-        tokens: Vec<Token>,
+        tokens: Vec<CardToken>,
     },
     /// Records that the HSM has destroyed a key that was marked for destruction. Has no effect on any other key.
-    Gone(DoomedKey),
+    KeyDestroyed(KeyToDestroy),
     /// A write about a domain's keys.
     Key(KeyWrite),
     /// The progress of a rotation or an import.
@@ -181,7 +181,7 @@ pub enum KeyWrite {
         /// The domain.
         domain: TokenDomain,
         /// The rows.
-        rows: Vec<Resealed>,
+        rows: Vec<ResealedCard>,
     },
     /// Overwrites a previous data key. Fails with [`VaultConflict::Needed`] if a card token still uses it, and with
     /// [`VaultConflict::Key`] if it is the current key.
@@ -211,7 +211,7 @@ pub enum KeyWrite {
         /// The domain.
         domain: TokenDomain,
         /// Token and fingerprint.
-        rows: Vec<(Token, Fingerprint)>,
+        rows: Vec<(CardToken, Fingerprint)>,
     },
     /// Makes the backfilled index key current and marks the old one as previous. Fails with [`VaultConflict::Cursor`]
     /// if the rotation has not finished, and with [`VaultConflict::Needed`] if a card token lacks a fingerprint.
@@ -237,20 +237,20 @@ pub enum KeyWrite {
 
 /// A row re-encrypted under the current data key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Resealed {
+pub struct ResealedCard {
     /// The token.
-    pub token: Token,
+    pub token: CardToken,
     /// The data key that the row was under.
     pub from: DataKeyNumber,
     /// The IV it had.
     pub old_iv: [u8; 12],
     /// The card number under the current data key.
-    pub sealed: Sealed,
+    pub sealed: SealedCard,
 }
 
 /// An encrypted card number.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealedCard {
     /// The data key that encrypted it.
     pub key: DataKeyNumber,
     /// IV of AES-GCM.
@@ -268,9 +268,9 @@ pub enum CursorWrite {
         /// The domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
-        what: Rotated,
+        kind: RotationKind,
         /// The last token of the page.
-        after: Token,
+        after: CardToken,
         /// How many tokens the page had.
         tokens: u32,
         /// Time of the write.
@@ -281,7 +281,7 @@ pub enum CursorWrite {
         /// The domain.
         domain: TokenDomain,
         /// The kind of key being rotated.
-        what: Rotated,
+        kind: RotationKind,
         /// The new state.
         state: RotationState,
         /// Time of the write.
@@ -296,13 +296,13 @@ pub enum CursorWrite {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewToken {
     /// The token; it must be new.
-    pub token: Token,
+    pub token: CardToken,
     /// Its card number, under the current data key.
-    pub sealed: Option<Sealed>,
+    pub sealed: Option<SealedCard>,
     /// Its card number's fingerprint under each index key that is current or being backfilled.
     pub fingerprints: Vec<(IndexKeyNumber, Fingerprint)>,
     /// The non-secret attributes of its card number.
-    pub about: CardFacts,
+    pub facts: CardFacts,
     /// The subject whose card it is.
     pub subject: Option<Subject>,
     /// The moment from which the token is expired.
@@ -376,7 +376,7 @@ pub enum VaultConflict {
 pub enum TokenConflict {
     /// The card number already has this card token, possibly from an earlier entry of the same write.
     #[error("the card number already has a card token")]
-    Fingerprint(Token),
+    Fingerprint(CardToken),
     /// The token is taken by another card number.
     #[error("the card token is taken")]
     Taken,

@@ -1,14 +1,14 @@
 //! Write batches, and the individual writes with their preconditions.
 
 use super::{
-    ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, HandOverWrite, KekWrite, KeyEndWrite, NamedLine,
+    ApprovalWrite, AttemptId, BundleWrite, EpochWrite, FreezeWrite, StateSyncWrite, KekWrite, RetirementWrite, NamedBucket,
     ReserveId, tokens,
 };
 #[cfg(doc)]
 use super::{Conflict, RequestRow};
 #[cfg(doc)]
-use crate::claim::LineMemory;
-use crate::claim::{Claimant, Claims};
+use crate::claim::BucketLedger;
+use crate::claim::{Claimant, Reservations};
 use crate::detached::ContentId;
 use crate::digest::Digest;
 use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};
@@ -17,11 +17,11 @@ use crate::time::UnixMillis;
 
 /// A write batch: an ordered group of writes, and the audit log entries that record them.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Step {
+pub struct WriteBatch {
     /// Applied in order. If any write's precondition fails, the whole batch is rolled back.
     pub writes: Vec<Write>,
     /// Audit log entries, appended in order.
-    pub leaves: Vec<Vec<u8>>,
+    pub log_entries: Vec<Vec<u8>>,
 }
 
 /// One write with the condition under which it is allowed.
@@ -39,7 +39,7 @@ pub enum Write {
     /// Frees a request ID that this node reserved for one intent while other nodes reserved it for another. Does
     /// nothing once this node has voted for the request (in an attempt or otherwise), or has a result or an approver's
     /// verdict for it.
-    Unclaim {
+    FreeId {
         /// Tenant.
         tenant: Tenant,
         /// Request.
@@ -64,26 +64,26 @@ pub enum Write {
         /// The attempt.
         attempt: AttemptId,
         /// The encoded signed vote.
-        statement: Vec<u8>,
+        message: Vec<u8>,
         /// Encoded vote body, for later reads.
         body: Vec<u8>,
     },
     /// Reserves budget ranges for a vote in the same write batch, on all of its limit buckets or on none. The store
-    /// applies [`LineMemory::consider`] again, so that two conflicting votes that were checked concurrently cannot both
-    /// be written. Fails with [`Conflict::Claim`] if another reservation excludes this one.
-    Claim {
-        /// Tenant of the request. After this write, [`Write::Unclaim`] no longer frees the request ID.
+    /// applies [`BucketLedger::evaluate`] again, so that two conflicting votes that were checked concurrently cannot both
+    /// be written. Fails with [`Conflict::Reservation`] if another reservation excludes this one.
+    ReserveBudget {
+        /// Tenant of the request. After this write, [`Write::FreeId`] no longer frees the request ID.
         tenant: Tenant,
         /// The owner of the reservations.
-        by: Claimant,
+        claimant: Claimant,
         /// The reservations.
-        claims: Claims,
+        reservations: Reservations,
     },
     /// Consumes a precomputed presignature, identified by its binding. It is written together with the vote. A second
     /// use, for any request, fails with [`Conflict::Spent`].
-    Spend(Digest),
+    SpendPresignature(Digest),
     /// Stores a limit bucket's display name. Writing it again changes nothing.
-    NameLine(NamedLine),
+    NameBucket(NamedBucket),
     /// Records that this batch's audit log entries, starting with the first, hold this detached content. If the content
     /// is already indexed, the earlier position is kept.
     IndexContent(ContentId),
@@ -104,7 +104,7 @@ pub enum Write {
         /// The attempt.
         attempt: AttemptId,
         /// The encoded signed promise.
-        statement: Vec<u8>,
+        message: Vec<u8>,
     },
     /// Stores the only result of a request. Writing the same bytes again changes nothing, and different bytes fail with
     /// [`Conflict::Completed`].
@@ -187,7 +187,7 @@ pub enum Write {
         at: UnixMillis,
     },
     /// A write about the retirement or destruction of this key.
-    KeyEnd(KeyName, KeyEndWrite),
+    Retirement(KeyName, RetirementWrite),
     /// A write about a version of a KEK.
     Kek(KekWrite),
     /// A write to the vault of card numbers.
@@ -195,7 +195,7 @@ pub enum Write {
     /// A write about freezes.
     Freeze(FreezeWrite),
     /// A state sync write on a new machine.
-    HandOver(HandOverWrite),
+    StateSync(StateSyncWrite),
     /// A write about approvals.
     Approval(ApprovalWrite),
     /// A write about policy bundles.
@@ -209,7 +209,7 @@ pub enum Write {
         /// The peer.
         peer: NodeName,
         /// The check that failed.
-        what: String,
+        check: String,
     },
     /// This node is about to check a peer's messages in a session (S-3.16). If this record is still there at the next
     /// start, the check has crashed the node.
@@ -267,11 +267,11 @@ pub enum Write {
     /// The progress of an event sink. Replaces the previous row.
     Sink(super::SinkRow),
     /// Everything else that this node remembers of a peer. Replaces the former value.
-    PeerKept {
+    PeerState {
         /// Peer.
         node: NodeName,
         /// The encoded state.
-        kept: Vec<u8>,
+        state: Vec<u8>,
     },
     /// Fences a peer that reports an older state than before: it was restored from an older copy and has lost votes. It
     /// stays fenced until an operator of this node accepts it.

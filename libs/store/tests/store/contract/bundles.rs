@@ -20,20 +20,20 @@ fn begin(bundle: BundleName, envelope: Option<&str>) -> Write {
 
 fn propose(after: BundleName, bundle: BundleName) -> Write {
     let (previous, envelope) = (after.digest, b"envelope".to_vec());
-    Write::Bundle(BundleWrite::Propose { bundle, previous, envelope, tightens: true, at: AT, due: UnixMillis(9) })
+    Write::Bundle(BundleWrite::Propose { bundle, previous, envelope, restrictive: true, at: AT, due: UnixMillis(9) })
 }
 
 fn vote(after: BundleName, bundle: BundleName) -> Write {
     Write::Bundle(BundleWrite::Vote {
         previous: after.digest,
         bundle,
-        statement: bundle.digest.0.to_vec(),
-        unseated: vec![],
+        message: bundle.digest.0.to_vec(),
+        removed_nodes: vec![],
     })
 }
 
 fn veto(bundle: BundleName) -> Write {
-    Write::Bundle(BundleWrite::Veto { bundle, by: node("node-2"), statement: b"no".to_vec(), at: AT })
+    Write::Bundle(BundleWrite::Veto { bundle, by: node("node-2"), message: b"no".to_vec(), at: AT })
 }
 
 fn activate(after: BundleName, bundle: BundleName) -> Write {
@@ -41,7 +41,7 @@ fn activate(after: BundleName, bundle: BundleName) -> Write {
     Write::Bundle(BundleWrite::Activate { bundle, previous, envelope, certificate, at: AT })
 }
 
-fn still(bundle: BundleName) -> Write {
+fn still_active(bundle: BundleName) -> Write {
     Write::Bundle(BundleWrite::StillActive { digest: bundle.digest })
 }
 
@@ -51,11 +51,11 @@ fn s_2_4_signed_initial_bundle_cannot_be_replaced_by_reinitialising() {
         let s = engine.store();
         let (first, other) = (name(1, "first"), name(1, "other"));
         // An unsigned policy directory can be replaced freely.
-        fits(s, begin(other, None));
-        fits(s, begin(first, Some("envelope")));
-        clashes(s, begin(other, None), Conflict::OtherBundle);
-        clashes(s, begin(other, Some("envelope")), Conflict::OtherBundle);
-        fits(s, begin(first, Some("envelope")));
+        assert_commits(s, begin(other, None));
+        assert_commits(s, begin(first, Some("envelope")));
+        assert_conflicts(s, begin(other, None), Conflict::OtherBundle);
+        assert_conflicts(s, begin(other, Some("envelope")), Conflict::OtherBundle);
+        assert_commits(s, begin(first, Some("envelope")));
         let s = engine.restart();
         assert_eq!(s.active_bundle().unwrap(), Some(first));
         assert_eq!(s.bundle(&first.digest).unwrap().as_deref(), Some(&b"envelope"[..]));
@@ -69,17 +69,17 @@ fn s_2_3_next_bundle_must_follow_the_active_one_and_have_a_higher_number() {
     for engine in engines() {
         let s = engine.store();
         let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
-        fits(s, begin(first, Some("envelope")));
-        fits(s, propose(first, second));
-        clashes(s, propose(first, name(2, "fork")), Conflict::BundleForked);
-        clashes(s, activate(second, third), Conflict::OtherBundle);
-        clashes(s, activate(first, name(1, "again")), Conflict::Backwards);
-        fits(s, activate(first, second));
+        assert_commits(s, begin(first, Some("envelope")));
+        assert_commits(s, propose(first, second));
+        assert_conflicts(s, propose(first, name(2, "fork")), Conflict::BundleForked);
+        assert_conflicts(s, activate(second, third), Conflict::OtherBundle);
+        assert_conflicts(s, activate(first, name(1, "again")), Conflict::Backwards);
+        assert_commits(s, activate(first, second));
         assert_eq!(s.active_bundle().unwrap(), Some(second));
-        clashes(s, activate(first, third), Conflict::OtherBundle);
-        clashes(s, activate(second, name(2, "fork")), Conflict::Backwards);
+        assert_conflicts(s, activate(first, third), Conflict::OtherBundle);
+        assert_conflicts(s, activate(second, name(2, "fork")), Conflict::Backwards);
         let rows = s.bundles().unwrap();
-        assert_eq!((rows[1].bundle, rows[1].previous, rows[1].tightens), (second, Some(first.digest), true));
+        assert_eq!((rows[1].bundle, rows[1].previous, rows[1].restrictive), (second, Some(first.digest), true));
         assert_eq!((rows[1].first_seen, rows[1].due), (AT, UnixMillis(9)));
         assert_eq!(rows[1].activated, Some((b"votes".to_vec(), AT)));
     }
@@ -90,9 +90,9 @@ fn certified_bundle_overrides_a_competing_proposal() {
     for engine in engines() {
         let s = engine.store();
         let (first, seen, voted) = (name(1, "first"), name(2, "seen"), name(2, "voted"));
-        fits(s, begin(first, Some("envelope")));
-        fits(s, propose(first, seen));
-        fits(s, activate(first, voted));
+        assert_commits(s, begin(first, Some("envelope")));
+        assert_commits(s, propose(first, seen));
+        assert_commits(s, activate(first, voted));
         let rows = s.bundles().unwrap();
         assert_eq!(rows.iter().map(|r| r.bundle).collect::<Vec<_>>(), [first, voted]);
     }
@@ -103,20 +103,20 @@ fn s_2_3_node_votes_for_one_successor_bundle_and_never_for_a_vetoed_one() {
     for engine in engines() {
         let s = engine.store();
         let (first, second, third) = (name(1, "first"), name(2, "second"), name(3, "third"));
-        fits(s, begin(first, Some("envelope")));
-        fits(s, propose(first, second));
-        fits(s, veto(second));
-        clashes(s, vote(first, second), Conflict::BundleVetoed);
-        fits(s, propose(first, third));
-        fits(s, vote(first, third));
-        fits(s, vote(first, third));
-        clashes(s, vote(first, name(4, "fourth")), Conflict::Voted);
+        assert_commits(s, begin(first, Some("envelope")));
+        assert_commits(s, propose(first, second));
+        assert_commits(s, veto(second));
+        assert_conflicts(s, vote(first, second), Conflict::BundleVetoed);
+        assert_commits(s, propose(first, third));
+        assert_commits(s, vote(first, third));
+        assert_commits(s, vote(first, third));
+        assert_conflicts(s, vote(first, name(4, "fourth")), Conflict::Voted);
         // A veto that comes too late takes no vote back.
-        fits(s, veto(third));
-        fits(s, vote(first, third));
-        fits(s, activate(first, third));
-        clashes(s, vote(first, name(4, "fourth")), Conflict::OtherBundle);
-        fits(s, vote(third, name(4, "fourth")));
+        assert_commits(s, veto(third));
+        assert_commits(s, vote(first, third));
+        assert_commits(s, activate(first, third));
+        assert_conflicts(s, vote(first, name(4, "fourth")), Conflict::OtherBundle);
+        assert_commits(s, vote(third, name(4, "fourth")));
         let vetoes = s.vetoes().unwrap();
         assert_eq!(vetoes.len(), 2);
         let row = s.bundles().unwrap().into_iter().find(|row| row.bundle == third).unwrap();
@@ -129,12 +129,12 @@ fn write_batch_rolls_back_when_another_bundle_is_active() {
     for engine in engines() {
         let s = engine.store();
         let (first, second) = (name(1, "first"), name(2, "second"));
-        fits(s, begin(first, Some("envelope")));
-        fits(s, still(first));
-        fits(s, activate(first, second));
-        let refused = commit(s, vec![claim(1), still(first)]);
+        assert_commits(s, begin(first, Some("envelope")));
+        assert_commits(s, still_active(first));
+        assert_commits(s, activate(first, second));
+        let refused = commit(s, vec![reserve_id(1), still_active(first)]);
         assert_eq!(refused, Err(StoreError::Conflict(Conflict::OtherBundle)));
         assert_eq!(s.requests(&tenant(), None, 9).unwrap(), []);
-        fits(s, still(second));
+        assert_commits(s, still_active(second));
     }
 }

@@ -9,10 +9,10 @@ use tally_domain::{Digest, Epoch, UnixMillis};
 fn ban_keeps_its_original_cause() {
     for engine in engines() {
         let s = engine.store();
-        let ban = |what: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: what.into() };
-        fits(s, ban("consistency check"));
-        fits(s, ban("another"));
-        let row = BanRow { key: key("hot"), epoch: Epoch(1), peer: node("n2"), what: "consistency check".into() };
+        let ban = |reason: &str| Write::Ban { key: key("hot"), epoch: Epoch(1), peer: node("n2"), check: reason.into() };
+        assert_commits(s, ban("consistency check"));
+        assert_commits(s, ban("another"));
+        let row = BanRow { key: key("hot"), epoch: Epoch(1), peer: node("n2"), check: "consistency check".into() };
         assert_eq!(s.bans().unwrap(), [row]);
     }
 }
@@ -22,11 +22,11 @@ fn lifting_a_ban_clears_it_for_the_key_and_peer_in_any_epoch() {
     for engine in engines() {
         let s = engine.store();
         let ban =
-            |of: &str, epoch, peer: &str| Write::Ban { key: key(of), epoch, peer: node(peer), what: "check".into() };
-        for (of, epoch, peer) in [("hot", 1, "n2"), ("hot", 2, "n2"), ("hot", 1, "n3"), ("cold", 1, "n2")] {
-            fits(s, ban(of, Epoch(epoch), peer));
+            |key_name: &str, epoch, peer: &str| Write::Ban { key: key(key_name), epoch, peer: node(peer), check: "check".into() };
+        for (key_name, epoch, peer) in [("hot", 1, "n2"), ("hot", 2, "n2"), ("hot", 1, "n3"), ("cold", 1, "n2")] {
+            assert_commits(s, ban(key_name, Epoch(epoch), peer));
         }
-        fits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
+        assert_commits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
         let left: Vec<_> = s.bans().unwrap().into_iter().map(|ban| (ban.key, ban.peer)).collect();
         assert_eq!(left, [(key("cold"), node("n2")), (key("hot"), node("n3"))]);
     }
@@ -36,10 +36,10 @@ fn lifting_a_ban_clears_it_for_the_key_and_peer_in_any_epoch() {
 fn interrupted_checks_are_counted_by_key_and_peer_and_never_expire() {
     for engine in engines() {
         let s = engine.store();
-        let cut = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
+        let interrupt = |peer: &str, at| Write::CheckInterrupted { key: key("hot"), peer: node(peer), at: UnixMillis(at) };
         let later = 10 * 365 * 24 * 60 * 60 * 1_000;
         for (peer, at) in [("n2", 5), ("n3", 5), ("n2", later)] {
-            fits(s, cut(peer, at));
+            assert_commits(s, interrupt(peer, at));
         }
         let row = |peer: &str, times, at| InterruptedCheck {
             key: key("hot"),
@@ -49,8 +49,8 @@ fn interrupted_checks_are_counted_by_key_and_peer_and_never_expire() {
         };
         assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 2, later), row("n3", 1, 5)]);
         // Neither a lifted ban nor a clock that was set back lowers a count.
-        fits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
-        fits(s, cut("n2", 1));
+        assert_commits(s, Write::LiftBan { key: key("hot"), peer: node("n2") });
+        assert_commits(s, interrupt("n2", 1));
         assert_eq!(s.interrupted_checks().unwrap(), [row("n2", 3, 1), row("n3", 1, 5)]);
     }
 }
@@ -68,11 +68,11 @@ fn s_3_16_a_check_is_pending_until_it_is_done() {
         };
         for row in [check(1, &["n2", "n3"]), check(2, &[])] {
             let PendingCheck { session, key, epoch, peers } = row;
-            fits(s, Write::CheckPending { session, key, epoch, peers });
+            assert_commits(s, Write::CheckPending { session, key, epoch, peers });
         }
         assert_eq!(s.pending_checks().unwrap(), [check(1, &["n2", "n3"]), check(2, &[])]);
-        fits(s, Write::CheckDone { session: session(1) });
-        fits(s, Write::CheckDone { session: session(1) });
+        assert_commits(s, Write::CheckDone { session: session(1) });
+        assert_commits(s, Write::CheckDone { session: session(1) });
         assert_eq!(s.pending_checks().unwrap(), [check(2, &[])]);
     }
 }

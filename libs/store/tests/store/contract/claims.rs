@@ -2,13 +2,13 @@
 //! a restart.
 
 use super::engines;
-use crate::helpers::replay::Replayed;
+use crate::helpers::replay::ReplayedDir;
 use crate::helpers::*;
 use proptest::prelude::*;
 use std::path::Path;
-use tally_domain::claim::{Claimant, Excluded, LineMemory, horizon_ms};
-use tally_domain::ports::store::{Conflict, Step, Store, StoreError, Write};
-use tally_domain::{Charge, Claims, Digest, Interval, LimitId, LineClaim, LineId, UnixMillis};
+use tally_domain::claim::{Claimant, ReservationConflict, BucketLedger, horizon_ms};
+use tally_domain::ports::store::{Conflict, WriteBatch, Store, StoreError, Write};
+use tally_domain::{Charge, Reservations, Digest, Interval, LimitId, BucketReservation, BucketId, UnixMillis};
 use tally_store::SqliteStore;
 
 const NOW: UnixMillis = UnixMillis(1_795_298_460_000);
@@ -18,38 +18,38 @@ fn open(dir: &Path) -> SqliteStore {
     SqliteStore::open(&dir.join("node.db")).unwrap()
 }
 
-fn line(n: u8) -> LineId {
-    LineId(Digest([n; 32]))
+fn bucket(n: u8) -> BucketId {
+    BucketId(Digest([n; 32]))
 }
 
 fn by(n: u64) -> Claimant {
     Claimant::of_intent(&tenant(), request(n), &Digest([0; 32]))
 }
 
-fn of_line(n: u8, pieces: &[(u128, u128)]) -> LineClaim {
-    of_length(u128::MAX, n, pieces)
+fn in_bucket(n: u8, ranges: &[(u128, u128)]) -> BucketReservation {
+    in_bucket_with_max(u128::MAX, n, ranges)
 }
 
-fn of_length(max: u128, n: u8, pieces: &[(u128, u128)]) -> LineClaim {
-    let intervals: Vec<_> = pieces.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
+fn in_bucket_with_max(max: u128, n: u8, ranges: &[(u128, u128)]) -> BucketReservation {
+    let intervals: Vec<_> = ranges.iter().map(|(from, to)| Interval::new(*from, *to).unwrap()).collect();
     let amount = intervals.iter().map(|i| i.units()).sum();
     let limit = LimitId::parse("day").unwrap();
-    LineClaim::new(&Charge { limit, line: line(n), max, window_ms: WINDOW, amount }, intervals).unwrap()
+    BucketReservation::new(&Charge { limit, bucket: bucket(n), max, window_ms: WINDOW, amount }, intervals).unwrap()
 }
 
-fn claims(n: u64, at: UnixMillis, lines: Vec<LineClaim>) -> Write {
-    Write::Claim { tenant: tenant(), by: by(n), claims: Claims::new(at, lines).unwrap() }
+fn reserve(n: u64, at: UnixMillis, buckets: Vec<BucketReservation>) -> Write {
+    Write::ReserveBudget { tenant: tenant(), claimant: by(n), reservations: Reservations::new(at, buckets).unwrap() }
 }
 
-fn taken(line: LineId, from: u128, to: u128) -> Conflict {
-    Conflict::Claim { line, why: Excluded::Taken(Interval::new(from, to).unwrap()) }
+fn range_taken(bucket: BucketId, from: u128, to: u128) -> Conflict {
+    Conflict::Reservation { bucket, cause: ReservationConflict::Overlap(Interval::new(from, to).unwrap()) }
 }
 
 /// A reservation under a limit of `max` units.
-fn of_limit(max: u128, from: u128, to: u128) -> LineClaim {
+fn under_limit(max: u128, from: u128, to: u128) -> BucketReservation {
     let charge =
-        Charge { limit: LimitId::parse("day").unwrap(), line: line(1), max, window_ms: WINDOW, amount: to - from };
-    LineClaim::new(&charge, vec![Interval::new(from, to).unwrap()]).unwrap()
+        Charge { limit: LimitId::parse("day").unwrap(), bucket: bucket(1), max, window_ms: WINDOW, amount: to - from };
+    BucketReservation::new(&charge, vec![Interval::new(from, to).unwrap()]).unwrap()
 }
 
 #[test]
@@ -57,16 +57,16 @@ fn i5_lowered_limit_counts_reservations_beyond_the_new_maximum() {
     for engine in engines() {
         let s = engine.store();
         let take = |n, claim| {
-            let step = Step { writes: vec![claims(n, NOW, vec![claim])], leaves: Vec::new() };
-            wait(s.commit(step)).map(|_| ())
+            let batch = WriteBatch { writes: vec![reserve(n, NOW, vec![claim])], log_entries: Vec::new() };
+            wait(s.commit(batch)).map(|_| ())
         };
-        take(1, of_limit(5_000, 0, 500)).unwrap();
-        take(2, of_limit(5_000, 1_700, 2_000)).unwrap();
-        take(3, of_limit(5_000, 3_400, 3_700)).unwrap();
-        take(4, of_limit(1_200, 500, 600)).unwrap();
-        let lowered = StoreError::Conflict(Conflict::Claim { line: line(1), why: Excluded::Lowered });
-        assert_eq!(take(5, of_limit(1_200, 600, 601)), Err(lowered));
-        take(5, of_limit(1_201, 600, 601)).unwrap();
+        take(1, under_limit(5_000, 0, 500)).unwrap();
+        take(2, under_limit(5_000, 1_700, 2_000)).unwrap();
+        take(3, under_limit(5_000, 3_400, 3_700)).unwrap();
+        take(4, under_limit(1_200, 500, 600)).unwrap();
+        let lowered = StoreError::Conflict(Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered });
+        assert_eq!(take(5, under_limit(1_200, 600, 601)), Err(lowered));
+        take(5, under_limit(1_201, 600, 601)).unwrap();
     }
 }
 
@@ -75,16 +75,16 @@ fn i5_lowered_limit_counts_reservations_beyond_the_new_maximum() {
 fn vote_outside_an_attempt_binds_the_request_id_even_after_its_reservation_is_pruned() {
     for engine in engines() {
         let s = engine.store();
-        let unclaim = || Write::Unclaim { tenant: tenant(), request: request(1) };
-        fits(s, claim(1));
-        fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10)])]));
-        fits(s, unclaim());
-        clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
+        let release_id = || Write::FreeId { tenant: tenant(), request: request(1) };
+        assert_commits(s, reserve_id(1));
+        assert_commits(s, reserve(1, NOW, vec![in_bucket(1, &[(0, 10)])]));
+        assert_commits(s, release_id());
+        assert_conflicts(s, Write::ReserveId(id_reservation(1, b"another")), Conflict::RequestDigest);
         let late = NOW.plus(3 * horizon_ms(WINDOW));
-        fits(s, claims(2, late, vec![of_line(1, &[(0, 10)])]));
-        assert_eq!(s.line(&line(1)).unwrap().len(), 1, "the first reservation is pruned");
-        fits(s, unclaim());
-        clashes(s, Write::ReserveId(claim_of(1, b"another")), Conflict::RequestDigest);
+        assert_commits(s, reserve(2, late, vec![in_bucket(1, &[(0, 10)])]));
+        assert_eq!(s.bucket(&bucket(1)).unwrap().len(), 1, "the first reservation is pruned");
+        assert_commits(s, release_id());
+        assert_conflicts(s, Write::ReserveId(id_reservation(1, b"another")), Conflict::RequestDigest);
     }
 }
 
@@ -92,18 +92,18 @@ fn vote_outside_an_attempt_binds_the_request_id_even_after_its_reservation_is_pr
 fn single_use_reservation_is_shared_with_another_request_but_not_with_a_conflicting_intent() {
     for engine in engines() {
         let s = engine.store();
-        let write = |by, pieces: &[(u128, u128)]| {
-            let claims = Claims::new(NOW, vec![of_length(10, 1, pieces)]).unwrap();
-            Write::Claim { tenant: tenant(), by, claims }
+        let write = |by, ranges: &[(u128, u128)]| {
+            let reserve = Reservations::new(NOW, vec![in_bucket_with_max(10, 1, ranges)]).unwrap();
+            Write::ReserveBudget { tenant: tenant(), claimant: by, reservations: reserve }
         };
-        fits(s, write(by(1), &[(0, 6)]));
+        assert_commits(s, write(by(1), &[(0, 6)]));
         let twin = Claimant::of_intent(&tenant(), request(1), &Digest([9; 32]));
-        clashes(s, write(twin, &[(0, 6)]), taken(line(1), 0, 6));
+        assert_conflicts(s, write(twin, &[(0, 6)]), range_taken(bucket(1), 0, 6));
         let again = Claimant { request: request(2), ..by(1) };
-        fits(s, write(again.clone(), &[(0, 8)]));
-        clashes(s, write(by(3), &[(7, 9)]), taken(line(1), 0, 8));
-        let memory = s.line(&line(1)).unwrap();
-        assert_eq!((memory.held(&by(3), NOW, WINDOW), memory.held(&again, NOW, WINDOW)), (8, 0));
+        assert_commits(s, write(again.clone(), &[(0, 8)]));
+        assert_conflicts(s, write(by(3), &[(7, 9)]), range_taken(bucket(1), 0, 8));
+        let memory = s.bucket(&bucket(1)).unwrap();
+        assert_eq!((memory.reserved_by_others(&by(3), NOW, WINDOW), memory.reserved_by_others(&again, NOW, WINDOW)), (8, 0));
     }
 }
 
@@ -112,19 +112,19 @@ fn i4_concurrent_votes_for_one_unit_cannot_both_commit() {
     for engine in engines() {
         let s = engine.store();
         for round in 0..50 {
-            let steps = [2 * round, 2 * round + 1].map(|n| {
+            let batches = [2 * round, 2 * round + 1].map(|n| {
                 let from = 100 * u128::from(round) + 5 * u128::from(n % 2);
-                Step {
-                    writes: vec![claims(n, NOW, vec![of_line(1, &[(from, from + 10)])]), vote(n, b"yes")],
-                    leaves: vec![],
+                WriteBatch {
+                    writes: vec![reserve(n, NOW, vec![in_bucket(1, &[(from, from + 10)])]), vote(n, b"yes")],
+                    log_entries: vec![],
                 }
             });
             let outcomes: Vec<_> = std::thread::scope(|scope| {
-                let running = steps.map(|step| scope.spawn(|| wait(s.commit(step))));
+                let running = batches.map(|batch| scope.spawn(|| wait(s.commit(batch))));
                 running.map(|r| r.join().unwrap()).into()
             });
             assert_eq!(outcomes.iter().filter(|o| o.is_ok()).count(), 1, "{outcomes:?}");
-            assert!(outcomes.iter().any(|o| matches!(o, Err(StoreError::Conflict(Conflict::Claim { .. })))));
+            assert!(outcomes.iter().any(|o| matches!(o, Err(StoreError::Conflict(Conflict::Reservation { .. })))));
             let votes = [2 * round, 2 * round + 1].map(|n| s.attempts(&tenant(), &request(n)).unwrap().len());
             assert_eq!(votes.iter().sum::<usize>(), 1, "a vote is written with its reservation or not at all");
         }
@@ -135,11 +135,11 @@ fn i4_concurrent_votes_for_one_unit_cannot_both_commit() {
 fn reservation_is_atomic_across_its_limit_buckets() {
     for engine in engines() {
         let s = engine.store();
-        fits(s, claims(1, NOW, vec![of_line(2, &[(0, 10)])]));
-        clashes(s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(9, 12)])]), taken(line(2), 0, 10));
-        assert_eq!(s.line(&line(1)).unwrap(), LineMemory::default());
-        fits(s, claims(2, NOW, vec![of_line(1, &[(0, 5)]), of_line(2, &[(10, 13)])]));
-        assert_eq!(s.line(&line(2)).unwrap().len(), 2);
+        assert_commits(s, reserve(1, NOW, vec![in_bucket(2, &[(0, 10)])]));
+        assert_conflicts(s, reserve(2, NOW, vec![in_bucket(1, &[(0, 5)]), in_bucket(2, &[(9, 12)])]), range_taken(bucket(2), 0, 10));
+        assert_eq!(s.bucket(&bucket(1)).unwrap(), BucketLedger::default());
+        assert_commits(s, reserve(2, NOW, vec![in_bucket(1, &[(0, 5)]), in_bucket(2, &[(10, 13)])]));
+        assert_eq!(s.bucket(&bucket(2)).unwrap().len(), 2);
     }
 }
 
@@ -147,12 +147,12 @@ fn reservation_is_atomic_across_its_limit_buckets() {
 fn s_3_4_reservations_survive_a_restart() {
     for mut engine in engines() {
         let s = engine.store();
-        fits(s, claims(1, NOW, vec![of_line(1, &[(0, 10), (20, 30)])]));
-        fits(s, claims(2, NOW.plus(5), vec![of_line(1, &[(30, u128::MAX)])]));
-        let before = s.line(&line(1)).unwrap();
+        assert_commits(s, reserve(1, NOW, vec![in_bucket(1, &[(0, 10), (20, 30)])]));
+        assert_commits(s, reserve(2, NOW.plus(5), vec![in_bucket(1, &[(30, u128::MAX)])]));
+        let before = s.bucket(&bucket(1)).unwrap();
         let s = engine.restart();
-        assert_eq!(s.line(&line(1)).unwrap(), before);
-        clashes(s, claims(3, NOW, vec![of_line(1, &[(25, 26)])]), taken(line(1), 20, 30));
+        assert_eq!(s.bucket(&bucket(1)).unwrap(), before);
+        assert_conflicts(s, reserve(3, NOW, vec![in_bucket(1, &[(25, 26)])]), range_taken(bucket(1), 20, 30));
     }
 }
 
@@ -160,9 +160,9 @@ fn s_3_4_reservations_survive_a_restart() {
 fn overlap_with_the_last_unit_of_the_longest_range_is_detected() {
     for engine in engines() {
         let s = engine.store();
-        fits(s, claims(1, NOW, vec![of_line(1, &[(0, u128::MAX - 1)])]));
-        clashes(s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 2, u128::MAX)])]), taken(line(1), 0, u128::MAX - 1));
-        fits(s, claims(2, NOW, vec![of_line(1, &[(u128::MAX - 1, u128::MAX)])]));
+        assert_commits(s, reserve(1, NOW, vec![in_bucket(1, &[(0, u128::MAX - 1)])]));
+        assert_conflicts(s, reserve(2, NOW, vec![in_bucket(1, &[(u128::MAX - 2, u128::MAX)])]), range_taken(bucket(1), 0, u128::MAX - 1));
+        assert_commits(s, reserve(2, NOW, vec![in_bucket(1, &[(u128::MAX - 1, u128::MAX)])]));
     }
 }
 
@@ -172,13 +172,13 @@ fn old_reservations_are_pruned() {
         let s = engine.store();
         for round in 0..20 {
             let at = NOW.plus(round * 2 * horizon_ms(WINDOW));
-            fits(s, claims(round, at, vec![of_line(1, &[(0, 10)]), of_line(2, &[(0, 10)])]));
-            assert_eq!(s.line(&line(1)).unwrap().len(), 1);
+            assert_commits(s, reserve(round, at, vec![in_bucket(1, &[(0, 10)]), in_bucket(2, &[(0, 10)])]));
+            assert_eq!(s.bucket(&bucket(1)).unwrap().len(), 1);
         }
-        clashes(
+        assert_conflicts(
             s,
-            claims(99, NOW, vec![of_line(1, &[(50, 60)])]),
-            Conflict::Claim { line: line(1), why: Excluded::Forgotten },
+            reserve(99, NOW, vec![in_bucket(1, &[(50, 60)])]),
+            Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::Pruned },
         );
     }
 }
@@ -207,36 +207,36 @@ fn s_3_4_reservations_from_an_older_version_conflict_and_are_counted() {
         let (request, at) = (request(n).0, NOW.0.cast_signed());
         file.execute(
             "INSERT INTO claim VALUES (?1, ?2, ?3, 'acme', ?4, 1, ?5, ?5)",
-            rusqlite::params![line(1).0.0, from.to_be_bytes(), to.to_be_bytes(), request, at],
+            rusqlite::params![bucket(1).0.0, from.to_be_bytes(), to.to_be_bytes(), request, at],
         )
         .unwrap();
     }
-    let about = rusqlite::params![line(1).0.0, NOW.minus(1_000_000).0.cast_signed(), 500_u128.to_be_bytes()];
-    file.execute("INSERT INTO line VALUES (?1, ?2, ?3)", about).unwrap();
+    let totals = rusqlite::params![bucket(1).0.0, NOW.minus(1_000_000).0.cast_signed(), 500_u128.to_be_bytes()];
+    file.execute("INSERT INTO line VALUES (?1, ?2, ?3)", totals).unwrap();
     drop(file);
 
     let s = open(dir.path());
-    assert_eq!(s.line(&line(1)).unwrap().held(&by(9), NOW, WINDOW), 1_100);
-    clashes(&s, claims(4, NOW, vec![of_limit(5_000, 3_699, 3_700)]), taken(line(1), 3_400, 3_700));
-    clashes(
+    assert_eq!(s.bucket(&bucket(1)).unwrap().reserved_by_others(&by(9), NOW, WINDOW), 1_100);
+    assert_conflicts(&s, reserve(4, NOW, vec![under_limit(5_000, 3_699, 3_700)]), range_taken(bucket(1), 3_400, 3_700));
+    assert_conflicts(
         &s,
-        claims(5, NOW, vec![of_limit(1_200, 600, 701)]),
-        Conflict::Claim { line: line(1), why: Excluded::Lowered },
+        reserve(5, NOW, vec![under_limit(1_200, 600, 701)]),
+        Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered },
     );
-    fits(&s, claims(5, NOW, vec![of_limit(1_200, 600, 700)]));
-    clashes(
+    assert_commits(&s, reserve(5, NOW, vec![under_limit(1_200, 600, 700)]));
+    assert_conflicts(
         &s,
-        claims(6, NOW, vec![of_limit(1_200, 800, 801)]),
-        Conflict::Claim { line: line(1), why: Excluded::Lowered },
+        reserve(6, NOW, vec![under_limit(1_200, 800, 801)]),
+        Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered },
     );
     // A window later they are gone, from the sum too.
     let later = NOW.plus(2 * horizon_ms(WINDOW));
-    fits(&s, claims(7, later, vec![of_limit(5_000, 2_000, 4_900)]));
-    fits(&s, claims(8, later, vec![of_limit(3_000, 0, 100)]));
-    clashes(
+    assert_commits(&s, reserve(7, later, vec![under_limit(5_000, 2_000, 4_900)]));
+    assert_commits(&s, reserve(8, later, vec![under_limit(3_000, 0, 100)]));
+    assert_conflicts(
         &s,
-        claims(9, later, vec![of_limit(3_000, 100, 101)]),
-        Conflict::Claim { line: line(1), why: Excluded::Lowered },
+        reserve(9, later, vec![under_limit(3_000, 100, 101)]),
+        Conflict::Reservation { bucket: bucket(1), cause: ReservationConflict::LimitLowered },
     );
 }
 
@@ -248,19 +248,19 @@ fn overlaps_are_detected_between_ranges_of_all_lengths() {
         for engine in engines() {
             let s = engine.store();
             let from = 1 << 126;
-            fits(s, claims(n, NOW, vec![of_line(1, &[(from, from + first)])]));
+            assert_commits(s, reserve(n, NOW, vec![in_bucket(1, &[(from, from + first)])]));
             for second in &lengths {
                 let within = from + first - 1;
-                clashes(
+                assert_conflicts(
                     s,
-                    claims(99, NOW, vec![of_line(1, &[(within, within + second)])]),
-                    taken(line(1), from, from + first),
+                    reserve(99, NOW, vec![in_bucket(1, &[(within, within + second)])]),
+                    range_taken(bucket(1), from, from + first),
                 );
                 let before = (from + 1).saturating_sub(*second);
-                clashes(
+                assert_conflicts(
                     s,
-                    claims(99, NOW, vec![of_line(1, &[(before, from + 1)])]),
-                    taken(line(1), from, from + first),
+                    reserve(99, NOW, vec![in_bucket(1, &[(before, from + 1)])]),
+                    range_taken(bucket(1), from, from + first),
                 );
             }
         }
@@ -277,34 +277,34 @@ proptest! {
             (prop_oneof![0u64..9_000, 0u64..60_000], 0u64..5_000, 0u64..20, proptest::collection::vec((0u128..12, prop_oneof![1u128..5, 14u128..20]), 1..4)), 1..60,
         ),
     ) {
-        let dir = Replayed::new();
+        let dir = ReplayedDir::new();
         let s = dir.open();
-        let mut memory = LineMemory::default();
+        let mut memory = BucketLedger::default();
         let mut now = NOW;
         // The limit starts high, is lowered, and is raised again.
         let lengths = [u128::MAX, 40, 90];
         let count = asked.len();
-        for (i, (pass, skew, n, pieces)) in asked.into_iter().enumerate() {
+        for (i, (pass, skew, n, ranges)) in asked.into_iter().enumerate() {
             now = now.plus(pass);
             let mut from = 0;
-            let pieces: Vec<_> = pieces.into_iter().map(|(gap, units)| {
+            let ranges: Vec<_> = ranges.into_iter().map(|(gap, units)| {
                 let piece = (from + gap, from + gap + units);
                 from = piece.1 + 1;
                 piece
             }).collect();
             let length = lengths[3 * i / count];
-            let on_it: Vec<_> = pieces.into_iter().filter(|(_, to)| *to <= length).collect();
-            let claim = of_length(length, 1, if on_it.is_empty() { &[(3, 4)] } else { &on_it });
+            let on_it: Vec<_> = ranges.into_iter().filter(|(_, to)| *to <= length).collect();
+            let claim = in_bucket_with_max(length, 1, if on_it.is_empty() { &[(3, 4)] } else { &on_it });
             let at = now.minus(skew);
-            let ruled = memory.consider(&by(n), &claim, at);
-            let stored = commit(&s, vec![claims(n, at, vec![claim])]);
+            let ruled = memory.evaluate(&by(n), &claim, at);
+            let stored = commit(&s, vec![reserve(n, at, vec![claim])]);
             match (ruled, stored) {
-                (Ok(voted), Ok(_)) => memory.keep(voted, WINDOW),
-                (Err(Excluded::Taken(_)), Err(StoreError::Conflict(Conflict::Claim { why: Excluded::Taken(_), .. }))) => {}
-                (Err(a), Err(StoreError::Conflict(Conflict::Claim { why, .. }))) if a == why => {}
+                (Ok(voted), Ok(_)) => memory.record(voted, WINDOW),
+                (Err(ReservationConflict::Overlap(_)), Err(StoreError::Conflict(Conflict::Reservation { cause: ReservationConflict::Overlap(_), .. }))) => {}
+                (Err(a), Err(StoreError::Conflict(Conflict::Reservation { cause: why, .. }))) if a == why => {}
                 (ruled, stored) => prop_assert!(false, "{ruled:?} but {stored:?}"),
             }
-            prop_assert_eq!(&memory, &s.line(&line(1)).unwrap());
+            prop_assert_eq!(&memory, &s.bucket(&bucket(1)).unwrap());
         }
     }
 }

@@ -38,20 +38,20 @@ fn put(record: &KeyRecord, share: &[u8]) -> Write {
     }
 }
 
-fn of(record: &KeyRecord, write: EpochWrite) -> Write {
+fn epoch_write(record: &KeyRecord, write: EpochWrite) -> Write {
     Write::Epoch(Box::new(record.clone()), write)
 }
 
 fn prepare(record: &KeyRecord, share: &[u8]) -> Write {
-    of(record, EpochWrite::Prepare { from: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() })
+    epoch_write(record, EpochWrite::Prepare { from: Epoch(1), request: request(2), expires_at: AT, sealed_share: share.into() })
 }
 
-fn assent(record: &KeyRecord, holds: bool) -> Write {
-    of(record, EpochWrite::Vote { from: Epoch(1), holds })
+fn epoch_vote(record: &KeyRecord, holds: bool) -> Write {
+    epoch_write(record, EpochWrite::Vote { from: Epoch(1), is_holder: holds })
 }
 
 fn switch(record: &KeyRecord) -> Write {
-    of(record, EpochWrite::Switch { holders: vec![1], certificate: vec![2], at: AT })
+    epoch_write(record, EpochWrite::Switch { holders: vec![1], certificate: vec![2], at: AT })
 }
 
 fn share(s: &dyn Store) -> Vec<u8> {
@@ -64,24 +64,24 @@ fn a_share_with_a_vote_stays_until_its_epoch_or_a_later_one_is_certified() {
     for mut engine in engines() {
         let s = engine.store();
         commit(s, vec![put(&first, b"one"), prepare(&dropped, b"dropped"), prepare(&second, b"two")]).unwrap();
-        clashes(s, assent(&dropped, true), Conflict::EpochTaken);
-        commit(s, vec![assent(&second, true), of(&second, EpochWrite::Discard), of(&second, EpochWrite::Erased)])
+        assert_conflicts(s, epoch_vote(&dropped, true), Conflict::EpochTaken);
+        commit(s, vec![epoch_vote(&second, true), epoch_write(&second, EpochWrite::Discard), epoch_write(&second, EpochWrite::Erased)])
             .unwrap();
-        for other in [prepare(&dropped, b"again"), prepare(&second, b"again"), assent(&dropped, false)] {
-            clashes(s, other, Conflict::EpochTaken);
+        for other in [prepare(&dropped, b"again"), prepare(&second, b"again"), epoch_vote(&dropped, false)] {
+            assert_conflicts(s, other, Conflict::EpochTaken);
         }
-        commit(s, vec![prepare(&third, b"three"), assent(&third, true)]).unwrap();
+        commit(s, vec![prepare(&third, b"three"), epoch_vote(&third, true)]).unwrap();
         let s = engine.restart();
         assert_eq!(share(s), b"one");
-        fits(s, switch(&second));
+        assert_commits(s, switch(&second));
         assert_eq!(share(s), b"two");
-        clashes(s, prepare(&record(4, "b"), b"of epoch 1"), Conflict::StaleEpoch);
-        commit(s, vec![switch(&third), of(&first, EpochWrite::Erased)]).unwrap();
+        assert_conflicts(s, prepare(&record(4, "b"), b"of epoch 1"), Conflict::StaleEpoch);
+        commit(s, vec![switch(&third), epoch_write(&first, EpochWrite::Erased)]).unwrap();
         assert_eq!(share(s), b"three");
-        clashes(s, switch(&second), Conflict::StaleEpoch);
-        clashes(s, switch(&KeyRecord { public_key: vec![9; 32], ..record(4, "b") }), Conflict::KeyExists);
+        assert_conflicts(s, switch(&second), Conflict::StaleEpoch);
+        assert_conflicts(s, switch(&KeyRecord { public_key: vec![9; 32], ..record(4, "b") }), Conflict::KeyExists);
         let states: Vec<_> = s.key_epochs(&key("hot")).unwrap().into_iter().map(|row| row.state).collect();
-        let replaced = |erased, ask_until| EpochState::Replaced { erased, ask_until };
+        let replaced = |erased, ask_until| EpochState::Replaced { erased, query_until: ask_until };
         assert_eq!(
             states,
             [replaced(true, None), replaced(false, Some(UNTIL_COPIED)), EpochState::Active { certificate: vec![2] }]
@@ -96,26 +96,26 @@ fn syncing_a_key_preserves_its_share_and_a_backup_must_match_its_epoch() {
         commit(s, vec![put(&record(2, "b"), b""), put(&record(2, "b"), b"restored"), put(&record(2, "b"), b"")])
             .unwrap();
         assert_eq!(share(s), b"restored");
-        clashes(s, put(&record(1, "b"), b"older"), Conflict::StaleEpoch);
+        assert_conflicts(s, put(&record(1, "b"), b"older"), Conflict::StaleEpoch);
     }
 }
 
 #[test]
 fn only_the_switch_to_new_shares_resets_a_keys_interrupted_checks() {
     let (first, second) = (record(1, "b"), record(2, "b"));
-    let cut = |of: &str| Write::CheckInterrupted { key: key(of), peer: node("b"), at: AT };
+    let interrupt = |name: &str| Write::CheckInterrupted { key: key(name), peer: node("b"), at: AT };
     let counted = |s: &dyn Store| s.interrupted_checks().unwrap().into_iter().map(|row| row.key).collect::<Vec<_>>();
     for mut engine in engines() {
         let s = engine.store();
-        commit(s, vec![put(&first, b"one"), cut("hot"), cut("cold")]).unwrap();
-        commit(s, vec![prepare(&second, b"two"), assent(&second, true)]).unwrap();
+        commit(s, vec![put(&first, b"one"), interrupt("hot"), interrupt("cold")]).unwrap();
+        commit(s, vec![prepare(&second, b"two"), epoch_vote(&second, true)]).unwrap();
         let s = engine.restart();
         assert_eq!(counted(s), [key("cold"), key("hot")]);
-        fits(s, switch(&second));
+        assert_commits(s, switch(&second));
         assert_eq!(counted(s), [key("cold")]);
         // A certificate that is shown again resets nothing.
-        fits(s, cut("hot"));
-        clashes(s, switch(&second), Conflict::StaleEpoch);
+        assert_commits(s, interrupt("hot"));
+        assert_conflicts(s, switch(&second), Conflict::StaleEpoch);
         assert_eq!(counted(s), [key("cold"), key("hot")]);
     }
 }

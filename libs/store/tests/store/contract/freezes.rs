@@ -15,7 +15,7 @@ fn of_key(name: &str) -> Scope {
 
 fn freeze(name: &FreezeName, scope: &Scope) -> Write {
     let (name, scope) = (name.clone(), scope.clone());
-    Write::Freeze(FreezeWrite::Put { name, scope, statement: b"statement".to_vec(), at: UnixMillis(5) })
+    Write::Freeze(FreezeWrite::Put { name, scope, message: b"statement".to_vec(), at: UnixMillis(5) })
 }
 
 fn lift(intent: &[u8], names: &[&FreezeName]) -> Write {
@@ -25,7 +25,7 @@ fn lift(intent: &[u8], names: &[&FreezeName]) -> Write {
 }
 
 fn unfrozen(name: &str) -> Write {
-    Write::Freeze(FreezeWrite::Unfrozen { key: key(name) })
+    Write::Freeze(FreezeWrite::NotFrozen { key: key(name) })
 }
 
 fn frozen(name: &FreezeName, scope: &Scope) -> Conflict {
@@ -36,12 +36,12 @@ fn frozen(name: &FreezeName, scope: &Scope) -> Conflict {
 fn key_freeze_blocks_only_write_batches_for_that_key() {
     for engine in engines() {
         let s = engine.store();
-        fits(s, unfrozen("hot"));
-        fits(s, freeze(&name("node-1", 1), &of_key("hot")));
-        clashes(s, unfrozen("hot"), frozen(&name("node-1", 1), &of_key("hot")));
-        fits(s, unfrozen("cold"));
-        fits(s, freeze(&name("node-2", 2), &Scope::All));
-        clashes(s, unfrozen("cold"), frozen(&name("node-2", 2), &Scope::All));
+        assert_commits(s, unfrozen("hot"));
+        assert_commits(s, freeze(&name("node-1", 1), &of_key("hot")));
+        assert_conflicts(s, unfrozen("hot"), frozen(&name("node-1", 1), &of_key("hot")));
+        assert_commits(s, unfrozen("cold"));
+        assert_commits(s, freeze(&name("node-2", 2), &Scope::All));
+        assert_conflicts(s, unfrozen("cold"), frozen(&name("node-2", 2), &Scope::All));
     }
 }
 
@@ -49,16 +49,16 @@ fn key_freeze_blocks_only_write_batches_for_that_key() {
 fn write_batch_rolls_back_when_its_key_is_frozen() {
     for engine in engines() {
         let s = engine.store();
-        fits(s, claim(1));
-        fits(s, vote(1, b"vote"));
-        fits(s, freeze(&name("node-1", 1), &of_key("hot")));
-        let step = Step { writes: vec![unfrozen("hot"), release(1, b"partial")], leaves: vec![b"released".to_vec()] };
-        let refused = wait(s.commit(step)).unwrap_err();
+        assert_commits(s, reserve_id(1));
+        assert_commits(s, vote(1, b"vote"));
+        assert_commits(s, freeze(&name("node-1", 1), &of_key("hot")));
+        let batch = WriteBatch { writes: vec![unfrozen("hot"), release(1, b"partial")], log_entries: vec![b"released".to_vec()] };
+        let refused = wait(s.commit(batch)).unwrap_err();
         assert_eq!(refused, StoreError::Conflict(frozen(&name("node-1", 1), &of_key("hot"))));
         assert!(matches!(s.attempts(&tenant(), &request(1)).unwrap()[0].state, AttemptState::Voted(_)));
         assert_eq!(s.log_size().unwrap(), 0);
         // Abandoning an attempt is still allowed.
-        fits(s, abandon(1, b"promise"));
+        assert_commits(s, abandon(1, b"promise"));
     }
 }
 
@@ -67,13 +67,13 @@ fn write_batch_rolls_back_when_its_key_is_frozen() {
 fn batches_after_a_freeze_in_the_same_transaction_are_rejected() {
     for engine in engines() {
         let s = engine.store();
-        (0..60).for_each(|n| fits(s, claim(n)));
+        (0..60).for_each(|n| assert_commits(s, reserve_id(n)));
         let votes: Vec<_> = (0..60)
             .map(|n| {
                 if n == 30 {
-                    drop(s.commit(Step { writes: vec![freeze(&name("node-1", 1), &Scope::All)], leaves: vec![] }));
+                    drop(s.commit(WriteBatch { writes: vec![freeze(&name("node-1", 1), &Scope::All)], log_entries: vec![] }));
                 }
-                s.commit(Step { writes: vec![unfrozen("hot"), vote(n, b"vote")], leaves: vec![vec![0]] })
+                s.commit(WriteBatch { writes: vec![unfrozen("hot"), vote(n, b"vote")], log_entries: vec![vec![0]] })
             })
             .collect();
         for (n, vote) in votes.into_iter().enumerate() {
@@ -88,20 +88,20 @@ fn lifted_freeze_cannot_be_replayed_but_a_new_freeze_applies() {
     for mut engine in engines() {
         let s = engine.store();
         let (first, second) = (name("node-1", 1), name("node-1", 2));
-        fits(s, freeze(&first, &of_key("hot")));
-        fits(s, freeze(&second, &of_key("hot")));
-        fits(s, lift(b"one", &[&first]));
-        clashes(s, unfrozen("hot"), frozen(&second, &of_key("hot")));
-        fits(s, lift(b"two", &[&second]));
-        fits(s, unfrozen("hot"));
+        assert_commits(s, freeze(&first, &of_key("hot")));
+        assert_commits(s, freeze(&second, &of_key("hot")));
+        assert_commits(s, lift(b"one", &[&first]));
+        assert_conflicts(s, unfrozen("hot"), frozen(&second, &of_key("hot")));
+        assert_commits(s, lift(b"two", &[&second]));
+        assert_commits(s, unfrozen("hot"));
         // Replay the old freezes, before and after a restart.
-        fits(s, freeze(&first, &of_key("hot")));
+        assert_commits(s, freeze(&first, &of_key("hot")));
         let s = engine.restart();
-        fits(s, freeze(&second, &Scope::All));
-        fits(s, unfrozen("hot"));
+        assert_commits(s, freeze(&second, &Scope::All));
+        assert_commits(s, unfrozen("hot"));
         // The same id of another node is another freeze.
-        fits(s, freeze(&name("node-2", 1), &of_key("hot")));
-        clashes(s, unfrozen("hot"), frozen(&name("node-2", 1), &of_key("hot")));
+        assert_commits(s, freeze(&name("node-2", 1), &of_key("hot")));
+        assert_conflicts(s, unfrozen("hot"), frozen(&name("node-2", 1), &of_key("hot")));
     }
 }
 
@@ -109,11 +109,11 @@ fn lifted_freeze_cannot_be_replayed_but_a_new_freeze_applies() {
 fn unfreeze_received_before_its_freeze_still_applies() {
     for engine in engines() {
         let s = engine.store();
-        let unheard = name("node-3", 9);
-        fits(s, lift(b"one", &[&unheard]));
-        fits(s, freeze(&unheard, &Scope::All));
-        fits(s, unfrozen("hot"));
-        assert_eq!(s.freezes().unwrap(), [FreezeRow { name: unheard, state: FreezeState::Lifted }]);
+        let unseen = name("node-3", 9);
+        assert_commits(s, lift(b"one", &[&unseen]));
+        assert_commits(s, freeze(&unseen, &Scope::All));
+        assert_commits(s, unfrozen("hot"));
+        assert_eq!(s.freezes().unwrap(), [FreezeRow { name: unseen, state: FreezeState::Lifted }]);
     }
 }
 
@@ -122,11 +122,11 @@ fn rows_round_trip_and_the_first_certificate_is_retained() {
     for engine in engines() {
         let s = engine.store();
         let (hot, all) = (name("node-1", 1), name("node-2", 1));
-        fits(s, freeze(&all, &Scope::All));
-        fits(s, freeze(&hot, &of_key("hot")));
+        assert_commits(s, freeze(&all, &Scope::All));
+        assert_commits(s, freeze(&hot, &of_key("hot")));
         // A second freeze with the same name changes nothing.
-        fits(s, freeze(&hot, &Scope::All));
-        let in_force = |scope| FreezeState::InForce { scope, statement: b"statement".to_vec() };
+        assert_commits(s, freeze(&hot, &Scope::All));
+        let in_force = |scope| FreezeState::InForce { scope, message: b"statement".to_vec() };
         let rows = s.freezes().unwrap();
         assert_eq!(
             rows,
@@ -135,10 +135,10 @@ fn rows_round_trip_and_the_first_certificate_is_retained() {
                 FreezeRow { name: all.clone(), state: in_force(Scope::All) },
             ]
         );
-        fits(s, lift(b"one", &[&hot, &all]));
-        fits(s, lift(b"one", &[&hot]));
+        assert_commits(s, lift(b"one", &[&hot, &all]));
+        assert_commits(s, lift(b"one", &[&hot]));
         assert!(s.freezes().unwrap().iter().all(|row| row.state == FreezeState::Lifted));
-        let kept = UnfreezeRow { intent: Digest::of(b"one"), certificate: b"certificate of one".to_vec() };
-        assert_eq!(s.unfreezes().unwrap(), [kept]);
+        let expected = UnfreezeRow { intent: Digest::of(b"one"), certificate: b"certificate of one".to_vec() };
+        assert_eq!(s.unfreezes().unwrap(), [expected]);
     }
 }

@@ -9,7 +9,7 @@ use tally_domain::{KekNumber, KekState, KekVersion, UnixMillis};
 fn name_keks(s: &dyn Store) {
     for name in ["vault", "other"] {
         let (record, intent) = (name.as_bytes().to_vec(), b"intent".to_vec());
-        fits(s, Write::PutHsmKey { name: key(name), record, intent, at: UnixMillis(1) });
+        assert_commits(s, Write::PutHsmKey { name: key(name), record, intent, at: UnixMillis(1) });
     }
 }
 
@@ -19,7 +19,7 @@ fn version(number: u32, id: u8) -> KekVersion {
         id: KekId([id; 16]),
         check_value: KeyCheckValue([id, 0, 1]),
         state: KekState::Enabled,
-        made_at: UnixMillis(7),
+        created_at: UnixMillis(7),
     }
 }
 
@@ -44,14 +44,14 @@ fn kek_versions_are_consecutive_and_never_share_a_key() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
-        clashes(s, put("vault", version(2, 1)), Conflict::KekVersion);
-        fits(s, put("vault", version(1, 1)));
+        assert_conflicts(s, put("vault", version(2, 1)), Conflict::KekVersion);
+        assert_commits(s, put("vault", version(1, 1)));
         for bad in [version(1, 1), version(1, 2), version(3, 3), version(2, 1)] {
-            clashes(s, put("vault", bad), Conflict::KekVersion);
+            assert_conflicts(s, put("vault", bad), Conflict::KekVersion);
         }
-        clashes(s, put("other", version(1, 1)), Conflict::KekVersion);
-        fits(s, put("vault", version(2, 2)));
-        fits(s, put("other", version(1, 3)));
+        assert_conflicts(s, put("other", version(1, 1)), Conflict::KekVersion);
+        assert_commits(s, put("vault", version(2, 2)));
+        assert_commits(s, put("other", version(1, 3)));
         let rows = s.kek_versions(Some(&key("vault"))).unwrap();
         assert_eq!(rows.iter().map(|r| r.version).collect::<Vec<_>>(), [version(1, 1), version(2, 2)]);
         assert_eq!((rows[0].transfer.as_deref(), rows[0].wraps), (Some(&[1, 2][..]), 0));
@@ -70,16 +70,16 @@ fn state_change_requires_the_expected_previous_state() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
-        fits(s, put("vault", version(1, 1)));
+        assert_commits(s, put("vault", version(1, 1)));
         let pending = |at| KekState::PendingDestruction { at: UnixMillis(at) };
-        clashes(s, change(KekState::Disabled, KekState::Enabled), Conflict::KekState);
-        fits(s, change(KekState::Enabled, pending(50)));
+        assert_conflicts(s, change(KekState::Disabled, KekState::Enabled), Conflict::KekState);
+        assert_commits(s, change(KekState::Enabled, pending(50)));
         assert_eq!(state(s), pending(50));
         // The change expects a different destruction time, as if it had been cancelled and rescheduled since.
-        clashes(s, change(pending(40), KekState::Destroying), Conflict::KekState);
-        fits(s, change(pending(50), KekState::Disabled));
-        fits(s, change(KekState::Disabled, KekState::Enabled));
-        clashes(s, change(KekState::Disabled, KekState::Enabled), Conflict::KekState);
+        assert_conflicts(s, change(pending(40), KekState::Destroying), Conflict::KekState);
+        assert_commits(s, change(pending(50), KekState::Disabled));
+        assert_commits(s, change(KekState::Disabled, KekState::Enabled));
+        assert_conflicts(s, change(KekState::Disabled, KekState::Enabled), Conflict::KekState);
         assert_eq!(state(s), KekState::Enabled);
     }
 }
@@ -89,12 +89,12 @@ fn no_write_can_undo_a_destruction() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
-        fits(s, put("vault", version(1, 1)));
+        assert_commits(s, put("vault", version(1, 1)));
         let pending = KekState::PendingDestruction { at: UnixMillis(50) };
-        fits(s, change(KekState::Enabled, pending));
-        fits(s, change(pending, KekState::Destroying));
+        assert_commits(s, change(KekState::Enabled, pending));
+        assert_commits(s, change(pending, KekState::Destroying));
         assert!(commit(s, vec![change(KekState::Destroying, KekState::Disabled)]).is_err());
-        fits(s, change(KekState::Destroying, KekState::Destroyed));
+        assert_commits(s, change(KekState::Destroying, KekState::Destroyed));
         assert!(commit(s, vec![change(KekState::Destroyed, KekState::Enabled)]).is_err());
         assert_eq!(state(s), KekState::Destroyed);
         let Some(file) = engine.file() else { continue };
@@ -110,15 +110,15 @@ fn only_an_enabled_version_is_used_and_its_wraps_are_counted() {
     for engine in engines() {
         let s = engine.store();
         name_keks(s);
-        clashes(s, used(1, true), Conflict::KekState);
-        fits(s, put("vault", version(1, 1)));
+        assert_conflicts(s, used(1, true), Conflict::KekState);
+        assert_commits(s, put("vault", version(1, 1)));
         for wrapped in [true, false, true] {
-            fits(s, used(1, wrapped));
+            assert_commits(s, used(1, wrapped));
         }
-        fits(s, change(KekState::Enabled, KekState::Disabled));
+        assert_commits(s, change(KekState::Enabled, KekState::Disabled));
         // The whole write batch is rolled back, so no result is stored without its use being counted.
-        let step = vec![claim(1), used(1, true), complete(1, b"blob")];
-        assert!(commit(s, step).is_err());
+        let writes = vec![reserve_id(1), used(1, true), complete(1, b"blob")];
+        assert!(commit(s, writes).is_err());
         assert!(s.request(&tenant(), &request(1)).unwrap().is_none());
         assert_eq!(s.kek_versions(None).unwrap()[0].wraps, 2);
     }

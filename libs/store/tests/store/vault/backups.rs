@@ -5,10 +5,10 @@ use crate::vault_helpers::*;
 use std::collections::HashMap;
 use tally_domain::ports::store::Write;
 use tally_domain::ports::store::home_backup::{
-    BackupWrite, HomeBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
+    BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
 };
 use tally_domain::ports::store::tokens::{
-    CursorWrite, ImportRow, KeyWrite, NewToken, Resealed, TokenConflict, Vault as _, VaultConflict, VaultWrite,
+    CursorWrite, ImportRow, KeyWrite, NewToken, ResealedCard, TokenConflict, Vault as _, VaultConflict, VaultWrite,
 };
 use tally_domain::token::{DataKeyNumber, Reuse};
 use tally_domain::{ClusterId, Digest, HsmKeyRecord, KeyName, Material, Purpose};
@@ -22,7 +22,7 @@ fn name() -> KeyName {
 }
 
 fn backup(s: &SqliteStore, write: BackupWrite) {
-    fits(s, VaultWrite::Backup(write));
+    assert_commits(s, VaultWrite::Backup(write));
 }
 
 fn card(n: u64) -> NewToken {
@@ -49,19 +49,19 @@ fn fill(s: &SqliteStore) {
         home: helpers::node("node-1"),
         material: Material::Tokens { spec: Digest::of(b"record") },
     };
-    helpers::fits(s, Write::PutHsmKey { name: name(), record: record.to_bytes(), intent: vec![], at: AT });
+    helpers::assert_commits(s, Write::PutHsmKey { name: name(), record: record.to_bytes(), intent: vec![], at: AT });
     let new = VaultWrite::PutDomain(new_domain(random(), Reuse::Random));
     commit(s, vec![new, put(&random(), (0..CARDS).map(card).collect()), in_bucket(9_000), imported(1)]).unwrap();
 }
 
 #[derive(Default)]
-struct Medium {
+struct BackupDir {
     pages: HashMap<Vec<u8>, PageImage>,
     key: KeyImage,
     cards_written: usize,
 }
 
-impl Medium {
+impl BackupDir {
     /// Saves up to three pages and returns whether the backup is complete. `meanwhile` is committed between the export
     /// and its acknowledgement.
     fn save(&mut self, s: &SqliteStore, meanwhile: Vec<VaultWrite>) -> bool {
@@ -85,21 +85,21 @@ impl Medium {
         key.is_some()
     }
 
-    fn settle(&mut self, s: &SqliteStore) {
-        while s.tracked_keys().unwrap().iter().any(|key| key.changed || key.untended) {
-            backup(s, BackupWrite::Tend(name()));
+    fn save_until_current(&mut self, s: &SqliteStore) {
+        while s.tracked_keys().unwrap().iter().any(|key| key.changed || key.needs_maintenance) {
+            backup(s, BackupWrite::Maintain(name()));
             self.save(s, vec![]);
         }
     }
 
     /// Restores into an empty store, the highest page twice as after a crash, and compares with `s`.
-    fn restores_as(&self, s: &SqliteStore) {
+    fn assert_restores_to(&self, s: &SqliteStore) {
         let (_dir, path) = database();
         let new = SqliteStore::open(&path).unwrap();
         let image = Box::new(self.key.clone());
         backup(
             &new,
-            BackupWrite::Restore { name: name(), file: Digest::of(b"key"), seen: AT, image, transfers: vec![] },
+            BackupWrite::Restore { name: name(), file: Digest::of(b"key"), newest_manifest_at: AT, image, transfers: vec![] },
         );
         for page in self.key.pages.last().into_iter().chain(self.key.pages.iter().rev()) {
             backup(&new, BackupWrite::RestorePage(name(), self.pages[&page.digest].clone()));
@@ -110,83 +110,83 @@ impl Medium {
         for import in [1, 2].map(helpers::request) {
             assert_eq!(new.import(&d, &import).unwrap().unwrap(), s.import(&d, &import).unwrap().unwrap());
         }
-        let [here, there] = [&new, s].map(|s| s.data_keys(&d).unwrap().pop().unwrap());
-        assert_eq!((here.tokens, here.sealed), (there.tokens, there.sealed + SEALS_LOST_MAX));
-        if here.number == DataKeyNumber(1) {
-            clashes(&new, in_bucket(9_002), VaultConflict::Tokens(vec![(0, TokenConflict::BucketFull)]));
+        let [restored, original] = [&new, s].map(|s| s.data_keys(&d).unwrap().pop().unwrap());
+        assert_eq!((restored.tokens, restored.seal_count), (original.tokens, original.seal_count + SEALS_LOST_MAX));
+        if restored.number == DataKeyNumber(1) {
+            assert_conflicts(&new, in_bucket(9_002), VaultConflict::Tokens(vec![(0, TokenConflict::BucketFull)]));
         }
     }
 }
 
 #[test]
 fn backup_restores_the_vault_exactly_with_no_stale_rows() {
-    let ((_dir, s), mut medium, d) = (replay::store(), Medium::default(), random());
+    let ((_dir, s), mut backup_dir, d) = (replay::store(), BackupDir::default(), random());
     fill(&s);
-    backup(&s, BackupWrite::Tend(name()));
-    assert!(!medium.save(&s, vec![in_bucket(9_001), shred(&d, &[1, 2, 3])]), "older rows are not all taken in");
-    medium.settle(&s);
-    fits(&s, imported(2));
+    backup(&s, BackupWrite::Maintain(name()));
+    assert!(!backup_dir.save(&s, vec![in_bucket(9_001), shred(&d, &[1, 2, 3])]), "older rows are not all taken in");
+    backup_dir.save_until_current(&s);
+    assert_commits(&s, imported(2));
     for round in 1..4 {
         let n = round * 500;
         let changes =
             |n| vec![use_at(&d, n, AT), suspend(&d, n + 1, true), shred(&d, &[n + 2]), put(&d, vec![card(CARDS + n)])];
         commit(&s, changes(n)).unwrap();
-        medium.save(&s, changes(n + 10));
-        while !medium.save(&s, vec![]) {}
-        medium.restores_as(&s);
-        backup(&s, BackupWrite::Tend(name()));
+        backup_dir.save(&s, changes(n + 10));
+        while !backup_dir.save(&s, vec![]) {}
+        backup_dir.assert_restores_to(&s);
+        backup(&s, BackupWrite::Maintain(name()));
     }
-    fits(&s, key(KeyWrite::AddDataKey { domain: d.clone(), key: wrapped(2), shred: false, at: AT }));
-    let reseal = |n| Resealed {
+    assert_commits(&s, key(KeyWrite::AddDataKey { domain: d.clone(), key: wrapped(2), shred: false, at: AT }));
+    let reseal = |n| ResealedCard {
         token: token(n),
         from: DataKeyNumber(1),
         old_iv: sealed(n, 1).iv,
         sealed: sealed(n + 20_000, 2),
     };
-    fits(&s, key(KeyWrite::Reseal { domain: d, rows: (0..CARDS / 2).map(reseal).collect() }));
-    while !medium.save(&s, vec![]) {}
-    medium.restores_as(&s);
+    assert_commits(&s, key(KeyWrite::Reseal { domain: d, rows: (0..CARDS / 2).map(reseal).collect() }));
+    while !backup_dir.save(&s, vec![]) {}
+    backup_dir.assert_restores_to(&s);
 }
 
 #[test]
 fn change_rewrites_one_page_and_deleted_data_is_purged_from_the_backup() {
-    let ((_dir, s), mut medium, d) = (replay::store(), Medium::default(), random());
+    let ((_dir, s), mut backup_dir, d) = (replay::store(), BackupDir::default(), random());
     fill(&s);
-    medium.settle(&s);
-    let holds = |medium: &Medium, n| {
+    backup_dir.save_until_current(&s);
+    let holds = |backup_dir: &BackupDir, n| {
         let ciphertext = Some(sealed(n, 1).ciphertext);
-        medium.pages.values().flat_map(|page| &page.cards).any(|card| card.sealed == ciphertext)
+        backup_dir.pages.values().flat_map(|page| &page.cards).any(|card| card.sealed == ciphertext)
     };
-    medium.cards_written = 0;
+    backup_dir.cards_written = 0;
     commit(&s, vec![put(&d, vec![card(CARDS)]), shred(&d, &[5, 6, 7])]).unwrap();
-    assert!(medium.save(&s, vec![]) && medium.cards_written <= PAGE_ROWS as usize);
-    assert!((5..8).any(|n| holds(&medium, n)) && s.tracked_keys().unwrap()[0].untended);
-    medium.settle(&s);
-    assert!(!(5..8).any(|n| holds(&medium, n)) && holds(&medium, 8));
+    assert!(backup_dir.save(&s, vec![]) && backup_dir.cards_written <= PAGE_ROWS as usize);
+    assert!((5..8).any(|n| holds(&backup_dir, n)) && s.tracked_keys().unwrap()[0].needs_maintenance);
+    backup_dir.save_until_current(&s);
+    assert!(!(5..8).any(|n| holds(&backup_dir, n)) && holds(&backup_dir, 8));
 
-    fits(&s, VaultWrite::DeleteDomain { domain: d, at: AT });
-    assert!(medium.save(&s, vec![]) && medium.pages.is_empty());
-    assert_eq!(medium.key.live_keys(), Some(vec![]));
+    assert_commits(&s, VaultWrite::DeleteDomain { domain: d, at: AT });
+    assert!(backup_dir.save(&s, vec![]) && backup_dir.pages.is_empty());
+    assert_eq!(backup_dir.key.live_keys(), Some(vec![]));
 }
 
 #[test]
 fn pages_of_schema_24_keep_their_tokens() {
-    let ((_dir, path), mut medium) = (database(), Medium::default());
+    let ((_dir, path), mut backup_dir) = (database(), BackupDir::default());
     let s = SqliteStore::open(&path).unwrap();
     fill(&s);
     commit(&s, vec![in_bucket(9_001), imported(2)]).unwrap();
-    medium.settle(&s);
+    backup_dir.save_until_current(&s);
     drop(s);
-    let as_it_was = "INSERT INTO backup_row SELECT domain, 1, token, backup_page FROM token;
+    let downgrade = "INSERT INTO backup_row SELECT domain, 1, token, backup_page FROM token;
                      DROP INDEX token_by_backup_page; ALTER TABLE token DROP COLUMN backup_page; PRAGMA user_version = 24";
-    rusqlite::Connection::open(&path).unwrap().execute_batch(as_it_was).unwrap();
+    rusqlite::Connection::open(&path).unwrap().execute_batch(downgrade).unwrap();
 
     // A page that is written again has all its cards, and a shredded card still leaves its page.
     let s = SqliteStore::open(&path).unwrap();
     backup(&s, BackupWrite::Lost { name: name(), pages: vec![1] });
-    fits(&s, shred(&random(), &[5]));
-    medium.settle(&s);
-    medium.restores_as(&s);
+    assert_commits(&s, shred(&random(), &[5]));
+    backup_dir.save_until_current(&s);
+    backup_dir.assert_restores_to(&s);
     let shredded = Some(sealed(5, 1).ciphertext);
-    assert!(medium.pages.values().flat_map(|page| &page.cards).all(|card| card.sealed != shredded));
+    assert!(backup_dir.pages.values().flat_map(|page| &page.cards).all(|card| card.sealed != shredded));
 }

@@ -8,15 +8,15 @@ use rusqlite::{Connection, params};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tally_domain::ports::store::tokens::{
-    KeyWrite, NewDomain, NewToken, Sealed, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
+    KeyWrite, NewDomain, NewToken, SealedCard, TokenConflict, TokenRow, Vault as _, VaultConflict, VaultWrite,
 };
-use tally_domain::ports::store::{Step, Store as _, StoreError, Write};
-use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, Token, TokenDomain};
+use tally_domain::ports::store::{WriteBatch, Store as _, StoreError, Write};
+use tally_domain::token::{DataKeyNumber, DomainState, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain};
 use tally_domain::{Tenant, UnixMillis};
 use tally_store::SqliteStore;
 use tally_tokenization::bind::row_aad;
 
-fn place(at: usize, conflict: TokenConflict) -> VaultConflict {
+fn conflict_at(at: usize, conflict: TokenConflict) -> VaultConflict {
     VaultConflict::Tokens(vec![(at, conflict)])
 }
 
@@ -28,23 +28,23 @@ fn row(s: &SqliteStore, domain: &TokenDomain, n: u64) -> TokenRow {
 fn domain_settings_are_immutable_and_its_name_is_never_reused() {
     let (_dir, s) = store();
     let new = || new_domain(random(), Reuse::Random);
-    fits(&s, VaultWrite::PutDomain(new()));
-    fits(&s, VaultWrite::PutDomain(new()));
+    assert_commits(&s, VaultWrite::PutDomain(new()));
+    assert_commits(&s, VaultWrite::PutDomain(new()));
     for other in [
         NewDomain { record: b"other format".to_vec(), ..new() },
         NewDomain { reuse: Reuse::PerDomain, ..new() },
         NewDomain { home: crate::helpers::node("node-2"), ..new() },
     ] {
-        clashes(&s, VaultWrite::PutDomain(other), VaultConflict::DomainExists);
+        assert_conflicts(&s, VaultWrite::PutDomain(other), VaultConflict::DomainExists);
     }
     let row = s.token_domain(&random()).unwrap().unwrap();
     assert_eq!((row.record, row.state, row.reuse), (b"record".to_vec(), DomainState::Active, Reuse::Random));
-    fits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
-    fits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
-    clashes(&s, VaultWrite::PutDomain(new()), VaultConflict::DomainExists);
+    assert_commits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
+    assert_commits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
+    assert_conflicts(&s, VaultWrite::PutDomain(new()), VaultConflict::DomainExists);
     assert_eq!(s.token_domains().unwrap().len(), 1);
     assert_eq!(s.token_domain(&domain("nothing")).unwrap(), None);
-    clashes(&s, put(&domain("nothing"), vec![]), VaultConflict::NoDomain);
+    assert_conflicts(&s, put(&domain("nothing"), vec![]), VaultConflict::NoDomain);
 }
 
 #[test]
@@ -56,16 +56,16 @@ fn card_token_round_trips() {
         uses_left: Some(3),
         ..new_token(1, 1)
     };
-    fits(&s, put(&random(), vec![new.clone()]));
+    assert_commits(&s, put(&random(), vec![new.clone()]));
     let expected = TokenRow {
         token: new.token.clone(),
         state: StoredState::Active,
         sealed: new.sealed.clone(),
-        about: Some(new.about.clone()),
+        facts: Some(new.facts.clone()),
         subject: new.subject.clone(),
         expires_at: new.expires_at,
         uses_left: new.uses_left,
-        made_at: AT,
+        created_at: AT,
     };
     assert_eq!(row(&s, &random(), 1), expected);
     assert_eq!(of_card(&s, &random(), 1, 1), [token(1)]);
@@ -81,10 +81,10 @@ fn card_token_round_trips() {
 #[test]
 fn card_token_insert_is_atomic_and_reports_each_conflict() {
     let (_dir, s) = with_domains();
-    fits(&s, put(&reusing(), vec![new_token(1, 1)]));
+    assert_commits(&s, put(&reusing(), vec![new_token(1, 1)]));
     let batch = vec![new_token(2, 2), new_token(1, 3), new_token(4, 1), new_token(5, 5), new_token(6, 5)];
     let write = Write::Vault(put(&reusing(), batch));
-    let result = wait(s.commit(Step { writes: vec![write], leaves: vec![b"told".to_vec()] }));
+    let result = wait(s.commit(WriteBatch { writes: vec![write], log_entries: vec![b"told".to_vec()] }));
     let conflicts = vec![
         (1, TokenConflict::Taken),
         (2, TokenConflict::Fingerprint(token(1))),
@@ -92,7 +92,7 @@ fn card_token_insert_is_atomic_and_reports_each_conflict() {
     ];
     assert_eq!(result, Err(StoreError::Vault(VaultConflict::Tokens(conflicts))));
     assert_eq!((s.tokens(&reusing(), None, 10).unwrap().len(), s.log_size().unwrap()), (1, 0));
-    fits(&s, put(&reusing(), vec![new_token(2, 2), new_token(5, 5)]));
+    assert_commits(&s, put(&reusing(), vec![new_token(2, 2), new_token(5, 5)]));
     assert_eq!(s.tokens(&reusing(), None, 10).unwrap().len(), 3);
 }
 
@@ -100,7 +100,7 @@ fn card_token_insert_is_atomic_and_reports_each_conflict() {
 fn concurrent_inserts_of_one_card_all_get_the_same_token() {
     let (_dir, s) = with_domains();
     let threads = 16_u64;
-    let got: Vec<BTreeMap<u64, Token>> = std::thread::scope(|scope| {
+    let got: Vec<BTreeMap<u64, CardToken>> = std::thread::scope(|scope| {
         let work = |thread: u64| {
             let s = &s;
             move || {
@@ -129,11 +129,11 @@ fn concurrent_inserts_of_one_card_all_get_the_same_token() {
 #[test]
 fn per_subject_reuse_gives_each_subject_its_own_card_token() {
     let (_dir, s) = store();
-    fits(&s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerSubject)));
-    let of = |n, who: Option<&str>| NewToken { subject: who.map(subject), ..new_token(n, 1) };
-    fits(&s, put(&reusing(), vec![of(1, Some("a")), of(2, Some("b")), of(3, None)]));
-    for (n, who, first) in [(4, Some("a"), 1), (5, Some("b"), 2), (6, None, 3)] {
-        clashes(&s, put(&reusing(), vec![of(n, who)]), place(0, TokenConflict::Fingerprint(token(first))));
+    assert_commits(&s, VaultWrite::PutDomain(new_domain(reusing(), Reuse::PerSubject)));
+    let of = |n, owner: Option<&str>| NewToken { subject: owner.map(subject), ..new_token(n, 1) };
+    assert_commits(&s, put(&reusing(), vec![of(1, Some("a")), of(2, Some("b")), of(3, None)]));
+    for (n, owner, first) in [(4, Some("a"), 1), (5, Some("b"), 2), (6, None, 3)] {
+        assert_conflicts(&s, put(&reusing(), vec![of(n, owner)]), conflict_at(0, TokenConflict::Fingerprint(token(first))));
     }
     assert_eq!(of_card(&s, &reusing(), 1, 1).len(), 3);
     let of_a = s.tokens_of_card(&reusing(), (IndexKeyNumber(1), fingerprint(1)), Some(&subject("a")), 9).unwrap();
@@ -143,8 +143,8 @@ fn per_subject_reuse_gives_each_subject_its_own_card_token() {
 #[test]
 fn card_has_many_tokens_when_reuse_is_off() {
     let (_dir, s) = with_domains();
-    fits(&s, put(&random(), (0..50).map(|n| new_token(n, 1)).collect()));
-    fits(&s, put(&random(), (50..60).map(|n| new_token(n, 1)).collect()));
+    assert_commits(&s, put(&random(), (0..50).map(|n| new_token(n, 1)).collect()));
+    assert_commits(&s, put(&random(), (50..60).map(|n| new_token(n, 1)).collect()));
     let mut expected: Vec<_> = (0..60).map(token).collect();
     expected.sort();
     assert_eq!(of_card(&s, &random(), 1, 1), expected);
@@ -155,26 +155,26 @@ fn card_has_many_tokens_when_reuse_is_off() {
 fn expired_card_token_is_replaced_for_reuse_but_stays_stored() {
     let (_dir, s) = with_domains();
     let expires = UnixMillis(AT.0 + 10);
-    fits(&s, put(&reusing(), vec![NewToken { expires_at: Some(expires), ..new_token(1, 1) }]));
+    assert_commits(&s, put(&reusing(), vec![NewToken { expires_at: Some(expires), ..new_token(1, 1) }]));
     let later = |at| VaultWrite::PutTokens { domain: reusing(), tokens: vec![new_token(2, 1)], at };
-    clashes(&s, later(UnixMillis(expires.0 - 1)), place(0, TokenConflict::Fingerprint(token(1))));
-    fits(&s, later(expires));
+    assert_conflicts(&s, later(UnixMillis(expires.0 - 1)), conflict_at(0, TokenConflict::Fingerprint(token(1))));
+    assert_commits(&s, later(expires));
     assert_eq!(of_card(&s, &reusing(), 1, 1), [token(2)]);
-    clashes(&s, use_at(&reusing(), 1, expires), unfit(TokenConflict::Expired));
-    fits(&s, use_at(&reusing(), 2, expires));
+    assert_conflicts(&s, use_at(&reusing(), 1, expires), token_conflict(TokenConflict::Expired));
+    assert_commits(&s, use_at(&reusing(), 2, expires));
 }
 
 #[test]
 fn concurrent_uses_are_all_counted() {
     let (_dir, s) = with_domains();
-    fits(&s, put(&random(), vec![NewToken { uses_left: Some(3), ..new_token(1, 1) }, new_token(2, 2)]));
+    assert_commits(&s, put(&random(), vec![NewToken { uses_left: Some(3), ..new_token(1, 1) }, new_token(2, 2)]));
     let (used, refused) = (AtomicU32::new(0), AtomicU32::new(0));
     std::thread::scope(|scope| {
         for _ in 0..12 {
             scope.spawn(|| match commit(&s, vec![use_at(&random(), 1, AT)]) {
                 Ok(_) => used.fetch_add(1, Ordering::SeqCst),
                 Err(e) => {
-                    assert_eq!(e, StoreError::Vault(unfit(TokenConflict::UsedUp)));
+                    assert_eq!(e, StoreError::Vault(token_conflict(TokenConflict::UsedUp)));
                     refused.fetch_add(1, Ordering::SeqCst)
                 }
             });
@@ -182,83 +182,83 @@ fn concurrent_uses_are_all_counted() {
     });
     assert_eq!((used.into_inner(), refused.into_inner()), (3, 9));
     assert_eq!(row(&s, &random(), 1).uses_left, Some(0));
-    (0..10).for_each(|_| fits(&s, use_at(&random(), 2, AT)));
+    (0..10).for_each(|_| assert_commits(&s, use_at(&random(), 2, AT)));
 }
 
 #[test]
 fn card_token_is_usable_only_in_the_required_state() {
     let (_dir, s) = with_domains();
-    let mortal = NewToken { expires_at: Some(UnixMillis(AT.0 + 1)), ..new_token(2, 2) };
-    fits(&s, put(&random(), vec![new_token(1, 1), mortal, new_token(3, 3)]));
-    fits(&s, suspend(&random(), 1, true));
-    clashes(&s, use_at(&random(), 1, AT), unfit(TokenConflict::Suspended));
-    fits(&s, suspend(&random(), 1, false));
-    fits(&s, use_at(&random(), 1, AT));
-    fits(&s, use_at(&random(), 2, AT));
-    clashes(&s, use_at(&random(), 2, UnixMillis(AT.0 + 1)), unfit(TokenConflict::Expired));
-    fits(&s, shred(&random(), &[3]));
-    clashes(&s, use_at(&random(), 3, AT), unfit(TokenConflict::Shredded));
-    clashes(&s, suspend(&random(), 3, false), unfit(TokenConflict::Shredded));
+    let expiring = NewToken { expires_at: Some(UnixMillis(AT.0 + 1)), ..new_token(2, 2) };
+    assert_commits(&s, put(&random(), vec![new_token(1, 1), expiring, new_token(3, 3)]));
+    assert_commits(&s, suspend(&random(), 1, true));
+    assert_conflicts(&s, use_at(&random(), 1, AT), token_conflict(TokenConflict::Suspended));
+    assert_commits(&s, suspend(&random(), 1, false));
+    assert_commits(&s, use_at(&random(), 1, AT));
+    assert_commits(&s, use_at(&random(), 2, AT));
+    assert_conflicts(&s, use_at(&random(), 2, UnixMillis(AT.0 + 1)), token_conflict(TokenConflict::Expired));
+    assert_commits(&s, shred(&random(), &[3]));
+    assert_conflicts(&s, use_at(&random(), 3, AT), token_conflict(TokenConflict::Shredded));
+    assert_conflicts(&s, suspend(&random(), 3, false), token_conflict(TokenConflict::Shredded));
     for unknown in
         [use_at(&random(), 9, AT), use_at(&reusing(), 1, AT), suspend(&random(), 9, true), shred(&random(), &[9])]
     {
-        clashes(&s, unknown, unfit(TokenConflict::Unknown));
+        assert_conflicts(&s, unknown, token_conflict(TokenConflict::Unknown));
     }
 }
 
 #[test]
 fn suspended_domain_blocks_issue_and_use_but_allows_shredding() {
     let (_dir, s) = with_domains();
-    fits(&s, put(&random(), vec![new_token(1, 1)]));
+    assert_commits(&s, put(&random(), vec![new_token(1, 1)]));
     let set = |state| VaultWrite::SetDomainState { domain: random(), state, at: AT };
-    fits(&s, set(DomainState::Suspended));
-    clashes(&s, put(&random(), vec![new_token(2, 2)]), VaultConflict::Suspended);
-    clashes(&s, use_at(&random(), 1, AT), VaultConflict::Suspended);
-    fits(&s, set(DomainState::Active));
-    fits(&s, use_at(&random(), 1, AT));
-    fits(&s, set(DomainState::Suspended));
-    fits(&s, shred(&random(), &[1]));
+    assert_commits(&s, set(DomainState::Suspended));
+    assert_conflicts(&s, put(&random(), vec![new_token(2, 2)]), VaultConflict::Suspended);
+    assert_conflicts(&s, use_at(&random(), 1, AT), VaultConflict::Suspended);
+    assert_commits(&s, set(DomainState::Active));
+    assert_commits(&s, use_at(&random(), 1, AT));
+    assert_commits(&s, set(DomainState::Suspended));
+    assert_commits(&s, shred(&random(), &[1]));
 }
 
 #[test]
 fn shredding_erases_the_card_data_and_leaves_only_the_token() {
     let (_dir, s) = with_domains();
-    let of = |n, who: &str| NewToken { subject: Some(subject(who)), ..new_token(n, n) };
-    fits(&s, put(&reusing(), vec![of(1, "ann"), of(2, "ann"), of(3, "bob")]));
-    let tokens_of = |who: &str, after| s.tokens_of_subject(&reusing(), &subject(who), after, 10).unwrap();
+    let of = |n, owner: &str| NewToken { subject: Some(subject(owner)), ..new_token(n, n) };
+    assert_commits(&s, put(&reusing(), vec![of(1, "ann"), of(2, "ann"), of(3, "bob")]));
+    let tokens_of = |owner: &str, after| s.tokens_of_subject(&reusing(), &subject(owner), after, 10).unwrap();
     let mut of_ann = vec![token(1), token(2)];
     of_ann.sort();
     assert_eq!(tokens_of("ann", None), of_ann);
     assert_eq!(tokens_of("ann", Some(&of_ann[0])), of_ann[1..]);
-    fits(&s, shred(&reusing(), &[1]));
+    assert_commits(&s, shred(&reusing(), &[1]));
     assert_eq!(tokens_of("ann", None), [token(2)]);
-    fits(&s, shred(&reusing(), &[1, 2]));
+    assert_commits(&s, shred(&reusing(), &[1, 2]));
     let bare = TokenRow {
         token: token(1),
         state: StoredState::Shredded,
         sealed: None,
-        about: None,
+        facts: None,
         subject: None,
         expires_at: None,
         uses_left: None,
-        made_at: AT,
+        created_at: AT,
     };
     assert_eq!(row(&s, &reusing(), 1), bare);
     assert!(of_card(&s, &reusing(), 1, 1).is_empty() && tokens_of("ann", None).is_empty());
     assert_eq!(tokens_of("bob", None), [token(3)]);
-    clashes(&s, put(&reusing(), vec![new_token(1, 9)]), place(0, TokenConflict::Taken));
-    fits(&s, put(&reusing(), vec![new_token(4, 1)]));
+    assert_conflicts(&s, put(&reusing(), vec![new_token(1, 9)]), conflict_at(0, TokenConflict::Taken));
+    assert_commits(&s, put(&reusing(), vec![new_token(4, 1)]));
 }
 
 #[test]
 fn bucket_never_exceeds_its_limit_and_counts_shredded_tokens() {
     let (_dir, s) = with_domains();
     let of = |n, bucket: &str| NewToken { bucket: Some((bucket.into(), 2)), ..new_token(n, n) };
-    fits(&s, put(&random(), vec![of(1, "a"), of(2, "b"), of(3, "a")]));
-    fits(&s, shred(&random(), &[1]));
-    clashes(&s, put(&random(), vec![of(4, "b"), of(5, "a")]), place(1, TokenConflict::BucketFull));
-    fits(&s, put(&random(), vec![of(4, "b")]));
-    clashes(&s, put(&random(), vec![of(6, "b")]), place(0, TokenConflict::BucketFull));
+    assert_commits(&s, put(&random(), vec![of(1, "a"), of(2, "b"), of(3, "a")]));
+    assert_commits(&s, shred(&random(), &[1]));
+    assert_conflicts(&s, put(&random(), vec![of(4, "b"), of(5, "a")]), conflict_at(1, TokenConflict::BucketFull));
+    assert_commits(&s, put(&random(), vec![of(4, "b")]));
+    assert_conflicts(&s, put(&random(), vec![of(6, "b")]), conflict_at(0, TokenConflict::BucketFull));
 }
 
 #[test]
@@ -273,12 +273,12 @@ fn new_tokens_must_use_exactly_the_current_keys() {
         NewToken { fingerprints: vec![print(1), print(2)], ..new_token(1, 1) },
         NewToken { fingerprints: vec![print(1), print(1)], ..new_token(1, 1) },
     ] {
-        clashes(&s, put(&random(), vec![wrong]), place(0, TokenConflict::Keys));
+        assert_conflicts(&s, put(&random(), vec![wrong]), conflict_at(0, TokenConflict::Keys));
     }
     let one_way = NewDomain { data_key: None, ..new_domain(domain("one-way"), Reuse::PerDomain) };
-    fits(&s, VaultWrite::PutDomain(one_way));
-    clashes(&s, put(&domain("one-way"), vec![new_token(1, 1)]), place(0, TokenConflict::Keys));
-    fits(&s, put(&domain("one-way"), vec![NewToken { sealed: None, ..new_token(1, 1) }]));
+    assert_commits(&s, VaultWrite::PutDomain(one_way));
+    assert_conflicts(&s, put(&domain("one-way"), vec![new_token(1, 1)]), conflict_at(0, TokenConflict::Keys));
+    assert_commits(&s, put(&domain("one-way"), vec![NewToken { sealed: None, ..new_token(1, 1) }]));
     assert_eq!(row(&s, &domain("one-way"), 1).sealed, None);
 }
 
@@ -291,7 +291,7 @@ fn swapped_rows_fail_to_decrypt() {
         let (mut bytes, iv) = (pan.to_vec(), sealed(n, 1).iv);
         let aad = Aad::from(row_aad(&random(), &token(n), DataKeyNumber(1)).0);
         cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(iv), aad, &mut bytes).unwrap();
-        NewToken { sealed: Some(Sealed { key: DataKeyNumber(1), iv, ciphertext: bytes }), ..new_token(n, n) }
+        NewToken { sealed: Some(SealedCard { key: DataKeyNumber(1), iv, ciphertext: bytes }), ..new_token(n, n) }
     };
     let open = |n: u64| {
         let row = s.token(&random(), &token(n)).unwrap().unwrap();
@@ -301,7 +301,7 @@ fn swapped_rows_fail_to_decrypt() {
         let nonce = Nonce::assume_unique_for_key(sealed.iv);
         cipher.open_in_place(nonce, aad, &mut bytes).map(|pan| pan.to_vec()).ok()
     };
-    fits(&s, put(&random(), vec![seal(1, b"4111111111111111"), seal(2, b"5555555555554444")]));
+    assert_commits(&s, put(&random(), vec![seal(1, b"4111111111111111"), seal(2, b"5555555555554444")]));
     assert_eq!(open(1).as_deref(), Some(&b"4111111111111111"[..]));
     let raw = Connection::open(dir.path().join("node.db")).unwrap();
     let swap =
@@ -313,8 +313,8 @@ fn swapped_rows_fail_to_decrypt() {
     assert_eq!(swapped.unwrap(), 2);
     assert_eq!((open(1), open(2)), (None, None));
     // Changing only a row's key version number makes decryption fail.
-    fits(&s, put(&random(), vec![seal(3, b"378282246310005")]));
-    fits(&s, VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }));
+    assert_commits(&s, put(&random(), vec![seal(3, b"378282246310005")]));
+    assert_commits(&s, VaultWrite::Key(KeyWrite::AddDataKey { domain: random(), key: wrapped(2), shred: false, at: AT }));
     assert_eq!(raw.execute("UPDATE token SET data_key = 2 WHERE token = ?1", [token(3).as_str()]).unwrap(), 1);
     assert_eq!((row(&s, &random(), 3).sealed.unwrap().key, open(3)), (DataKeyNumber(2), None));
 }
@@ -323,9 +323,9 @@ fn swapped_rows_fail_to_decrypt() {
 #[test]
 fn schema_rejects_invalid_changes_from_any_writer() {
     let (dir, s) = file_with_domains();
-    fits(&s, put(&reusing(), vec![new_token(1, 1), new_token(2, 2)]));
-    fits(&s, shred(&reusing(), &[2]));
-    fits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
+    assert_commits(&s, put(&reusing(), vec![new_token(1, 1), new_token(2, 2)]));
+    assert_commits(&s, shred(&reusing(), &[2]));
+    assert_commits(&s, VaultWrite::DeleteDomain { domain: random(), at: AT });
     let raw = Connection::open(dir.path().join("node.db")).unwrap();
     for sql in [
         "UPDATE token_domain SET record = x'00'",

@@ -33,7 +33,7 @@ pub struct KeyImage {
     pub pages: Vec<PageRef>,
     /// Whether it is a signing key that is retired, and so never signs again.
     #[prost(bool, tag = "8")]
-    pub ended: bool,
+    pub retired: bool,
 }
 
 /// The backup copy of a key in the HSM, wrapped to a recovery key. See [`crate::ports::hsm::Recoverable`].
@@ -87,7 +87,7 @@ pub struct VersionImage {
     pub destroy_at: Option<i64>,
     /// When it was made.
     #[prost(int64, tag = "6")]
-    pub made_at: i64,
+    pub created_at: i64,
     /// How often it has wrapped.
     #[prost(int64, tag = "7")]
     pub wraps: i64,
@@ -107,7 +107,7 @@ pub struct DomainImage {
     pub state: u32,
     /// When it was made.
     #[prost(int64, tag = "4")]
-    pub made_at: i64,
+    pub created_at: i64,
     /// Versions of its KEK.
     #[prost(message, repeated, tag = "5")]
     pub keks: Vec<DomainKeyImage>,
@@ -136,7 +136,7 @@ pub struct DomainKeyImage {
     pub state: u32,
     /// When it was made.
     #[prost(int64, tag = "4")]
-    pub made_at: i64,
+    pub created_at: i64,
     /// Whether it is a KEK whose data keys stay inside the HSM.
     #[prost(bool, tag = "5")]
     pub strict: bool,
@@ -162,7 +162,7 @@ pub struct DataKeyImage {
     pub spent: i64,
     /// When it was made.
     #[prost(int64, tag = "6")]
-    pub made_at: i64,
+    pub created_at: i64,
 }
 
 /// The progress of a key rotation.
@@ -170,7 +170,7 @@ pub struct DataKeyImage {
 pub struct RotationImage {
     /// 1 for the data key, 2 for the index key.
     #[prost(uint32, tag = "1")]
-    pub what: u32,
+    pub kind: u32,
     /// The new version.
     #[prost(uint32, tag = "2")]
     pub target: u32,
@@ -246,7 +246,7 @@ pub struct CardImage {
     pub uses_left: Option<u32>,
     /// When it was made.
     #[prost(int64, tag = "13")]
-    pub made_at: i64,
+    pub created_at: i64,
     /// The number's fingerprints.
     #[prost(message, repeated, tag = "14")]
     pub fingerprints: Vec<FingerprintImage>,
@@ -263,7 +263,7 @@ pub struct FingerprintImage {
     pub fingerprint: Vec<u8>,
     /// Distinguishes multiple card tokens of the same card.
     #[prost(int64, tag = "3")]
-    pub draw: i64,
+    pub sequence: i64,
 }
 
 /// The number of card tokens ever generated with the same preserved digits.
@@ -274,7 +274,7 @@ pub struct BucketImage {
     pub name: String,
     /// The count.
     #[prost(int64, tag = "2")]
-    pub drawn: i64,
+    pub generated: i64,
 }
 
 /// The progress of an import.
@@ -302,7 +302,7 @@ impl KeyImage {
     /// malformed.
     pub fn live_keys(&self) -> Option<Vec<(HomeKey, u32)>> {
         let record = HsmKeyRecord::from_bytes(&self.record).ok()?;
-        let signing = record.public_key().filter(|_| !self.ended);
+        let signing = record.public_key().filter(|_| !self.retired);
         let mut keys = Vec::from_iter(signing.map(|key| (HomeKey::Signing(record.object(), key.scheme()), 1)));
         for version in &self.versions {
             let version = version.read()?;
@@ -311,12 +311,12 @@ impl KeyImage {
             }
         }
         let Some(domain) = &self.domain else { return Some(keys) };
-        let lives = |key: &&DomainKeyImage| key.state != u32::from(VersionState::Destroyed.number());
-        for kek in domain.keks.iter().filter(lives) {
+        let is_live = |key: &&DomainKeyImage| key.state != u32::from(VersionState::Destroyed.number());
+        for kek in domain.keks.iter().filter(is_live) {
             let id = KekId(kek.object.as_slice().try_into().ok()?);
             keys.push((if kek.strict { HomeKey::Vault(VaultKey::Wrapping(id)) } else { HomeKey::Kek(id) }, kek.number));
         }
-        for index in domain.index_keys.iter().filter(lives) {
+        for index in domain.index_keys.iter().filter(is_live) {
             let id = IndexKeyId(index.object.as_slice().try_into().ok()?);
             keys.push((HomeKey::Vault(VaultKey::Index(id)), index.number));
         }
@@ -337,7 +337,7 @@ impl VersionImage {
             id: KekId(self.object.as_slice().try_into().ok()?),
             check_value: KeyCheckValue(self.check_value.as_slice().try_into().ok()?),
             state: KekState::parse(&self.state, self.destroy_at.map(|at| UnixMillis(at.cast_unsigned())))?,
-            made_at: UnixMillis(self.made_at.cast_unsigned()),
+            created_at: UnixMillis(self.created_at.cast_unsigned()),
         })
     }
 }

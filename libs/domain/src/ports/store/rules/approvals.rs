@@ -2,13 +2,13 @@
 
 use super::{Edit, Edits, Read, RequestRef, Tables, requests, require, store, unchanged};
 use crate::approval::Verdict;
-use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, RequestState, WaitingRow};
+use crate::ports::store::{ApprovalRow, ApprovalWrite, CancellationRow, Conflict, RequestState, PendingApprovalRow};
 use crate::reason::Reason;
 
 pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
     match write {
-        ApprovalWrite::Await(row) => wait(tables, row),
-        ApprovalWrite::Put(row) => judge(tables, row),
+        ApprovalWrite::MarkPending(row) => mark_pending(tables, row),
+        ApprovalWrite::Put(row) => record_verdict(tables, row),
         ApprovalWrite::Cancel(row) => cancel(tables, row),
         ApprovalWrite::End { .. } => store(),
         ApprovalWrite::NotRejected { tenant, request } => {
@@ -18,7 +18,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a ApprovalWrite) -> Edits<'a> {
     }
 }
 
-fn wait<'a>(tables: &dyn Tables, row: &'a WaitingRow) -> Edits<'a> {
+fn mark_pending<'a>(tables: &dyn Tables, row: &'a PendingApprovalRow) -> Edits<'a> {
     let request = (&row.tenant, &row.request);
     if is_completed(tables, request)? {
         return unchanged();
@@ -27,7 +27,7 @@ fn wait<'a>(tables: &dyn Tables, row: &'a WaitingRow) -> Edits<'a> {
     Ok(vec![Edit::Store, Edit::SetRefusal { request, reason: None, at: row.at }])
 }
 
-fn judge<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
+fn record_verdict<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
     let request = (&row.tenant, &row.request);
     let completed = is_completed(tables, request)?;
     if row.verdict == Verdict::Approve {
@@ -36,7 +36,7 @@ fn judge<'a>(tables: &dyn Tables, row: &'a ApprovalRow) -> Edits<'a> {
     }
     let mut edits = Vec::new();
     // An approver's first rejection is never replaced, because it may already have been sent to other nodes.
-    if !tables.verdicts(request)?.iter().any(|known| known.person == row.person && known.verdict == row.verdict) {
+    if !tables.verdicts(request)?.iter().any(|stored| stored.approver == row.approver && stored.verdict == row.verdict) {
         edits.push(Edit::Store);
     }
     if !completed {

@@ -4,12 +4,12 @@ use super::{Edits, Tables, store, unchanged};
 use crate::Digest;
 use crate::ports::store::{AttemptId, AttemptState, Conflict};
 
-pub fn vote(tables: &dyn Tables, attempt: &AttemptId, statement: &[u8]) -> Edits<'static> {
+pub fn vote(tables: &dyn Tables, attempt: &AttemptId, message: &[u8]) -> Edits<'static> {
     tables.objections((&attempt.tenant, &attempt.request))?.require_none()?;
     match tables.attempt(attempt)? {
         None => store(),
-        Some(known) if matches!(known.row.state, AttemptState::Abandoned(_)) => Err(Conflict::Abandoned.into()),
-        Some(known) if known.statement.as_deref() == Some(statement) => unchanged(),
+        Some(stored) if matches!(stored.row.state, AttemptState::Abandoned(_)) => Err(Conflict::Abandoned.into()),
+        Some(stored) if stored.message.as_deref() == Some(message) => unchanged(),
         Some(_) => Err(Conflict::Voted.into()),
     }
 }
@@ -29,7 +29,7 @@ pub fn release(tables: &dyn Tables, attempt: &AttemptId, partial: &[u8]) -> Edit
 }
 
 pub fn abandon(tables: &dyn Tables, attempt: &AttemptId) -> Edits<'static> {
-    match tables.attempt(attempt)?.map(|known| known.row.state) {
+    match tables.attempt(attempt)?.map(|stored| stored.row.state) {
         None | Some(AttemptState::Voted(_)) => store(),
         Some(AttemptState::Abandoned(_)) => unchanged(),
         Some(AttemptState::Released { .. }) => Err(Conflict::Released.into()),

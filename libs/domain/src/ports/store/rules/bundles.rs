@@ -13,19 +13,19 @@ pub fn edits(tables: &dyn Tables, write: &BundleWrite) -> Edits<'static> {
             Some(_) => Err(Conflict::OtherBundle.into()),
         },
         BundleWrite::Propose { bundle, .. } => {
-            let rival = |known: &BundleName| known.version == bundle.version || known.digest == bundle.digest;
-            match tables.bundle_names()?.into_iter().find(rival) {
+            let conflicts = |stored: &BundleName| stored.version == bundle.version || stored.digest == bundle.digest;
+            match tables.bundle_names()?.into_iter().find(conflicts) {
                 None => store(),
-                Some(known) if known == *bundle => unchanged(),
+                Some(stored) if stored == *bundle => unchanged(),
                 Some(_) => Err(Conflict::BundleForked.into()),
             }
         }
-        BundleWrite::Vote { previous, bundle, unseated, .. } => {
+        BundleWrite::Vote { previous, bundle, removed_nodes, .. } => {
             require_active(tables, previous)?;
             match tables.bundle_vote(previous)? {
                 Some(voted) if voted == bundle.digest => unchanged(),
                 Some(_) => Err(Conflict::Voted.into()),
-                None if tables.vetoed_by(&bundle.digest)?.iter().any(|by| !unseated.contains(by)) => {
+                None if tables.vetoed_by(&bundle.digest)?.iter().any(|by| !removed_nodes.contains(by)) => {
                     Err(Conflict::BundleVetoed.into())
                 }
                 None => store(),

@@ -10,16 +10,16 @@ use crate::ports::store::{Conflict, EpochRow, EpochState, EpochWrite, KeyRow, St
 pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite) -> Edits<'a> {
     let rows = tables.key_epochs(&record.name)?;
     let own = rows.iter().find(|row| row.record == *record);
-    let share = own.and_then(EpochRow::open_share).unwrap_or_default();
+    let share = own.and_then(EpochRow::pending_share).unwrap_or_default();
     let state = match (write.clone(), own.map(|row| &row.state)) {
         (EpochWrite::Prepare { .. }, Some(EpochState::Voted { .. })) => return Err(Conflict::EpochTaken.into()),
         (EpochWrite::Prepare { from, request, expires_at, sealed_share }, _) => {
             require_next(tables, &rows, from, record)?;
             EpochState::Prepared { request, expires_at, sealed_share }
         }
-        (EpochWrite::Vote { from, holds }, _) => {
+        (EpochWrite::Vote { from, is_holder }, _) => {
             require_next(tables, &rows, from, record)?;
-            require(!holds || !share.is_empty(), Conflict::EpochTaken)?;
+            require(!is_holder || !share.is_empty(), Conflict::EpochTaken)?;
             EpochState::Voted { sealed_share: share.to_vec() }
         }
         (EpochWrite::Switch { holders, certificate, at }, _) => {
@@ -34,11 +34,11 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
         (EpochWrite::Erased, Some(EpochState::Discarded)) => {
             return Ok(vec![Edit::DeleteEpoch(&record.name, record.epoch)]);
         }
-        (EpochWrite::Erased, Some(&EpochState::Replaced { ask_until, .. })) => {
-            EpochState::Replaced { erased: true, ask_until }
+        (EpochWrite::Erased, Some(&EpochState::Replaced { query_until, .. })) => {
+            EpochState::Replaced { erased: true, query_until }
         }
-        (EpochWrite::IdsCopied { at }, Some(&EpochState::Replaced { erased, ask_until: Some(UNTIL_COPIED) })) => {
-            EpochState::Replaced { erased, ask_until: Some(at) }
+        (EpochWrite::IdsCopied { at }, Some(&EpochState::Replaced { erased, query_until: Some(UNTIL_COPIED) })) => {
+            EpochState::Replaced { erased, query_until: Some(at) }
         }
         (EpochWrite::Discard | EpochWrite::Erased | EpochWrite::IdsCopied { .. }, _) => return unchanged(),
     };
@@ -47,7 +47,7 @@ pub fn edits<'a>(tables: &dyn Tables, record: &'a KeyRecord, write: &EpochWrite)
 
 /// Requires that `next` may follow the active epoch `from`, given the epochs that this node has already voted for.
 fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyRecord) -> Result<(), StoreError> {
-    require(tables.key_end(&next.name)?.is_none(), Conflict::Retired)?;
+    require(tables.retirement_state(&next.name)?.is_none(), Conflict::Retired)?;
     require(earlier(tables, next)?.is_some_and(|active| active.epoch == from), Conflict::StaleEpoch)?;
     let mut voted = rows.iter().filter(|row| matches!(row.state, EpochState::Voted { .. }));
     Ok(require(voted.all(|row| row.record.epoch < next.epoch || row.record == *next), Conflict::EpochTaken)?)
@@ -55,12 +55,12 @@ fn require_next(tables: &dyn Tables, rows: &[EpochRow], from: Epoch, next: &KeyR
 
 /// Marks the active epoch as replaced, and discards every pending epoch that `next` supersedes.
 fn replace(tables: &dyn Tables, rows: &[EpochRow], next: &KeyRecord) -> Edits<'static> {
-    let overtaken = rows.iter().filter(|row| row.record.epoch < next.epoch && row.open_share().is_some());
+    let superseded = rows.iter().filter(|row| row.record.epoch < next.epoch && row.pending_share().is_some());
     let replaced = earlier(tables, next)?.map(|active| {
-        let ask_until = (!active.has_signers_of(next)).then_some(UNTIL_COPIED);
-        put(&active, EpochState::Replaced { erased: false, ask_until })
+        let query_until = (!active.has_signers_of(next)).then_some(UNTIL_COPIED);
+        put(&active, EpochState::Replaced { erased: false, query_until })
     });
-    Ok(overtaken.map(|row| discard(&row.record)).chain(replaced).collect())
+    Ok(superseded.map(|row| discard(&row.record)).chain(replaced).collect())
 }
 
 /// The record in the key's row, which must be of the same key as `next`, and of an earlier epoch.
@@ -68,7 +68,7 @@ fn earlier(tables: &dyn Tables, next: &KeyRecord) -> Result<Option<KeyRecord>, S
     require(tables.hsm_key(&next.name)?.is_none(), Conflict::KeyExists)?;
     let Some(row) = tables.key(&next.name)? else { return Ok(None) };
     let active = KeyRecord::from_bytes(&row.record)
-        .map_err(|_| StoreError::Damaged { what: format!("table key: record of {}", next.name) })?;
+        .map_err(|_| StoreError::Damaged { detail: format!("table key: record of {}", next.name) })?;
     require(active.identity() == next.identity(), Conflict::KeyExists)?;
     require(active.epoch < next.epoch, Conflict::StaleEpoch)?;
     Ok(Some(active))

@@ -1,6 +1,6 @@
 //! A freeze blocks its keys starting with the write batch that stores it. A lifted freeze never takes effect again.
 
-use super::{Edits, Stops, Tables, require, store, unchanged};
+use super::{Edits, KeyBlockers, Tables, require, store, unchanged};
 use crate::ports::store::{Conflict, FreezeWrite, StoreError};
 use crate::{KeyName, Scope};
 
@@ -8,18 +8,18 @@ pub fn edits(tables: &dyn Tables, write: &FreezeWrite) -> Edits<'static> {
     match write {
         FreezeWrite::Put { name, .. } if tables.has_freeze(name)? => unchanged(),
         FreezeWrite::Put { .. } | FreezeWrite::Lift { .. } => store(),
-        FreezeWrite::Unfrozen { key } => {
-            let stops = tables.stops(key)?;
-            require(!stops.retired, Conflict::Retired)?;
-            require_unfrozen(stops, key)?;
+        FreezeWrite::NotFrozen { key } => {
+            let blockers = tables.blockers(key)?;
+            require(!blockers.retired, Conflict::Retired)?;
+            require_unfrozen(blockers, key)?;
             unchanged()
         }
     }
 }
 
 /// If several freezes cover the key, the conflict reports the one with the widest scope. Ties are broken by name.
-pub fn require_unfrozen(stops: Stops, key: &KeyName) -> Result<(), StoreError> {
-    let covering = stops.freezes.into_iter().filter(|(_, scope)| scope.covers(key));
+pub fn require_unfrozen(blockers: KeyBlockers, key: &KeyName) -> Result<(), StoreError> {
+    let covering = blockers.freezes.into_iter().filter(|(_, scope)| scope.covers(key));
     match covering.min_by_key(|(name, scope)| (*scope != Scope::All, name.clone())) {
         Some((name, scope)) => Err(Conflict::Frozen(name, scope).into()),
         None => Ok(()),

@@ -2,10 +2,10 @@
 //! commitment that contradicts the synced state.
 
 use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
-use crate::bound::BoundRequest;
-use crate::claim::Voted;
+use crate::bound::InheritedRequest;
+use crate::claim::VotedReservation;
 use crate::key::KeyRecord;
-use crate::ports::store::{ApprovalWrite, Conflict, FreezeWrite, HandOverWrite, KeyEndWrite, ToldName, Write};
+use crate::ports::store::{ApprovalWrite, Conflict, FreezeWrite, StateSyncWrite, RetirementWrite, SyncedKeyName, Write};
 use crate::{Action, KeyName};
 
 /// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
@@ -13,31 +13,31 @@ pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
     if !is_gated(write) {
         return Ok(());
     }
-    let Some(hand_over) = tables.hand_over()? else { return Ok(()) };
-    require(hand_over.finished, Conflict::Learning)?;
+    let Some(sync) = tables.state_sync()? else { return Ok(()) };
+    require(sync.finished, Conflict::Syncing)?;
     match write {
         Write::ReserveId(id) => {
-            let bound = tables.bound_request((&id.tenant, &id.request))?;
-            Ok(require(bound.is_none_or(|bound| bound.intent == Some(id.intent_digest)), Conflict::RequestDigest)?)
+            let inherited = tables.inherited_request((&id.tenant, &id.request))?;
+            Ok(require(inherited.is_none_or(|inherited| inherited.intent == Some(id.intent_digest)), Conflict::RequestDigest)?)
         }
         Write::Vote { attempt, .. } => {
-            let bound = require_open(tables, (&attempt.tenant, &attempt.request))?;
-            Ok(require(!bound.is_some_and(|bound| bound.has_used(attempt.attempt)), Conflict::Voted)?)
+            let inherited = require_open(tables, (&attempt.tenant, &attempt.request))?;
+            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Voted)?)
         }
         // This node's previous machine may have released its partial signature.
         Write::Abandon { attempt, .. } => {
-            let bound = tables.bound_request((&attempt.tenant, &attempt.request))?;
-            Ok(require(!bound.is_some_and(|bound| bound.has_used(attempt.attempt)), Conflict::Released)?)
+            let inherited = tables.inherited_request((&attempt.tenant, &attempt.request))?;
+            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Released)?)
         }
-        Write::Claim { tenant, by, .. } => require_open(tables, (tenant, &by.request)).map(drop),
+        Write::ReserveBudget { tenant, claimant: by, .. } => require_open(tables, (tenant, &by.request)).map(drop),
         Write::Approval(ApprovalWrite::NotRejected { tenant, request }) => {
             require_open(tables, (tenant, request)).map(drop)
         }
-        Write::Approval(ApprovalWrite::Await(row)) => require_open(tables, (&row.tenant, &row.request)).map(drop),
-        Write::PutHsmKey { name, record, .. } => require_name(tables, name, |told| told.record == *record),
+        Write::Approval(ApprovalWrite::MarkPending(row)) => require_open(tables, (&row.tenant, &row.request)).map(drop),
+        Write::PutHsmKey { name, record, .. } => require_name(tables, name, |synced| synced.record == *record),
         // A retried key generation produces a different record.
-        Write::PutPendingKey { name, request, .. } => require_name(tables, name, |told| {
-            told.certificate.is_empty() && KeyRecord::from_bytes(&told.record).is_ok_and(|r| r.request_id == *request)
+        Write::PutPendingKey { name, request, .. } => require_name(tables, name, |synced| {
+            synced.certificate.is_empty() && KeyRecord::from_bytes(&synced.record).is_ok_and(|r| r.request_id == *request)
         }),
         _ => Ok(()),
     }
@@ -48,70 +48,70 @@ fn is_gated(write: &Write) -> bool {
         // Freezes and vetoes only block operations, so they need not wait for state sync.
         Write::ReserveId(id) => !matches!(id.action, Action::Freeze | Action::VetoPolicy),
         Write::Vote { .. }
-        | Write::Claim { .. }
+        | Write::ReserveBudget { .. }
         | Write::Abandon { .. }
         | Write::PutPendingKey { .. }
         | Write::PutHsmKey { .. }
-        | Write::Approval(ApprovalWrite::NotRejected { .. } | ApprovalWrite::Await(_))
-        | Write::Freeze(FreezeWrite::Unfrozen { .. })
-        | Write::KeyEnd(_, KeyEndWrite::Destroyable | KeyEndWrite::EraseShare) => true,
+        | Write::Approval(ApprovalWrite::NotRejected { .. } | ApprovalWrite::MarkPending(_))
+        | Write::Freeze(FreezeWrite::NotFrozen { .. })
+        | Write::Retirement(_, RetirementWrite::Destroyable | RetirementWrite::EraseShare) => true,
         _ => false,
     }
 }
 
 /// Returns the synced state of a request. Fails if that state includes a rejection or a cancellation.
-fn require_open(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<BoundRequest>> {
-    let bound = tables.bound_request(request)?;
-    if let Some(objection) = bound.as_ref().and_then(|bound| bound.objection.as_ref()) {
+fn require_open(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+    let inherited = tables.inherited_request(request)?;
+    if let Some(objection) = inherited.as_ref().and_then(|inherited| inherited.objection.as_ref()) {
         let rejected_by = objection.rejected_by.clone();
         Objections { cancelled: rejected_by.is_none(), rejected_by }.require_none()?;
     }
-    Ok(bound)
+    Ok(inherited)
 }
 
-fn require_name(tables: &dyn Tables, name: &KeyName, is_same: impl Fn(&ToldName) -> bool) -> Read<()> {
-    Ok(require(tables.told_name(name)?.iter().all(is_same), Conflict::KeyExists)?)
+fn require_name(tables: &dyn Tables, name: &KeyName, is_same: impl Fn(&SyncedKeyName) -> bool) -> Read<()> {
+    Ok(require(tables.synced_name(name)?.iter().all(is_same), Conflict::KeyExists)?)
 }
 
-pub fn edits(tables: &dyn Tables, write: &HandOverWrite) -> Edits<'static> {
+pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
     match write {
-        HandOverWrite::Begin { .. } if tables.hand_over()?.is_some() => unchanged(),
-        HandOverWrite::Progress(row) => {
-            let learns = tables.hand_over()?.is_some_and(|hand_over| !hand_over.finished);
-            let before = tables.tellers()?.into_iter().find(|known| known.teller == row.teller);
+        StateSyncWrite::Begin { .. } if tables.state_sync()?.is_some() => unchanged(),
+        StateSyncWrite::Progress(row) => {
+            let is_syncing = tables.state_sync()?.is_some_and(|sync| !sync.finished);
+            let before = tables.sync_sources()?.into_iter().find(|stored| stored.sync_source == row.sync_source);
             let follows = before.map_or(row.pages == 1, |before| !before.is_done() && row.pages == before.pages + 1);
-            require(learns && follows, Conflict::Backwards)?;
+            require(is_syncing && follows, Conflict::Backwards)?;
             store()
         }
-        HandOverWrite::Request(told) => {
-            let known = tables.bound_request((&told.tenant, &told.request))?;
-            let merged = known.clone().map_or_else(|| told.clone(), |known| known.merge(told));
-            if known.as_ref() == Some(&merged) { unchanged() } else { Ok(vec![Edit::Bind(merged)]) }
+        StateSyncWrite::Request(synced) => {
+            let stored = tables.inherited_request((&synced.tenant, &synced.request))?;
+            let merged = stored.clone().map_or_else(|| synced.clone(), |stored| stored.merge(synced));
+            if stored.as_ref() == Some(&merged) { unchanged() } else { Ok(vec![Edit::PutInherited(merged)]) }
         }
-        HandOverWrite::AdoptHsmKey { name, row, .. } => match tables.hsm_key(name)? {
-            Some(known) if known.record == row.record && known.certificate.is_some() => unchanged(),
-            Some(known) if known.record == row.record => store(),
+        StateSyncWrite::AdoptHsmKey { name, row, .. } => match tables.hsm_key(name)? {
+            Some(stored) if stored.record == row.record && stored.certificate.is_some() => unchanged(),
+            Some(stored) if stored.record == row.record => store(),
             None if tables.key(name)?.is_none() => store(),
             Some(_) | None => Err(Conflict::KeyExists.into()),
         },
-        HandOverWrite::Finish => {
-            let done = tables.tellers()?.iter().filter(|row| row.is_done()).count();
-            require(tables.hand_over()?.is_some_and(|row| done >= row.needed as usize), Conflict::Learning)?;
+        StateSyncWrite::Finish => {
+            let done = tables.sync_sources()?.iter().filter(|row| row.is_done()).count();
+            require(tables.state_sync()?.is_some_and(|row| done >= row.needed as usize), Conflict::Syncing)?;
             store()
         }
-        HandOverWrite::Begin { .. }
-        | HandOverWrite::Claim(..)
-        | HandOverWrite::Forgotten(..)
-        | HandOverWrite::Name(_) => store(),
+        StateSyncWrite::Begin { .. }
+        | StateSyncWrite::Reservation(..)
+        | StateSyncWrite::PrunedBefore(..)
+        | StateSyncWrite::Name(_) => store(),
     }
 }
 
-/// Returns the record to store for a [`HandOverWrite::Claim`], given the claimant's existing reservations on the limit
+/// Returns the record to store for a [`StateSyncWrite::Reservation`], given the claimant's existing reservations on the limit
 /// bucket. A reservation that several sync sources report is stored once.
-pub fn told_claim(known: &[Voted], told: &Voted) -> Voted {
-    let own = || known.iter().filter(|known| known.by == told.by);
-    match own().find(|known| known.intervals == told.intervals) {
-        Some(same) => Voted { first: same.first.min(told.first), last: same.last.max(told.last), ..same.clone() },
-        None => Voted { nth: own().map(|known| known.nth).max().unwrap_or(0).saturating_add(1), ..told.clone() },
+pub fn merge_synced_reservation(stored: &[VotedReservation], synced: &VotedReservation) -> VotedReservation {
+    let own = || stored.iter().filter(|stored| stored.claimant == synced.claimant);
+    match own().find(|stored| stored.intervals == synced.intervals) {
+        Some(same) => VotedReservation { first: same.first.min(synced.first), last: same.last.max(synced.last), ..same.clone() },
+        None => VotedReservation { nth: own().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1), ..synced.clone() },
     }
 }

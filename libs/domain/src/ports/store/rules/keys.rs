@@ -4,13 +4,13 @@
 use super::freezes::require_unfrozen;
 use super::{Edit, Edits, Tables, require, store, unchanged};
 use crate::key::KeyState;
-use crate::key::end::{EndState, key_digest};
-use crate::ports::store::{Conflict, KekWrite, KeyEndWrite, KeyRow};
+use crate::key::end::{RetirementState, key_digest};
+use crate::ports::store::{Conflict, KekWrite, RetirementWrite, KeyRow};
 use crate::{KekNumber, KekState, KeyName, RequestId};
 
 pub fn put_pending(tables: &dyn Tables, name: &KeyName, request: &RequestId) -> Edits<'static> {
     let free = tables.key(name)?.is_none_or(|key| key.state == KeyState::Pending && key.request == *request);
-    require(free && tables.hsm_key(name)?.is_none() && tables.key_end(name)?.is_none(), Conflict::KeyExists)?;
+    require(free && tables.hsm_key(name)?.is_none() && tables.retirement_state(name)?.is_none(), Conflict::KeyExists)?;
     store()
 }
 
@@ -21,12 +21,12 @@ pub fn activate(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'st
 
 pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -> Edits<'a> {
     require(tables.hsm_key(name)?.is_none(), Conflict::KeyExists)?;
-    require(row.sealed_share.is_empty() || tables.key_end(name)? < Some(EndState::Destroying), Conflict::Retired)?;
-    if let Some(known) = tables.key(name)? {
-        require(key_digest(&known.record) == key_digest(&row.record), Conflict::KeyExists)?;
-        require(known.record == row.record, Conflict::StaleEpoch)?;
+    require(row.sealed_share.is_empty() || tables.retirement_state(name)? < Some(RetirementState::Destroying), Conflict::Retired)?;
+    if let Some(stored) = tables.key(name)? {
+        require(key_digest(&stored.record) == key_digest(&row.record), Conflict::KeyExists)?;
+        require(stored.record == row.record, Conflict::StaleEpoch)?;
         if row.sealed_share.is_empty() {
-            row.sealed_share = known.sealed_share;
+            row.sealed_share = stored.sealed_share;
         }
     }
     Ok(vec![Edit::PutKey(name, row)])
@@ -34,7 +34,7 @@ pub fn put_active<'a>(tables: &dyn Tables, name: &'a KeyName, mut row: KeyRow) -
 
 pub fn put_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Edits<'static> {
     match tables.hsm_key(name)? {
-        Some(known) if known.record == record => unchanged(),
+        Some(stored) if stored.record == record => unchanged(),
         None if tables.key(name)?.is_none() => store(),
         Some(_) | None => Err(Conflict::KeyExists.into()),
     }
@@ -46,27 +46,27 @@ pub fn activate_in_hsm(tables: &dyn Tables, name: &KeyName, record: &[u8]) -> Ed
     if key.certificate.is_none() { store() } else { unchanged() }
 }
 
-pub fn end(tables: &dyn Tables, name: &KeyName, write: &KeyEndWrite) -> Edits<'static> {
-    let state = tables.key_end(name)?;
+pub fn retirement(tables: &dyn Tables, name: &KeyName, write: &RetirementWrite) -> Edits<'static> {
+    let state = tables.retirement_state(name)?;
     let reached = |needed| require(state >= Some(needed), Conflict::NotRetired);
     match write {
-        KeyEndWrite::Certified { end, .. } if state >= Some(end.certified()) => unchanged(),
+        RetirementWrite::Certified { stage: retirement, .. } if state >= Some(retirement.certified()) => unchanged(),
         // A node that was unreachable may receive the destruction without the retirement. The nodes that voted for the
         // destruction had seen the retirement.
-        KeyEndWrite::Certified { .. } => store(),
-        KeyEndWrite::Destroyable => {
-            reached(EndState::Retired)?;
-            require_unfrozen(tables.stops(name)?, name)?;
+        RetirementWrite::Certified { .. } => store(),
+        RetirementWrite::Destroyable => {
+            reached(RetirementState::Retired)?;
+            require_unfrozen(tables.blockers(name)?, name)?;
             unchanged()
         }
-        KeyEndWrite::EraseShare => {
-            reached(EndState::Destroying)?;
-            require_unfrozen(tables.stops(name)?, name)?;
-            let open = tables.key_epochs(name)?.into_iter().filter(|row| row.open_share().is_some());
+        RetirementWrite::EraseShare => {
+            reached(RetirementState::Destroying)?;
+            require_unfrozen(tables.blockers(name)?, name)?;
+            let open = tables.key_epochs(name)?.into_iter().filter(|row| row.pending_share().is_some());
             Ok(open.map(|row| super::epochs::discard(&row.record)).chain([Edit::Store]).collect())
         }
-        KeyEndWrite::Erased => {
-            reached(EndState::Destroying)?;
+        RetirementWrite::Erased => {
+            reached(RetirementState::Destroying)?;
             store()
         }
     }

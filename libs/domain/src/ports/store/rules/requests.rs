@@ -4,29 +4,29 @@ use super::{Edit, Edits, Read, RequestRef, Tables, require, store, unchanged};
 use crate::ports::store::{Conflict, RequestState, ReserveId};
 use crate::time::UnixMillis;
 
-pub fn reserve<'a>(tables: &dyn Tables, claim: &'a ReserveId) -> Edits<'a> {
-    let request = (&claim.tenant, &claim.request);
-    let Some(known) = tables.request(request)? else { return store() };
-    if known.claim.intent_digest == claim.intent_digest {
-        return set_refusal(tables, request, &known.state, None, claim.at);
+pub fn reserve<'a>(tables: &dyn Tables, id: &'a ReserveId) -> Edits<'a> {
+    let request = (&id.tenant, &id.request);
+    let Some(stored) = tables.request(request)? else { return store() };
+    if stored.reserved_id.intent_digest == id.intent_digest {
+        return set_refusal(tables, request, &stored.state, None, id.at);
     }
-    require(known.yields_to(&claim.client), Conflict::RequestDigest)?;
+    require(stored.is_reusable_by(&id.client), Conflict::RequestDigest)?;
     // The previous intent may have progressed further under an earlier bundle.
     let former = tables.activity(request)?;
-    require(!(former.voted || former.attempted || former.waited || former.judged), Conflict::RequestDigest)?;
-    Ok(vec![Edit::ReplaceIntent(claim)])
+    require(!(former.voted || former.attempted || former.awaited_approval || former.has_verdict), Conflict::RequestDigest)?;
+    Ok(vec![Edit::ReplaceIntent(id)])
 }
 
 /// Frees a request ID if no action has been taken for it.
 pub fn free<'a>(tables: &dyn Tables, request: RequestRef<'a>) -> Edits<'a> {
-    if tables.request(request)?.is_none_or(|known| matches!(known.state, RequestState::Completed(_))) {
+    if tables.request(request)?.is_none_or(|stored| matches!(stored.state, RequestState::Completed(_))) {
         return unchanged();
     }
-    let done = tables.activity(request)?;
-    if done.voted || done.attempted || done.judged || tables.objections(request)?.any() {
+    let activity = tables.activity(request)?;
+    if activity.voted || activity.attempted || activity.has_verdict || tables.objections(request)?.any() {
         return unchanged();
     }
-    Ok(vec![Edit::Store, Edit::StopWaiting(request)])
+    Ok(vec![Edit::Store, Edit::ClearPending(request)])
 }
 
 pub fn refuse<'a>(tables: &dyn Tables, request: RequestRef<'a>, reason: &'a str, at: UnixMillis) -> Edits<'a> {
@@ -37,9 +37,9 @@ pub fn refuse<'a>(tables: &dyn Tables, request: RequestRef<'a>, reason: &'a str,
 pub fn complete<'a>(tables: &dyn Tables, request: RequestRef<'a>, result: &[u8]) -> Edits<'a> {
     let progress = tables.progress(request)?.ok_or(Conflict::NoRequest)?;
     match progress.result {
-        Some(known) if known == result => unchanged(),
+        Some(stored) if stored == result => unchanged(),
         Some(_) => Err(Conflict::Completed.into()),
-        None if progress.waited => Ok(vec![Edit::Store, Edit::StopWaiting(request)]),
+        None if progress.waited => Ok(vec![Edit::Store, Edit::ClearPending(request)]),
         None => store(),
     }
 }

@@ -2,14 +2,14 @@
 
 use super::RequestRef;
 use crate::activation::BundleName;
-use crate::bound::BoundRequest;
-use crate::key::end::EndState;
+use crate::bound::InheritedRequest;
+use crate::key::end::RetirementState;
 use crate::ports::hsm::KekId;
 use crate::ports::store::{
-    ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, HandOverRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead,
-    RequestRow, StoreError, TellerRow, ToldName,
+    ApprovalRow, AttemptId, AttemptRow, Conflict, EpochRow, StateSyncRow, HsmKeyRow, InterruptedCheck, KeyRow, PeerHead,
+    RequestRow, StoreError, SyncSourceRow, SyncedKeyName,
 };
-use crate::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, PersonName, Scope};
+use crate::{Digest, FreezeName, Incarnation, KekNumber, KekState, KeyName, NodeName, ApproverName, Scope};
 
 /// The outcome of a read, which fails if the engine does or a row is corrupt.
 pub type Read<T> = Result<T, StoreError>;
@@ -39,7 +39,7 @@ pub trait Tables {
     /// One HSM key.
     fn hsm_key(&self, name: &KeyName) -> Read<Option<HsmKeyRow>>;
     /// This node's progress in retiring or destroying a key.
-    fn key_end(&self, name: &KeyName) -> Read<Option<EndState>>;
+    fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>>;
     /// The state of one version of a KEK.
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>>;
     /// The number of a KEK's last version.
@@ -50,16 +50,16 @@ pub trait Tables {
     /// Whether a freeze is known, in force or lifted.
     fn has_freeze(&self, name: &FreezeName) -> Read<bool>;
     /// The freezes and the retirement that may block a key.
-    fn stops(&self, key: &KeyName) -> Read<Stops>;
+    fn blockers(&self, key: &KeyName) -> Read<KeyBlockers>;
 
     /// This machine's state sync.
-    fn hand_over(&self) -> Read<Option<HandOverRow>>;
+    fn state_sync(&self) -> Read<Option<StateSyncRow>>;
     /// The sync sources that have sent any data.
-    fn tellers(&self) -> Read<Vec<TellerRow>>;
+    fn sync_sources(&self) -> Read<Vec<SyncSourceRow>>;
     /// The synced state of a request.
-    fn bound_request(&self, request: RequestRef<'_>) -> Read<Option<BoundRequest>>;
+    fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>>;
     /// The synced records for a key name.
-    fn told_name(&self, name: &KeyName) -> Read<Vec<ToldName>>;
+    fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>>;
 
     /// The active bundle.
     fn active_bundle(&self) -> Read<Option<ActiveBundle>>;
@@ -98,16 +98,16 @@ pub struct Activity {
     /// This node has voted in an attempt, or abandoned one.
     pub attempted: bool,
     /// The request is pending approval, or expired while pending.
-    pub waited: bool,
+    pub awaited_approval: bool,
     /// An approver has approved or rejected the request.
-    pub judged: bool,
+    pub has_verdict: bool,
 }
 
 /// The rejection or cancellation that permanently blocks a request.
 #[derive(Debug, Clone, Default)]
 pub struct Objections {
     /// The approver who rejected the request. If there are several, the first by name.
-    pub rejected_by: Option<PersonName>,
+    pub rejected_by: Option<ApproverName>,
     /// Whether its client has cancelled it.
     pub cancelled: bool,
 }
@@ -119,7 +119,7 @@ impl Objections {
 
     pub(super) fn require_none(self) -> Result<(), Conflict> {
         match self.rejected_by {
-            Some(person) => Err(Conflict::Rejected(person)),
+            Some(approver) => Err(Conflict::Rejected(approver)),
             None => super::require(!self.cancelled, Conflict::Cancelled),
         }
     }
@@ -127,7 +127,7 @@ impl Objections {
 
 /// The freezes and the retirement that may block a key.
 #[derive(Debug, Clone)]
-pub struct Stops {
+pub struct KeyBlockers {
     /// Freezes in force, in any order. The engine may leave out those of other keys.
     pub freezes: Vec<(FreezeName, Scope)>,
     /// Whether the key is retired or destroyed.
@@ -138,7 +138,7 @@ pub struct Stops {
 #[derive(Debug, Clone)]
 pub struct StoredAttempt {
     /// The encoded signed vote, if there is one.
-    pub statement: Option<Vec<u8>>,
+    pub message: Option<Vec<u8>>,
     /// The attempt.
     pub row: AttemptRow,
 }

@@ -7,38 +7,38 @@
 
 use super::require;
 use crate::ports::store::tokens::{
-    DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, Resealed, RotationState, TokenConflict, VaultConflict,
+    DATA_KEY_SEALS_MAX, DomainRow, KekKind, NewDomain, NewToken, ResealedCard, RotationState, TokenConflict, VaultConflict,
 };
-use crate::token::{DataKeyNumber, DomainState, IndexKeyNumber, StoredState, Token};
+use crate::token::{DataKeyNumber, DomainState, IndexKeyNumber, StoredState, CardToken};
 use crate::{KekNumber, UnixMillis};
 
 /// The domain states in which a write is allowed.
 #[derive(Debug, Clone, Copy)]
-pub enum Needs {
+pub enum RequiredDomainState {
     /// Tokens are issued and used in an active domain.
     Active,
     /// Card tokens and keys can also be maintained in a suspended domain.
-    Alive,
+    NotDeleted,
     /// Rows are purged from a deleted domain.
     Deleted,
 }
 
 /// Checks the state of a write's domain.
-pub fn check_domain(state: DomainState, needs: Needs) -> Result<(), VaultConflict> {
-    match (needs, state) {
-        (Needs::Active | Needs::Alive, DomainState::Deleted) => Err(VaultConflict::Deleted),
-        (Needs::Active, DomainState::Suspended) => Err(VaultConflict::Suspended),
-        (Needs::Deleted, DomainState::Active | DomainState::Suspended) => Err(VaultConflict::NotDeleted),
-        (Needs::Active, DomainState::Active)
-        | (Needs::Alive, DomainState::Active | DomainState::Suspended)
-        | (Needs::Deleted, DomainState::Deleted) => Ok(()),
+pub fn check_domain(state: DomainState, required: RequiredDomainState) -> Result<(), VaultConflict> {
+    match (required, state) {
+        (RequiredDomainState::Active | RequiredDomainState::NotDeleted, DomainState::Deleted) => Err(VaultConflict::Deleted),
+        (RequiredDomainState::Active, DomainState::Suspended) => Err(VaultConflict::Suspended),
+        (RequiredDomainState::Deleted, DomainState::Active | DomainState::Suspended) => Err(VaultConflict::NotDeleted),
+        (RequiredDomainState::Active, DomainState::Active)
+        | (RequiredDomainState::NotDeleted, DomainState::Active | DomainState::Suspended)
+        | (RequiredDomainState::Deleted, DomainState::Deleted) => Ok(()),
     }
 }
 
 /// An existing domain can be written again only with identical values, and never after its deletion.
-pub fn check_same_domain(known: &DomainRow, new: &NewDomain) -> Result<(), VaultConflict> {
-    let same = known.record == new.record && known.home == new.home && known.reuse == new.reuse;
-    require(same && known.state != DomainState::Deleted, VaultConflict::DomainExists)
+pub fn check_same_domain(stored: &DomainRow, new: &NewDomain) -> Result<(), VaultConflict> {
+    let same = stored.record == new.record && stored.home == new.home && stored.reuse == new.reuse;
+    require(same && stored.state != DomainState::Deleted, VaultConflict::DomainExists)
 }
 
 /// A domain's current data key.
@@ -47,7 +47,7 @@ pub struct CurrentDataKey {
     /// Its number.
     pub number: DataKeyNumber,
     /// The number of encryptions under it.
-    pub sealed: u64,
+    pub seal_count: u64,
 }
 
 /// A new card token must be encrypted under the current data key and have a fingerprint under each index key in use.
@@ -62,13 +62,13 @@ pub fn check_new_token(
     let indexed = new.fingerprints.len() == index_keys.len()
         && index_keys.iter().all(|key| new.fingerprints.iter().any(|(under, _)| under == key));
     require(sealed && indexed, TokenConflict::Keys)?;
-    require(data_key.is_none_or(|key| key.sealed.saturating_add(earlier) < DATA_KEY_SEALS_MAX), TokenConflict::Spent)
+    require(data_key.is_none_or(|key| key.seal_count.saturating_add(earlier) < DATA_KEY_SEALS_MAX), TokenConflict::Spent)
 }
 
 /// Rows must be re-encrypted under the current data key, within its encryption limit.
-pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[Resealed]) -> Result<(), VaultConflict> {
+pub fn check_reseal(data_key: Option<CurrentDataKey>, rows: &[ResealedCard]) -> Result<(), VaultConflict> {
     let key = data_key.filter(|key| rows.iter().all(|row| row.sealed.key == key.number)).ok_or(VaultConflict::Key)?;
-    let fits = key.sealed.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
+    let fits = key.seal_count.saturating_add(rows.len() as u64) <= DATA_KEY_SEALS_MAX;
     require(fits, VaultConflict::Token(TokenConflict::Spent))
 }
 
@@ -109,7 +109,7 @@ pub fn next_kek(last: Option<(KekNumber, KekKind)>, kind: KekKind) -> Result<Kek
 }
 
 /// A key version can be retired only when no card token or data key depends on it.
-pub fn check_unneeded(dependents: u64) -> Result<(), VaultConflict> {
+pub fn check_no_dependents(dependents: u64) -> Result<(), VaultConflict> {
     require(dependents == 0, VaultConflict::Needed { tokens: dependents })
 }
 
@@ -119,7 +119,7 @@ pub fn check_rotation_begins(last: Option<RotationState>) -> Result<(), VaultCon
 }
 
 /// A running rotation is paused or finishes; a paused one is resumed.
-pub fn check_rotation_turns(from: Option<RotationState>, to: RotationState) -> Result<(), VaultConflict> {
+pub fn check_rotation_transition(from: Option<RotationState>, to: RotationState) -> Result<(), VaultConflict> {
     let needed = match to {
         RotationState::Running => RotationState::Paused,
         RotationState::Paused | RotationState::Finished => RotationState::Running,
@@ -129,8 +129,8 @@ pub fn check_rotation_turns(from: Option<RotationState>, to: RotationState) -> R
 
 /// A rotation must be running, and its cursor must move past the last card token it processed.
 pub fn check_rotation_advances(
-    cursor: Option<(RotationState, Option<Token>)>,
-    to: &Token,
+    cursor: Option<(RotationState, Option<CardToken>)>,
+    to: &CardToken,
 ) -> Result<(), VaultConflict> {
     let Some((RotationState::Running, done)) = cursor else { return Err(VaultConflict::Cursor) };
     require(done.is_none_or(|done| done.as_str() < to.as_str()), VaultConflict::Cursor)

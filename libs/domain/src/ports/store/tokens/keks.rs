@@ -35,12 +35,12 @@ pub struct DomainKekRow {
     /// How many data keys are under it.
     pub data_keys: u64,
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// A key that awaits destruction in the HSM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum DoomedKey {
+pub enum KeyToDestroy {
     /// A KEK.
     Kek(DomainKek),
     /// A blind-index key.

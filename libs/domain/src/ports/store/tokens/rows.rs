@@ -1,12 +1,12 @@
 //! The rows that the vault's store returns, and the trait that reads them.
 
 use super::super::StoreError;
-use super::{CardFacts, DomainKekRow, DoomedKey, Sealed, WrappedKey};
+use super::{CardFacts, DomainKekRow, KeyToDestroy, SealedCard, WrappedKey};
 use crate::ids::{NodeName, RequestId, Subject};
-use crate::ports::store::home_backup::HomeBackupStore;
+use crate::ports::store::home_backup::HsmBackupStore;
 use crate::time::UnixMillis;
 use crate::token::{
-    DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, Token, TokenDomain, VersionState,
+    DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain, VersionState,
 };
 
 /// A domain as stored.
@@ -23,7 +23,7 @@ pub struct DomainRow {
     /// Its state.
     pub state: DomainState,
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// A version of a data key as stored.
@@ -36,11 +36,11 @@ pub struct DataKeyRow {
     /// The key under its KEK, unless it is destroyed.
     pub wrapped: Option<WrappedKey>,
     /// The number of encryptions under it.
-    pub sealed: u64,
+    pub seal_count: u64,
     /// How many tokens are under it.
     pub tokens: u64,
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// A version of a blind-index key as stored.
@@ -53,20 +53,20 @@ pub struct IndexKeyRow {
     /// Its HSM object ID (`CKA_ID`).
     pub object: [u8; 16],
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// A token as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRow {
     /// The token.
-    pub token: Token,
+    pub token: CardToken,
     /// Its stored state.
     pub state: StoredState,
     /// Its encrypted card number. `None` if the domain allows no reveals or the card token is shredded.
-    pub sealed: Option<Sealed>,
+    pub sealed: Option<SealedCard>,
     /// The non-secret attributes of its card number, unless it is shredded.
-    pub about: Option<CardFacts>,
+    pub facts: Option<CardFacts>,
     /// The subject whose card it is.
     pub subject: Option<Subject>,
     /// The moment from which the token is expired.
@@ -74,12 +74,12 @@ pub struct TokenRow {
     /// Reveals that are left, if they are counted.
     pub uses_left: Option<u32>,
     /// When it was made.
-    pub made_at: UnixMillis,
+    pub created_at: UnixMillis,
 }
 
 /// The kind of key that a rotation replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Rotated {
+pub enum RotationKind {
     /// The data key: rows are re-encrypted.
     DataKey,
     /// The blind-index key: fingerprints are computed again.
@@ -101,13 +101,13 @@ pub enum RotationState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RotationRow {
     /// The kind of key that it replaces.
-    pub what: Rotated,
+    pub kind: RotationKind,
     /// The target key version.
     pub to: u32,
     /// Its state.
     pub state: RotationState,
     /// The last token that is done; none before the first.
-    pub after: Option<Token>,
+    pub after: Option<CardToken>,
     /// How many tokens are done.
     pub done: u64,
     /// Whether the old key is destroyed when the rotation ends.
@@ -134,7 +134,7 @@ pub struct ImportRow {
 }
 
 /// Durable state of the card vault. A read sees every write batch whose future completed before the read began.
-pub trait Vault: HomeBackupStore {
+pub trait Vault: HsmBackupStore {
     /// One domain.
     ///
     /// # Errors
@@ -175,19 +175,19 @@ pub trait Vault: HomeBackupStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    fn doomed_keys(&self) -> Result<Vec<DoomedKey>, StoreError>;
+    fn keys_to_destroy(&self) -> Result<Vec<KeyToDestroy>, StoreError>;
 
     /// One token.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn token(&self, domain: &TokenDomain, token: &Token) -> Result<Option<TokenRow>, StoreError>;
+    fn token(&self, domain: &TokenDomain, token: &CardToken) -> Result<Option<TokenRow>, StoreError>;
 
     /// Up to `limit` card tokens of a domain that follow `after`, in order. Includes shredded ones.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn tokens(&self, domain: &TokenDomain, after: Option<&Token>, limit: u32) -> Result<Vec<TokenRow>, StoreError>;
+    fn tokens(&self, domain: &TokenDomain, after: Option<&CardToken>, limit: u32) -> Result<Vec<TokenRow>, StoreError>;
 
     /// Up to `limit` card tokens of one subject that follow `after`, in order.
     ///
@@ -197,9 +197,9 @@ pub trait Vault: HomeBackupStore {
         &self,
         domain: &TokenDomain,
         subject: &Subject,
-        after: Option<&Token>,
+        after: Option<&CardToken>,
         limit: u32,
-    ) -> Result<Vec<Token>, StoreError>;
+    ) -> Result<Vec<CardToken>, StoreError>;
 
     /// Tokens with this fingerprint under this index key, in order, at most `limit`; with a `subject`, only that
     /// subject's.
@@ -212,13 +212,13 @@ pub trait Vault: HomeBackupStore {
         fingerprint: (IndexKeyNumber, Fingerprint),
         subject: Option<&Subject>,
         limit: u32,
-    ) -> Result<Vec<Token>, StoreError>;
+    ) -> Result<Vec<CardToken>, StoreError>;
 
     /// The last rotation of this kind of key, if there ever was one.
     ///
     /// # Errors
     /// [`StoreError`].
-    fn rotation(&self, domain: &TokenDomain, what: Rotated) -> Result<Option<RotationRow>, StoreError>;
+    fn rotation(&self, domain: &TokenDomain, kind: RotationKind) -> Result<Option<RotationRow>, StoreError>;
 
     /// An import.
     ///
@@ -230,5 +230,5 @@ pub trait Vault: HomeBackupStore {
     ///
     /// # Errors
     /// [`StoreError::Unavailable`] if a reader blocked the operation. The caller should retry.
-    fn forget(&self) -> Result<(), StoreError>;
+    fn purge_wal(&self) -> Result<(), StoreError>;
 }
