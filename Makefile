@@ -1,4 +1,4 @@
-# Everything a newcomer or a build machine needs. The gate itself is in xtask/.
+# Entry points for developers and CI. The checks are implemented in xtask/.
 
 .DEFAULT_GOAL := help
 .PHONY: help setup build package manual demo demo-stop check test coverage long test-hsm advisories fmt
@@ -18,13 +18,13 @@ setup: ## Install the system packages that the tests need (apt-get; sudo when no
 build: ## Build tallyd, hsmd, tally and tally-recover, optimised
 	cargo build --locked --release -p tallyd -p hsmd -p tally -p tally-recover
 
-package: ## Build the Debian package, the wheel, the npm file and a bill of materials, in target/package
+package: ## Build the Debian package, the wheel, the npm package and an SBOM, in target/package
 	python3 deploy/package.py
 
 manual: ## Build the manual as a website with search, in target/manual/book
 	cargo xtask manual
 
-demo: demo-stop ## Build and run the whole tour; its cluster keeps running, for a look at its console
+demo: demo-stop ## Build and run the demo; its cluster keeps running so that you can explore the console
 	@xtask/scripts/setup demo
 	@xtask/scripts/cache restore
 	cargo build --locked --config .cargo/demo.toml -p tallyd -p hsmd -p tally -p tally-recover
@@ -36,19 +36,19 @@ demo-stop: ## Stop the demo's cluster, and delete it
 check: setup ## Quick check: format, tidy, and clippy and tests of the edited crates (or of CRATES="a b")
 	cargo xtask check $(CRATES)
 
-test: setup ## Run the gate: every check and test except the long runs
+test: setup ## Run every check and test except the long test suites
 	cargo xtask ci
 
-coverage: setup ## Measure the line coverage of the gate's tests (needs llvm-cov; docs/internals/testing.md)
+coverage: setup ## Measure the line coverage of `make test` (needs llvm-cov; docs/internals/testing.md)
 	xtask/scripts/coverage
 
-long: setup ## Run the long runs, or only one with RUN=storm (docs/internals/testing.md)
+long: setup ## Run the long test suites, or only one with RUN=storm (docs/internals/testing.md)
 	cargo xtask long $(RUN)
 
 advisories: ## Check the dependencies against the RustSec advisory database (needs github.com)
 	cargo xtask advisories
 
-test-hsm: setup ## Run the HSM suite on a second PKCS#11 module too, Kryoptic (the first time it is built: minutes)
+test-hsm: setup ## Also run the HSM tests against Kryoptic, a second PKCS#11 module (the first build takes minutes)
 	@xtask/scripts/setup-kryoptic
 	cargo build --locked --manifest-path softhsm-tests/kryoptic/Cargo.toml --target-dir $(TARGET_DIR)/kryoptic
 	TALLY_KRYOPTIC_MODULE=$(abspath $(TARGET_DIR))/kryoptic/debug/libkryoptic_pkcs11.so \

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each says what it costs if nobody looks, and what to do first. The nodes are scraped as job
+# Prometheus alert rules. Descriptions give the impact and the first step to take. The rules assume the scrape job
 # "tally" (docs/operate/monitoring.md).
 groups:
   - name: tally
@@ -8,76 +8,76 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "One node more away, and keys may have too few signers. Look at the node's log; `tally node status` says what the others see."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "If another node fails, keys may have too few signers. Check the node's log, and run `tally node status` to see what its peers report."
       - alert: TallyNoSignature
         expr: time() - max(tally_last_signature_timestamp_seconds) > 1800 and sum(rate(tally_calls_total{method=~"Sign|BatchSign|eth_sign.*|personal_sign"}[10m])) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "Clients ask, and nothing has been signed for half an hour"
-          description: "See which refusals grow (`Refusals by reason and rule` on the dashboard)."
+          summary: "Signing requests are arriving, but nothing has been signed for 30 minutes"
+          description: "Check which errors are increasing in the dashboard panel `Denials and errors by reason and rule`."
       - alert: TallyTokenDown
         expr: tally_hsm_up == 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "The {{ $labels.token }} token of {{ $labels.instance }} does not sign"
-          description: "`tally hsm status` says why. A node does not try a refused PIN again by itself."
+          summary: "The {{ $labels.token }} HSM of {{ $labels.instance }} cannot sign"
+          description: "Run `tally hsm status` for the cause. A node does not retry a rejected PIN automatically."
       - alert: TallyTokenHangs
         expr: tally_hsm_hung > 0
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} workers of the {{ $labels.token }} token of {{ $labels.instance }} hang in a call"
+          summary: "{{ $value }} workers are stuck in calls to the {{ $labels.token }} HSM of {{ $labels.instance }}"
       - alert: TallyTokenErrors
         expr: sum by (instance, operation, outcome) (rate(tally_hsm_calls_total{outcome!="ok"}[5m])) > 0.1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.operation }} ends in {{ $labels.outcome }}"
+          summary: "{{ $labels.instance }}: HSM operation {{ $labels.operation }} is failing with {{ $labels.outcome }}"
       - alert: TallyModuleRestarts
         expr: increase(tally_hsm_restarts_total[1h]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "The module's process of {{ $labels.instance }} was replaced {{ $value }} times in an hour"
+          summary: "The hsmd process of {{ $labels.instance }} restarted {{ $value }} times in an hour"
       - alert: TallyPeerBlamed
         expr: increase(tally_blame_total[10m]) > 0
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} attributes a failure to {{ $labels.peer }}"
-          description: "A message did not check, which no honest node sends: `tally node status` shows bans, the log the check. Silence is counted apart."
+          description: "A protocol message failed verification, which an honest peer never causes. `tally node status` shows bans, and the log names the failed check. Timeouts are counted separately."
       - alert: TallyPeerAway
         expr: tally_peer_reachable == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} does not reach {{ $labels.peer }}"
+          summary: "{{ $labels.instance }} cannot reach {{ $labels.peer }}"
       - alert: TallyPeerFenced
         expr: tally_peer_fenced == 1 or tally_recovering == 1
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }}: a node showed less than it had shown before"
-          description: "It was restored from an older copy. Read `docs/runbooks/restore.md` before anything else."
+          summary: "{{ $labels.instance }}: a node's state has been rolled back"
+          description: "The node was restored from an older copy. Read `docs/runbooks/restore.md` before you take any action."
       - alert: TallyStillLearning
         expr: tally_learning == 1
         for: 30m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} is a new machine and still does not vote"
-          description: "The cluster may not survive another loss. `tally node status` shows whom it waits for; see `docs/operate/state-sync.md`."
+          summary: "{{ $labels.instance }} has not finished state sync and cannot vote"
+          description: "The cluster may not survive another node failure. `tally node status` shows which peers the node is waiting for. See `docs/operate/state-sync.md`."
       - alert: TallyBan
         expr: tally_bans > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} has banned a peer for a key, for good"
-          description: "The peer failed a check that no honest node fails, and may be after the key. Read `docs/runbooks/bans.md`."
+          summary: "{{ $labels.instance }} has banned a peer for a key; the ban does not expire"
+          description: "The peer failed a check that honest nodes always pass, and may be trying to extract the key. Read `docs/runbooks/bans.md`."
       - alert: TallyChecksCutOff
         expr: tally_interrupted_checks > 1
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} went down {{ $value }} times while it checked messages of {{ $labels.peer }}"
-          description: "Power cuts under load do that to all peers alike. If it is one peer, or nothing else explains it, somebody may be crashing the node for its secrets: read `docs/runbooks/bans.md`. `tally key refresh` resets the count."
+          summary: "{{ $labels.instance }} went down {{ $value }} times while verifying messages from {{ $labels.peer }}"
+          description: "Power failures under load raise this count for all peers. If only one peer is affected, or there is no other explanation, an attacker may be crashing the node to extract its secrets: read `docs/runbooks/bans.md`. `tally key refresh` resets the count."
       - alert: TallyChecksNearBound
         expr: tally_interrupted_checks >= 12 < 16
         labels: { severity: page }
@@ -95,39 +95,39 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.node }} has lost its shares of {{ $value }} keys"
-          description: "They sign without it, and each share more that is lost may be the last. `tally node status` says which keys, why, and who can still sign; `tally key repair` mends it."
+          description: "These keys now depend on the other nodes, and losing another share may make them unusable. `tally node status` shows the keys, the cause and the remaining signers. Run `tally key repair`."
       - alert: TallyKeyAtRisk
         expr: max(tally_keys_by_signers{signers="last"}) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} keys have only just enough signers"
-          description: "One node more away, and nothing is signed with them; one share more lost, and they are gone. `tally node status` names them."
+          summary: "{{ $value }} keys have no spare signer"
+          description: "These keys stop signing if another node becomes unreachable, and may be lost if another share is lost. `tally node status` lists them."
       - alert: TallyKeyWithoutSigners
         expr: max(tally_keys_by_signers{signers="none"}) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} keys have too few signers, as a node sees it: nothing is signed with them"
-          description: "`tally node status` says who is missing. Bring back a node that is away before anything else is changed."
+          summary: "A node reports that {{ $value }} keys have too few signers to sign"
+          description: "`tally node status` shows the missing signers. Bring unreachable nodes back before you change anything else."
       - alert: TallyCertificateEnds
         expr: (tally_certificate_end_timestamp_seconds > 0) - time() < 30 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }}: the certificate of a {{ $labels.whose }} ends in {{ $value | humanizeDuration }}"
-          description: "Whoever's certificate has expired is refused at once, on open connections too. `tally node status` names it. If yours live for less than 30 days, change the number."
+          summary: "{{ $labels.instance }}: a {{ $labels.whose }} TLS certificate expires in {{ $value | humanizeDuration }}"
+          description: "An expired TLS certificate is rejected immediately, even on open connections. `tally node status` identifies it. If your certificates are valid for less than 30 days, lower this threshold."
       - alert: TallyBundleEnds
         expr: (tally_bundle_end_timestamp_seconds > 0) - time() < 7 * 86400
         labels: { severity: page }
         annotations:
-          summary: "The policy bundle of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "Nothing is signed afterwards. Have the admins sign the next one, and count its wait."
+          summary: "The policy bundle of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Signing stops when the bundle expires. Have the admins sign the next bundle, and allow for its time lock."
       - alert: TallyRenewalAtRisk
         expr: max_over_time(tally_peer_reachable[1d]) == 0 and tally_peer_reachable == 0 and tally_peer_reachable offset 1d and on (instance) ((tally_bundle_end_timestamp_seconds > 0) - time() < 14 * 86400)
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.peer }} has been away for a day, and the policy bundle of {{ $labels.instance }} ends within 14 days"
-          description: "The next bundle may need its vote. Bring it back, or replace it: docs/operate/nodes.md."
+          summary: "{{ $labels.peer }} has been unreachable for a day, and the policy bundle of {{ $labels.instance }} expires within 14 days"
+          description: "The next bundle may need this peer's vote. Bring the peer back or replace it. See `docs/operate/nodes.md`."
       - alert: TallyFrozen
         expr: tally_freezes > 0
         labels: { severity: ticket }
@@ -139,104 +139,104 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} shares or keys of {{ $labels.instance }} are not backed up"
-          description: "`tally recovery status` says which, and why."
+          description: "`tally recovery status` lists them and shows the cause."
       - alert: TallyBackupMedium
         expr: tally_backup_faults > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "The medium for backups of {{ $labels.instance }} has a fault"
-          description: "While it takes no files, no key is made or refreshed."
+          summary: "The backup directory of {{ $labels.instance }} has a fault"
+          description: "Keys cannot be created or refreshed while the directory is not writable."
       - alert: TallyHomeBackupLags
         expr: tally_home_backup_lag_seconds > 60
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The backup of KEKs and cards at {{ $labels.instance }} is {{ $value }} seconds behind"
-          description: "Newer cards would be lost with the machine. `tally recovery status` says why."
+          description: "Recently stored cards would be lost if the machine failed. Run `tally recovery status` for the cause."
       - alert: TallyHomeBackupOutdated
         expr: tally_home_backup_outdated > 0
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "The backup of cards at {{ $labels.instance }} may still hold deleted ones"
-          description: "Its pages are not rewritten yet. `tally recovery status` says why."
+          summary: "The card backup of {{ $labels.instance }} may still contain deleted cards"
+          description: "The backup pages have not been rewritten yet. Run `tally recovery status` for the cause."
       - alert: TallyOldBackups
         expr: tally_backups_old > 0
         for: 7d
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has had old backups for a week"
-          description: "t of one epoch still give the key: `tally recovery prune`."
+          summary: "{{ $labels.instance }} has had obsolete backups for a week"
+          description: "A threshold of shares from one old epoch can still reconstruct the key. Run `tally recovery prune`."
       - alert: TallyRecoveryKeyShared
         expr: tally_recovery_key_shared > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has the recovery key of another node"
-          description: "One group of custodians can open several shares. Give each node its own key, then refresh."
+          summary: "{{ $labels.instance }} uses the same recovery key as another node"
+          description: "One group of custodians can decrypt several shares. Give each node its own recovery key, then refresh the shares."
       - alert: TallyDrillDue
         expr: time() - tally_drill_passed_timestamp_seconds > 92 * 86400 and tally_backups_needed > 0
         for: 1d
         labels: { severity: ticket }
         annotations:
-          summary: "No drill has opened the backups of {{ $labels.instance }} for a quarter"
-          description: "Run `tally recovery drill` with its custodians."
+          summary: "The backups of {{ $labels.instance }} have not passed a recovery drill for three months"
+          description: "Run `tally recovery drill` with the node's custodians."
       - alert: TallyDrillFailed
         expr: tally_drill_failed == 1
         for: 2h
         labels: { severity: ticket }
         annotations:
-          summary: "The last drill of {{ $labels.instance }} has failed or was stopped"
-          description: "Its report names the files. Mend them, and drill again."
+          summary: "The last recovery drill of {{ $labels.instance }} failed or was interrupted"
+          description: "The drill report lists the affected files. Fix them and repeat the drill."
       - alert: TallyClockOff
         expr: abs(tally_peer_clock_offset_seconds) > 2
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.peer }} are {{ $value }} s apart"
-          description: "Times of validity and of limits go by each node's own clock."
+          description: "Each node uses its own clock for validity periods and velocity limits."
       - alert: TallySheds
         expr: sum by (instance, caller) (rate(tally_calls_shed_total[5m])) > 1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} sheds calls of a {{ $labels.caller }}"
+          summary: "{{ $labels.instance }} is overloaded and is shedding {{ $labels.caller }} calls"
       - alert: TallySlow
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(tally_call_seconds_bucket{method=~"Sign|eth_sign.*|personal_sign"}[5m]))) > 2
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "One signature in a hundred at {{ $labels.instance }} takes more than 2 s"
-          description: "The dashboard says which stage."
+          summary: "The p99 signing latency of {{ $labels.instance }} is above 2 s"
+          description: "The dashboard shows the latency of each stage."
       - alert: TallySlowDisk
         expr: histogram_quantile(0.99, sum by (le, instance) (rate(tally_commit_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Steps of {{ $labels.instance }} take more than 250 ms to become durable"
+          summary: "The p99 commit latency of {{ $labels.instance }} is above 250 ms"
       - alert: TallyBundlesDiffer
         expr: max(tally_bundle_version) != min(tally_bundle_version)
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Nodes decide by different policy bundles"
+          summary: "Nodes have different active policy bundles"
       - alert: TallySinkBehind
         expr: tally_sink_lag_seconds > 600
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Events of {{ $labels.instance }} do not reach sink {{ $labels.sink }}"
-          description: "`tally node status` has its last fault. Nothing is lost."
+          summary: "Event delivery from {{ $labels.instance }} to sink {{ $labels.sink }} is lagging"
+          description: "`tally node status` shows the sink's last error. No events are lost."
       - alert: TallySinkPaused
         expr: tally_sink_paused == 1
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} no longer tries sink {{ $labels.sink }}"
-          description: "Mend it, and send the node SIGHUP. It goes on where it stopped."
+          summary: "{{ $labels.instance }} has paused delivery to sink {{ $labels.sink }}"
+          description: "Fix the sink and send SIGHUP to the node. Delivery resumes where it stopped."
       - alert: TallyReloadFailed
         expr: tally_reload_failed == 1
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} was told to reload and kept what it had"
-          description: "`tally node status` says what is wrong with the new files."
+          summary: "{{ $labels.instance }} failed to reload and is using its previous configuration"
+          description: "`tally node status` shows the errors in the new files."

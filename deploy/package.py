@@ -1,4 +1,4 @@
-"""Builds what a release has: the Debian package, the wheel, the npm file, a bill of materials and SHA256SUMS."""
+"""Builds the release artifacts: the Debian package, the wheel, the npm package, an SBOM and SHA256SUMS."""
 
 import argparse
 import gzip
@@ -51,7 +51,7 @@ def check_tags() -> None:
     )
     for tag in run("git", "tag", "--points-at", "HEAD", "--list", "v[0-9]*").decode().split():
         if tag != f"v{VERSION}":
-            sys.exit(f"the commit has the tag {tag}, and Cargo.toml the version {VERSION}")
+            sys.exit(f"the tag {tag} does not match the version {VERSION} in Cargo.toml")
         if not is_dated:
             sys.exit(
                 f"the commit has the tag {tag}: give its heading in CHANGELOG.md a date, as `## {VERSION} - 2026-12-31`"
@@ -59,7 +59,7 @@ def check_tags() -> None:
 
 
 def build() -> Path:
-    """Without the paths of this machine in them. In a folder of their own, since other flags would rebuild everything."""
+    """Builds the binaries with local paths remapped. A separate target directory avoids invalidating other builds."""
     cargo = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
     names = {ROOT: "/build", cargo: "/cargo", TARGET: "/target"}
     environment = os.environ | {
@@ -72,7 +72,7 @@ def build() -> Path:
 
 
 def bill_of_materials() -> bytes:
-    """CycloneDX 1.5, of the crates that are linked into the programs."""
+    """Returns a CycloneDX 1.5 SBOM of the crates linked into the binaries."""
     locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
     sums = {(crate["name"], crate["version"]): crate.get("checksum") for crate in locked}
     tree = run("cargo", "tree", "--locked", *CRATES, "-e", "normal,no-proc-macro", "--prefix=none", "-f", "{p}|{l}|")
@@ -90,11 +90,11 @@ def bill_of_materials() -> bytes:
         )
     ]
     metadata = {"component": {"type": "application", "name": "tigertally", "version": VERSION}}
-    bill = {"bomFormat": "CycloneDX", "specVersion": "1.5", "metadata": metadata, "components": components}
-    return json.dumps(bill, indent=1).encode() + b"\n"
+    sbom = {"bomFormat": "CycloneDX", "specVersion": "1.5", "metadata": metadata, "components": components}
+    return json.dumps(sbom, indent=1).encode() + b"\n"
 
 
-def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
+def debian(programs: Path, sbom: bytes, scratch: Path, out: Path) -> None:
     def put(name: str, content: bytes) -> None:
         file = scratch / "deb" / name
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -107,7 +107,7 @@ def debian(programs: Path, bill: bytes, scratch: Path, out: Path) -> None:
         for file in filter(Path.is_file, ROOT.glob(name)):
             put(f"{DOC}/{file.relative_to(ROOT)}", file.read_bytes())
     put(f"{DOC}/changelog.gz", gzip.compress((ROOT / "CHANGELOG.md").read_bytes(), mtime=0))
-    put(f"{DOC}/bom.cdx.json", bill)
+    put(f"{DOC}/bom.cdx.json", sbom)
     for name in PROGRAMS:
         run("strip", "-o", scratch / name, programs / name)
         put(f"usr/bin/{name}", (scratch / name).read_bytes())
@@ -139,7 +139,7 @@ Description: threshold and HSM signing under policy
 
 
 def clients(scratch: Path, out: Path) -> None:
-    """Of a copy, so that nothing is installed into the checkout."""
+    """Builds the client packages from a copy, so that nothing is installed into the checkout."""
     shutil.copytree(ROOT / "clients", scratch / "clients", ignore=shutil.ignore_patterns("node_modules", "dist", "gen"))
     shutil.copytree(ROOT / "proto/src/generated", scratch / "proto/src/generated")
     run(sys.executable, "-m", "venv", scratch / "venv")
@@ -150,31 +150,31 @@ def clients(scratch: Path, out: Path) -> None:
     run("npm", "pack", "--silent", "--pack-destination", out, cwd=typescript)
     for file in (f"tigertally-{VERSION}-py3-none-any.whl", f"tigertally-client-{VERSION}.tgz"):
         if not (out / file).exists():
-            sys.exit(f"there is no {file}: give the clients the version of Cargo.toml")
+            sys.exit(f"{file} was not built; set the clients' versions to the version in Cargo.toml")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--programs", type=Path, help="take the programs of this folder instead of building them")
+    parser.add_argument("--programs", type=Path, help="use the binaries in this directory instead of building them")
     parser.add_argument("--out", type=Path, default=TARGET / "package")
     arguments = parser.parse_args()
-    # dpkg-deb and hatchling take it for all times in their files.
+    # dpkg-deb and hatchling use this for all timestamps, which makes their output reproducible.
     if "SOURCE_DATE_EPOCH" not in os.environ:
         os.environ["SOURCE_DATE_EPOCH"] = run("git", "log", "-1", "--format=%ct").decode().strip()
     os.umask(0o022)
     check_tags()
-    programs, bill = (arguments.programs or build()).resolve(), bill_of_materials()
+    programs, sbom = (arguments.programs or build()).resolve(), bill_of_materials()
     with tempfile.TemporaryDirectory() as folder:
-        scratch, made = Path(folder), Path(folder, "out")
-        made.mkdir()
-        (made / f"tigertally-{VERSION}.cdx.json").write_bytes(bill)
-        debian(programs, bill, scratch, made)
-        clients(scratch, made)
+        scratch, artifacts = Path(folder), Path(folder, "out")
+        artifacts.mkdir()
+        (artifacts / f"tigertally-{VERSION}.cdx.json").write_bytes(sbom)
+        debian(programs, sbom, scratch, artifacts)
+        clients(scratch, artifacts)
         sums = "".join(
-            f"{hashlib.sha256(one.read_bytes()).hexdigest()}  {one.name}\n" for one in sorted(made.iterdir())
+            f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in sorted(artifacts.iterdir())
         )
-        (made / "SHA256SUMS").write_text(sums)
-        shutil.copytree(made, arguments.out, dirs_exist_ok=True)
+        (artifacts / "SHA256SUMS").write_text(sums)
+        shutil.copytree(artifacts, arguments.out, dirs_exist_ok=True)
     print(f"{sums}in {arguments.out}")
 
 

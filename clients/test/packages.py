@@ -15,24 +15,24 @@ PROGRAMS, ANVIL, FOLDER = sys.argv[1], sys.argv[2], Path(sys.argv[3])
 OUT, SYSTEM, CLUSTER = FOLDER / "out", FOLDER / "system", FOLDER / "cluster"
 TALLY = SYSTEM / "usr/bin/tally"
 RULES = """
-@id("said") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"said");
+@id("personal") permit (principal == Client::"payouts-1", action == Action::"sign_message", resource == Key::"personal");
 @id("mail") permit (principal == Client::"payouts-1", action == Action::"sign_typed_data", resource == Key::"mail");
 """
 
 
-def run(*command: str | Path, cwd: Path = FOLDER, codes: tuple[int, ...] = (0,), **more: str) -> str:
-    done = subprocess.run(command, cwd=cwd, env=os.environ | more, capture_output=True, text=True, check=False)
-    assert done.returncode in codes, f"{command}: {done.returncode}\n{done.stdout}{done.stderr}"
-    return done.stdout + done.stderr
+def run(*command: str | Path, cwd: Path = FOLDER, codes: tuple[int, ...] = (0,), **env: str) -> str:
+    result = subprocess.run(command, cwd=cwd, env=os.environ | env, capture_output=True, text=True, check=False)
+    assert result.returncode in codes, f"{command}: {result.returncode}\n{result.stdout}{result.stderr}"
+    return result.stdout + result.stderr
 
 
-def tally(words: str) -> dict[str, object]:
-    done = subprocess.run([TALLY, "--json", *words.split()], cwd=CLUSTER, capture_output=True, check=False)
-    assert done.returncode == 0, (words, done)
-    return json.loads(done.stdout)
+def tally(arguments: str) -> dict[str, object]:
+    result = subprocess.run([TALLY, "--json", *arguments.split()], cwd=CLUSTER, capture_output=True, check=False)
+    assert result.returncode == 0, (arguments, result)
+    return json.loads(result.stdout)
 
 
-def sources_pass_their_checks() -> None:
+def lint_sources() -> None:
     python = ROOT / "clients/python"
     for check in (["check"], ["format", "--check"]):
         files = [python, ROOT / "clients/test", ROOT / "deploy/package.py"]
@@ -42,7 +42,7 @@ def sources_pass_their_checks() -> None:
     run(sys.executable, "-m", "mypy", "--cache-dir", cache, "src", ROOT / "deploy/package.py", cwd=python)
 
 
-def the_debian_package_installs_and_its_unit_verifies() -> None:
+def check_debian_package() -> None:
     run(
         sys.executable,
         ROOT / "deploy/package.py",
@@ -53,7 +53,7 @@ def the_debian_package_installs_and_its_unit_verifies() -> None:
         DPKG_DEB_COMPRESSOR_TYPE="none",
     )
     run("sha256sum", "--check", "SHA256SUMS", cwd=OUT)
-    names = {one["name"] for one in json.loads(next(OUT.glob("*.cdx.json")).read_text())["components"]}
+    names = {item["name"] for item in json.loads(next(OUT.glob("*.cdx.json")).read_text())["components"]}
     assert {"dkls23-core", "rustls", "tallyd"} <= names and "proptest" not in names
     run("dpkg-deb", "--extract", next(OUT.glob("*.deb")), SYSTEM)
     pages = ("1/tally-sign.1", "1/tallyd.1", "1/hsmd.1", "1/tally-recover-drill.1", "8/tallyd-admin.8")
@@ -63,7 +63,7 @@ def the_debian_package_installs_and_its_unit_verifies() -> None:
         shutil.copy(target, SYSTEM / "usr/lib/systemd/system")
     (SYSTEM / "bin").mkdir()
     shutil.copy("/bin/kill", SYSTEM / "bin")
-    # It ends with 0 even for a misspelt key.
+    # Check the output, because the exit code is 0 even for a misspelt key.
     assert run("systemd-analyze", "verify", "--man=no", f"--root={SYSTEM}", "tallyd.service") == ""
     run("systemd-analyze", "security", "--offline=true", "--threshold=16", f"--root={SYSTEM}", "tallyd.service")
 
@@ -82,25 +82,31 @@ def make_cluster() -> None:
         config.write_text(text + "[signing]\npresignatures = 0\n")
 
 
-def the_units_credentials_stand_for_the_files_and_a_wrong_pin_ends_restarts() -> None:
-    unit, node, given = (
+def check_systemd_credentials_and_wrong_pin() -> None:
+    unit, node, credentials = (
         (SYSTEM / "usr/lib/systemd/system/tallyd.service").read_text(),
         CLUSTER / "node-1",
         FOLDER / "run",
     )
-    given.mkdir()
-    files = {node / file: given / name for name, file in re.findall(r"LoadCredential=(.*):/etc/tigertally/(.*)", unit)}
+    credentials.mkdir()
+    files = {
+        node / file: credentials / name for name, file in re.findall(r"LoadCredential=(.*):/etc/tigertally/(.*)", unit)
+    }
     for file, credential in files.items():
         file.rename(credential).chmod(0o440 if os.getuid() == 0 else 0o400)
     tallyd = [SYSTEM / "usr/bin/tallyd", "--config", node / "node.toml"]
     assert "2 faults" in run(*tallyd, "--check-config", codes=(1,))
-    run(*tallyd, "--check-config", CREDENTIALS_DIRECTORY=str(given))
-    run(*tallyd, "--init", CREDENTIALS_DIRECTORY=str(given))
+    run(*tallyd, "--check-config", CREDENTIALS_DIRECTORY=str(credentials))
+    run(*tallyd, "--init", CREDENTIALS_DIRECTORY=str(credentials))
     for file, credential in files.items():
         credential.rename(file).chmod(0o400)
     files[node / "pin"].touch(0o600)
     files[node / "pin"].write_text("wrong")
-    run(*tallyd, codes=(int(re.findall(r"RestartPreventExitStatus=(\d+)", unit)[0]),), CREDENTIALS_DIRECTORY=str(given))
+    run(
+        *tallyd,
+        codes=(int(re.findall(r"RestartPreventExitStatus=(\d+)", unit)[0]),),
+        CREDENTIALS_DIRECTORY=str(credentials),
+    )
 
 
 def install_clients() -> None:
@@ -113,7 +119,7 @@ def install_clients() -> None:
     run("npm", "install", *quiet, *packages, cwd=FOLDER / "typescript")
 
 
-def clients_sign() -> None:
+def run_client_tests() -> None:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
     with ExitStack() as stack:
@@ -127,36 +133,36 @@ def clients_sign() -> None:
         # `dev up` prints its first line when all nodes are ready.
         assert b"listens at" in nodes.stdout.readline()
         tally("node status")
-        kinds = {"hot": "transaction", "mail": "transaction", "said": "message"}
+        kinds = {"hot": "transaction", "mail": "transaction", "personal": "message"}
         keys = {
-            one: tally(f"key create {one} --scheme ecdsa-secp256k1 --threshold 2 --purpose {kinds[one]}")
-            for one in kinds
+            item: tally(f"key create {item} --scheme ecdsa-secp256k1 --threshold 2 --purpose {kinds[item]}")
+            for item in kinds
         }
         keys["fast"] = tally("key create fast --scheme ed25519 --threshold 2 --purpose message")
-        world = {"tally": str(TALLY), "cluster": str(CLUSTER), "chain": f"http://127.0.0.1:{port}", "keys": keys}
-        world |= json.loads((ROOT / "clients/vectors.json").read_text())
-        more = {
-            "WORLD": json.dumps(world),
+        fixture = {"tally": str(TALLY), "cluster": str(CLUSTER), "chain": f"http://127.0.0.1:{port}", "keys": keys}
+        fixture |= json.loads((ROOT / "clients/vectors.json").read_text())
+        env = {
+            "FIXTURE": json.dumps(fixture),
             "TALLY_PROFILE": str(CLUSTER / "client/profile.toml"),
             "PYTHONPATH": "python",
         }
-        print(run(sys.executable, "-B", ROOT / "clients/python/tests/test_client.py", "-v", **more))
-        # The manual's programs, as they are printed.
+        print(run(sys.executable, "-B", ROOT / "clients/python/tests/test_client.py", "-v", **env))
+        # Run the examples from the manual.
         manual = (ROOT / "docs/integrate/libraries.md").read_text()
         manual = manual.replace("0xYOUR_ADDRESS", keys["hot"]["evm_address"])
-        manual = manual.replace("http://127.0.0.1:8545", world["chain"])
+        manual = manual.replace("http://127.0.0.1:8545", fixture["chain"])
         (FOLDER / "typescript/pay.mjs").write_text(re.findall(r"```js\n(.*?)```", manual, re.DOTALL)[0])
         python = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)[0]
         for program in ([sys.executable, "-c", python], ["node", "typescript/pay.mjs"]):
-            assert re.search("^sent 0x[0-9a-f]{64}$", said := run(*program, **more), re.MULTILINE), said
+            assert re.search("^sent 0x[0-9a-f]{64}$", output := run(*program, **env), re.MULTILINE), output
         assert not any("VALIDITY_TOO_LONG" in log.read_text() for log in CLUSTER.glob("*/tallyd.log"))
-        print(run("node", "typescript/client.mjs", **more))
+        print(run("node", "typescript/client.mjs", **env))
 
 
 if __name__ == "__main__":
     os.environ.pop("TALLY_PROFILE", None)
-    sources_pass_their_checks()
-    the_debian_package_installs_and_its_unit_verifies()
+    lint_sources()
+    check_debian_package()
     make_cluster()
-    the_units_credentials_stand_for_the_files_and_a_wrong_pin_ends_restarts()
-    clients_sign()
+    check_systemd_credentials_and_wrong_pin()
+    run_client_tests()

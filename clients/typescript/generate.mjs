@@ -1,4 +1,4 @@
-// Writes src/gen from the node's own descriptor set and table of reasons, so that neither can be out of date.
+// Generates src/gen from the node's own descriptor set and error code table, so that the client cannot drift from them.
 
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-# One node. Each of a cluster's nodes has an operator and a place of its own: `replicas: 3` would undo the threshold.
+# Runs one node. Each node needs its own operator and infrastructure: `replicas: 3` would defeat threshold security.
 # node.toml names /run/tls/{ca.crt,tls.crt,tls.key}, /run/pin/pin and /var/lib/tigertally/data, and listens on 0.0.0.0:7101.
 apiVersion: v1
 kind: Service
@@ -16,7 +16,7 @@ spec:
   dnsNames: [node-1.tally.example]
   uris: ["spiffe://prod/node/node-1"]
   usages: [digital signature, server auth, client auth]
-  # The roster pins this key. cert-manager would make a new one at each renewal.
+  # The roster pins this key, so cert-manager must not rotate it on renewal.
   privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never }
 ---
 apiVersion: apps/v1
@@ -25,7 +25,7 @@ metadata: { name: node-1 }
 spec:
   serviceName: node-1
   replicas: 1
-  # Operators agree on who is updated when.
+  # Operators coordinate the order and timing of upgrades.
   updateStrategy: { type: OnDelete }
   selector: { matchLabels: { app: node-1 } }
   template:
@@ -43,7 +43,7 @@ spec:
         - name: tallyd
           image: tigertally
           ports: [{ containerPort: 7101 }]
-          # No liveness probe: a restart mends neither the token nor a peer, and tries a wrong PIN again.
+          # No liveness probe: a restart fixes neither the HSM nor a peer, and would retry a wrong PIN.
           readinessProbe: { tcpSocket: { port: 7101 } }
           securityContext:
             allowPrivilegeEscalation: false
@@ -58,7 +58,7 @@ spec:
             - { name: tmp, mountPath: /tmp }
       volumes:
         - { name: config, configMap: { name: node-1 } }
-        # 256 is 0400, to which fsGroup adds the group's reading.
+        # 256 is mode 0400. fsGroup adds group read permission.
         - { name: tls, secret: { secretName: node-1-tls, defaultMode: 256 } }
         - { name: pin, secret: { secretName: node-1-pin, defaultMode: 256 } }
         - { name: module, hostPath: { path: /opt/vendor, type: Directory } }

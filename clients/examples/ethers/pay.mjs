@@ -1,9 +1,10 @@
-// Pays with an ERC-20 token from ethers, as if the key were on this machine: its signer is Tigertally's JSON-RPC endpoint.
+// Sends an ERC-20 transfer with ethers, using Tigertally's JSON-RPC endpoint as a remote signer.
 //
 // Usage: pay.mjs CERTIFICATES SIGNER CHAIN TOKEN TO AMOUNT
 //   CERTIFICATES  directory with ca.pem, client.pem and client.key
-//   SIGNER        URL of the endpoint ([rpc] in node.toml), CHAIN that of a node of the chain
-// Prints one line of JSON: the hash, whether it succeeded, the receiver's balance, and a refusal in place of all that.
+//   SIGNER        URL of the signing endpoint ([rpc] in node.toml)
+//   CHAIN         URL of an Ethereum node
+// Prints one line of JSON: the sender, hash, status and recipient's balance, or the error.
 
 import { readFileSync } from "node:fs";
 import { Agent } from "node:https";
@@ -39,7 +40,7 @@ try {
   const balance = (await token.balanceOf(to)).toString();
   console.log(JSON.stringify({ from: signer.address, hash: sent.hash, status: receipt.status, balance }));
 } catch (error) {
-  // ethers keeps what the endpoint said: the number, the sentence, and in `data` the reason, the rule and the request's id.
+  // ethers preserves the JSON-RPC error: its code, its message, and `data` with the reason, rule and request ID.
   console.log(JSON.stringify({ refused: error.info?.error ?? error.error ?? String(error) }));
   process.exitCode = 3;
 } finally {

@@ -16,11 +16,11 @@ class Receiver(ThreadingHTTPServer):
     def __init__(self, port: int, secret: str) -> None:
         super().__init__(("127.0.0.1", port), Handler)
         self.webhook = Webhook(secret)
-        # A real receiver keeps these in its database, in the transaction that acts on the event.
+        # In production, store these IDs in the same database transaction that handles the event.
         self.seen: set[tuple[str, str]] = set()
         self.lock = Lock()
 
-    def take(self, body: bytes, headers: dict[str, str]) -> HTTPStatus:
+    def handle_event(self, body: bytes, headers: dict[str, str]) -> HTTPStatus:
         try:
             event = self.webhook.verify(body, headers)
         except (WebhookVerificationError, ValueError):
@@ -40,7 +40,7 @@ class Handler(BaseHTTPRequestHandler):
         size = self.headers.get("Content-Length", "")
         if not size.isdecimal() or int(size) > BODY_MAX_BYTES:
             return self.send_error(HTTPStatus.BAD_REQUEST)
-        status = self.server.take(self.rfile.read(int(size)), dict(self.headers))
+        status = self.server.handle_event(self.rfile.read(int(size)), dict(self.headers))
         if status != HTTPStatus.NO_CONTENT:
             return self.send_error(status)
         self.send_response_only(status)

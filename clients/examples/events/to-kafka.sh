@@ -2,8 +2,8 @@
 # Feeds one node's new events to a topic with Kafka's own client. Run it every few seconds, once for each node.
 # Usage: to-kafka.sh NODE CURSOR_FILE --bootstrap-server HOST:PORT --topic NAME [other arguments of the producer]
 #
-# The cursor moves only after the brokers have acknowledged all, so a failure repeats events and loses none. A plain pipe
-# from `tally events --follow` could not tell how far the producer has come.
+# Delivery is at least once: the cursor advances only after the brokers have acknowledged every event. A plain pipe
+# from `tally events --follow` could not track the producer's progress.
 set -euo pipefail
 
 node=${1:?the name of a node} cursor=${2:?a file for the cursor}
@@ -16,7 +16,7 @@ if [ -e "$cursor" ]; then since=$(cat "$cursor"); fi
 tally events --json --node "$node" --since "$since" --count 100000 >"$events"
 [ -s "$events" ] || exit 0
 
-# The key keeps a request's events in one partition. Without --sync the producer only logs what it could not send.
+# The key keeps a request's events in one partition. Without --sync, the producer only logs send failures.
 jq --raw-output '.partitionkey + "\t" + tojson' "$events" |
     kafka-console-producer.sh --sync --request-required-acks -1 --property parse.key=true "$@"
 

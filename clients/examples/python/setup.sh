@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a Python environment in DIR with the packages of requirements.txt, and generates the client from the .proto files.
+# Creates a virtual environment in DIR, installs requirements.txt, and generates the client from the .proto files.
 # Usage: setup.sh DIR. DIR/bin/python sign.py ... then runs the example.
 set -euo pipefail
 
@@ -11,7 +11,7 @@ python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "setup.s
 python3 -m venv "$dir"
 "$dir/bin/pip" install --quiet --disable-pip-version-check --require-hashes --no-deps --only-binary :all: \
     --requirement "$here/requirements.txt"
-# Beside the packages, so that it is found without a path.
+# Generate into site-packages, so that imports work without PYTHONPATH.
 site=$("$dir/bin/python" -c 'import sysconfig; print(sysconfig.get_path("purelib"))')
 "$dir/bin/python" -m grpc_tools.protoc --proto_path "$proto" --proto_path "$here/.." \
     --python_out "$site" --pyi_out "$site" --grpc_python_out "$site" \

@@ -1,7 +1,7 @@
-"""Asks a Tigertally cluster for a signed EVM transaction, with grpcio and the .proto files alone.
+"""Signs an EVM transaction with a Tigertally cluster, using only grpcio and the .proto files.
 
-What it shows, in the order in which proto/tally/v1/types.proto specifies it: the unsigned transaction, the intent, its DSSE
-envelope with the client's Ed25519 signature, the call, and why it was refused. Prints the raw signed transaction.
+The steps follow proto/tally/v1/types.proto: encode the transaction, build the intent, sign its DSSE envelope with the
+client's Ed25519 key, call a node, and decode any error. Prints the raw signed transaction.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from tally.v1 import signing_pb2, signing_pb2_grpc, types_pb2
 PAYLOAD_TYPE = "application/vnd.tally.intent.v1+protobuf"
 ACTION_SIGN, KIND_EVM_TRANSACTION, PURPOSE_TRANSACTION = 1, 1, 1
 
-# The same bytes may be sent again to another node: the request id names one signature for ever.
+# Resending the same bytes to another node is safe, because each request ID is signed at most once.
 TRY_NEXT_NODE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.ABORTED, grpc.StatusCode.DEADLINE_EXCEEDED}
 
 
@@ -64,7 +64,7 @@ def intent(profile: dict, a: argparse.Namespace) -> bytes:
         not_before_ms=now - 240_000,
         expires_at_ms=now + 300_000,
     )
-    # Ascending fields, no defaults, nothing unknown: that is how protobuf for Python writes it.
+    # This produces the canonical encoding: fields in ascending order, no defaults and no unknown fields.
     return body.SerializeToString(deterministic=True)
 
 
@@ -82,8 +82,8 @@ def intent_key(path: Path) -> Ed25519PrivateKey:
     return Ed25519PrivateKey.from_private_bytes(bytes.fromhex(digits))
 
 
-def why(error: grpc.RpcError) -> str:
-    """The reason, its sentence, and facts such as the rule."""
+def describe_error(error: grpc.RpcError) -> str:
+    """Formats the error code, the message, and metadata such as the rule."""
     for name, value in error.trailing_metadata() or ():
         if name == "grpc-status-details-bin":
             for detail in errors_pb2.Status.FromString(value).details:
@@ -95,22 +95,22 @@ def why(error: grpc.RpcError) -> str:
 
 def main() -> None:
     p = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    p.add_argument("--profile", type=Path, required=True, help="profile.toml, as `tally` takes it")
-    p.add_argument("--key", required=True, help="name of a key for transactions")
+    p.add_argument("--profile", type=Path, required=True, help="the profile.toml that `tally` uses")
+    p.add_argument("--key", required=True, help="name of a transaction key")
     p.add_argument("--to", required=True)
     p.add_argument("--data", default="0x")
     for name, default in [("chain", 1), ("nonce", 0), ("value", 0)]:
         p.add_argument(f"--{name}", type=int, default=default)
-    p.add_argument("--gas", type=int, default=300_000, help="most that is used; what is left over is not paid")
-    p.add_argument("--fee", type=int, default=20_000_000_000, help="most paid for a unit of gas, in wei")
+    p.add_argument("--gas", type=int, default=300_000, help="gas limit; unused gas is not charged")
+    p.add_argument("--fee", type=int, default=20_000_000_000, help="maximum fee per gas, in wei")
     p.add_argument("--tip", type=int, default=1_000_000_000)
     a = p.parse_args()
 
     profile = tomllib.loads(a.profile.read_text())
-    beside = a.profile.parent
-    tls = grpc.ssl_channel_credentials(*(beside.joinpath(profile[f]).read_bytes() for f in ("ca", "key", "cert")))
-    sealed = envelope(intent(profile, a), intent_key(beside / profile["intent_key"]))
-    request = signing_pb2.SignRequest(intent=sealed)
+    profile_dir = a.profile.parent
+    tls = grpc.ssl_channel_credentials(*(profile_dir.joinpath(profile[f]).read_bytes() for f in ("ca", "key", "cert")))
+    signed_intent = envelope(intent(profile, a), intent_key(profile_dir / profile["intent_key"]))
+    request = signing_pb2.SignRequest(intent=signed_intent)
     failed = None
     for endpoint in profile["endpoints"]:
         with grpc.secure_channel(endpoint.removeprefix("https://"), tls) as channel:
@@ -123,7 +123,7 @@ def main() -> None:
                 failed = error
                 if error.code() not in TRY_NEXT_NODE:
                     break
-    print(why(failed), file=sys.stderr)
+    print(describe_error(failed), file=sys.stderr)
     sys.exit(3 if failed.code() == grpc.StatusCode.PERMISSION_DENIED else 1)
 
 

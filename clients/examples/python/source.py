@@ -1,7 +1,7 @@
 """A small risk provider that scores transfers of ERC-20 tokens (docs/integrate/risk-providers.md).
 
-It reads a request from standard input and prints its signed statement, as `tally sign --source` expects. A real one does
-the same behind HTTPS, on a machine that the client cannot reach the key of.
+It reads a request from standard input and prints a signed attestation, as `tally sign --source` expects. A production
+provider runs behind HTTPS, on a machine where the client cannot read its key.
 """
 
 import argparse
@@ -13,20 +13,20 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tally.v1 import source_pb2, types_pb2
 
 INTENT_TYPE = "application/vnd.tally.intent.v1+protobuf"
-STATEMENT_TYPE = "application/vnd.tally.source-statement.v1+protobuf"
-SOURCE, MODEL, WORST = "risk", "demo-1", 100
+ATTESTATION_TYPE = "application/vnd.tally.source-statement.v1+protobuf"
+PROVIDER, MODEL, MAX_SCORE = "risk", "demo-1", 100
 KIND_EVM_TRANSACTION = 1
 TRANSFER = bytes.fromhex("a9059cbb")
 USDC_UNIT = 1_000_000
 
 
 def pae(payload_type: str, payload: bytes) -> bytes:
-    """DSSE: what is hashed and signed is the type and the payload, each with its length."""
+    """DSSE pre-authentication encoding: the type and the payload, each prefixed with its length."""
     return b"DSSEv1 %d %s %d %s" % (len(payload_type), payload_type.encode(), len(payload), payload)
 
 
 def rlp_item(data: bytes) -> tuple[bytes, bytes]:
-    """The content of the first item in Ethereum's encoding, and what follows it."""
+    """Returns the content of the first RLP item and the remaining bytes."""
     first = data[0]
     if first < 0x80:
         return data[:1], data[1:]
@@ -38,7 +38,7 @@ def rlp_item(data: bytes) -> tuple[bytes, bytes]:
 
 
 def transfer(intent: types_pb2.IntentBody) -> tuple[str, int] | None:
-    """Payee and amount, read from the very bytes that will be signed: a source believes nothing else of a client."""
+    """Decodes payee and amount from the bytes to be signed. A provider must not trust other client input."""
     if intent.kind != KIND_EVM_TRANSACTION or intent.content[:1] != b"\x02":
         return None
     rest, fields = rlp_item(intent.content[1:])[0], []
@@ -53,12 +53,12 @@ def transfer(intent: types_pb2.IntentBody) -> tuple[str, int] | None:
 
 
 def score(intent: types_pb2.IntentBody, blocked: set[str]) -> int:
-    """A point for each ten USDC; the worst for a blocked payee, and for what it does not understand."""
+    """Scores one point per 10 USDC. Blocked payees and unrecognized content get the maximum."""
     match transfer(intent):
         case (payee, units) if payee not in blocked:
-            return min(WORST, units // (10 * USDC_UNIT))
+            return min(MAX_SCORE, units // (10 * USDC_UNIT))
         case _:
-            return WORST
+            return MAX_SCORE
 
 
 def main() -> None:
@@ -71,14 +71,14 @@ def main() -> None:
     request = source_pb2.SourceRequest.FromString(sys.stdin.buffer.read())
     intent = types_pb2.IntentBody.FromString(request.intent)
     payload = source_pb2.SourceStatementBody(
-        source=SOURCE,
+        source=PROVIDER,
         subject=hashlib.sha256(pae(INTENT_TYPE, request.intent)).digest(),
         model=MODEL,
         score=score(intent, {address.lower() for address in arguments.block}),
         expires_at_ms=intent.expires_at_ms,
     ).SerializeToString(deterministic=True)
-    signature = types_pb2.EnvelopeSignature(signature=key.sign(pae(STATEMENT_TYPE, payload)))
-    envelope = types_pb2.Envelope(payload=payload, payload_type=STATEMENT_TYPE, signatures=[signature])
+    signature = types_pb2.EnvelopeSignature(signature=key.sign(pae(ATTESTATION_TYPE, payload)))
+    envelope = types_pb2.Envelope(payload=payload, payload_type=ATTESTATION_TYPE, signatures=[signature])
     sys.stdout.buffer.write(envelope.SerializeToString())
 
 

@@ -1,9 +1,10 @@
-"""Pays with an ERC-20 token from web3.py, as if the key were on this machine: its provider is Tigertally's JSON-RPC endpoint.
+"""Sends an ERC-20 transfer with web3.py, using Tigertally's JSON-RPC endpoint as a remote signer.
 
 Usage: pay.py CERTIFICATES SIGNER CHAIN TOKEN TO AMOUNT
   CERTIFICATES  directory with ca.pem, client.pem and client.key
-  SIGNER        URL of the endpoint ([rpc] in node.toml) with the path /geth, CHAIN that of a node of the chain
-Prints one line of JSON: the sender, whether it succeeded, the receiver's balance, and a refusal in place of all that.
+  SIGNER        URL of the signing endpoint ([rpc] in node.toml), with the path /geth
+  CHAIN         URL of an Ethereum node
+Prints one line of JSON: the sender, hash, status and recipient's balance, or the error.
 """
 
 import json
@@ -47,7 +48,7 @@ def main() -> int:
     try:
         signed = remote.eth.sign_transaction(transaction)
     except Web3RPCError as error:
-        # web3.py keeps what the endpoint said: the number, the sentence, and in `data` the reason, the rule and the request's id.
+        # web3.py preserves the JSON-RPC error: its code, its message, and `data` with the reason, rule and request ID.
         print(json.dumps({"refused": error.rpc_response["error"]}))
         return 3
     sent = chain.eth.send_raw_transaction(signed["raw"])

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a Python environment in DIR with the packages of requirements.txt.
+# Creates a virtual environment in DIR and installs requirements.txt.
 # Usage: setup.sh DIR. DIR/bin/python pay.py ... then runs the example.
 set -euo pipefail
 

@@ -1,4 +1,4 @@
-"""The installed package against the vectors, scripted servers, a real cluster and a chain. ../../test/packages.py runs it."""
+"""Tests the installed package against vectors, mock servers, a cluster and a chain. Run by ../../test/packages.py."""
 
 import dataclasses
 import json
@@ -20,15 +20,15 @@ from eth_account import Account as Local
 from eth_account.messages import encode_defunct, encode_typed_data
 from google.rpc import error_details_pb2, status_pb2
 from tigertally.evm import Account
-from tigertally.intent import seal
+from tigertally.intent import seal, sign_intent
 from web3 import Web3
 
-WORLD = json.loads(os.environ["WORLD"])
-CLUSTER, KEYS = Path(WORLD["cluster"]), WORLD["keys"]
+FIXTURE = json.loads(os.environ["FIXTURE"])
+CLUSTER, KEYS = Path(FIXTURE["cluster"]), FIXTURE["keys"]
 VENDOR, USDC = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48"
 PROFILE = tally.Profile.load()
 # The machine may be busy.
-PATIENT = {"timeout": 180.0}
+LONG_TIMEOUT = {"timeout": 180.0}
 
 
 def usdc(whole, nonce):
@@ -37,8 +37,8 @@ def usdc(whole, nonce):
     return {"chainId": 1, "nonce": nonce, "gas": 90_000, "to": USDC, "data": data, "value": 0, **fees}
 
 
-def say(verdict, request_id, person):
-    command = [WORLD["tally"], verdict, request_id, "--key", CLUSTER / f"client/people/{person}.key", "--yes"]
+def decide(verdict, request_id, approver):
+    command = [FIXTURE["tally"], verdict, request_id, "--key", CLUSTER / f"client/people/{approver}.key", "--yes"]
     done = subprocess.run(command, capture_output=True, check=False)
     assert done.returncode == 0, done
 
@@ -46,25 +46,33 @@ def say(verdict, request_id, person):
 class Vectors(unittest.TestCase):
     def test_intents(self):
         profile = dataclasses.replace(PROFILE, intent_key=b"ed25519:" + b"07" * 32)
-        for one in WORLD["intents"]:
-            order = tally.Order(
-                one["key"], tally.Kind(one["kind"]), bytes.fromhex(one["content"]), one["chain"], one["path"]
+        for vector in FIXTURE["intents"]:
+            params = tally.RequestParams(
+                vector["key"],
+                tally.Kind(vector["kind"]),
+                bytes.fromhex(vector["content"]),
+                vector["chain"],
+                vector["path"],
             )
-            options = {"request_id": one["request_id"], "note": one["note"], "valid_for": one["valid_for_ms"] / 1000}
-            self.assertEqual(seal(profile, order, options, one["now_ms"]).envelope.hex(), one["envelope"])
+            options = {
+                "request_id": vector["request_id"],
+                "note": vector["note"],
+                "valid_for": vector["valid_for_ms"] / 1000,
+            }
+            self.assertEqual(sign_intent(profile, params, options, vector["now_ms"]).envelope.hex(), vector["envelope"])
 
-    def scripted(self, words, retry_after_ms, seen):
-        """A server that refuses with these words, and then signs; for None, a port where nobody listens."""
-        if words is None:
+    def mock_node(self, reasons, retry_after_ms, seen):
+        """Starts a server that returns these error codes, then succeeds. For None, returns a closed port."""
+        if reasons is None:
             with socket.create_server(("127.0.0.1", 0)) as free:
                 return f"https://127.0.0.1:{free.getsockname()[1]}"
 
         def sign(request, context):
             seen.append(request)
-            if len(seen) > len(words):
+            if len(seen) > len(reasons):
                 return b""
             status = status_pb2.Status()
-            status.details.add().Pack(error_details_pb2.ErrorInfo(reason=words[len(seen) - 1], domain="tally"))
+            status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reasons[len(seen) - 1], domain="tally"))
             if retry_after_ms:
                 status.details.add().Pack(error_details_pb2.RetryInfo(retry_delay={"nanos": retry_after_ms * 10**6}))
             context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
@@ -80,39 +88,57 @@ class Vectors(unittest.TestCase):
         self.addCleanup(server.stop, None)
         return f"https://127.0.0.1:{port}"
 
+    def test_deprecated_names_still_work(self):
+        self.assertIs(tally.Order, tally.RequestParams)
+        self.assertIs(tally.Intent, tally.SignedIntent)
+        params, options = tally.Order("fast", tally.Kind.MESSAGE, b""), {"request_id": "07" * 16}
+        expected = sign_intent(PROFILE, params, options, 10**12)
+        self.assertEqual(seal(PROFILE, order=params, options=options, now_ms=10**12), expected)
+        error = tally.Refused("FROZEN", sentence="text")
+        self.assertEqual((error.sentence, error.description), ("text", "text"))
+        with tally.Client(dataclasses.replace(PROFILE, endpoints=[self.mock_node([], None, [])])) as client:
+            client.sign(order=params, check=lambda _: True)
+
     def test_calls(self):
         kinds = {tally.Denied: "denied", tally.NeedsApproval: "approval", tally.Unavailable: "unavailable"}
-        for one in WORLD["calls"]:
-            seen = [[] for _ in one["nodes"]]
+        for vector in FIXTURE["calls"]:
+            seen = [[] for _ in vector["nodes"]]
             endpoints = [
-                self.scripted(words, one.get("retry_after_ms"), own)
-                for words, own in zip(one["nodes"], seen, strict=True)
+                self.mock_node(reasons, vector.get("retry_after_ms"), requests)
+                for reasons, requests in zip(vector["nodes"], seen, strict=True)
             ]
             with tally.Client(dataclasses.replace(PROFILE, endpoints=endpoints)) as client:
                 try:
-                    ends = client.sign(tally.Order("fast", tally.Kind.MESSAGE, b"hello"), lambda _: True) and "signed"
+                    outcome = (
+                        client.sign(tally.RequestParams("fast", tally.Kind.MESSAGE, b"hello"), lambda _: True)
+                        and "signed"
+                    )
                 except tally.Refused as error:
-                    ends = f"{next((kinds[kind] for kind in kinds if isinstance(error, kind)), 'other')} {error.reason}"
-            self.assertEqual((ends, list(map(len, seen))), (one["ends"], one["sends"]), one)
-            self.assertLessEqual(len({request for own in seen for request in own}), 1, "always the same envelope")
+                    outcome = (
+                        f"{next((kinds[kind] for kind in kinds if isinstance(error, kind)), 'other')} {error.reason}"
+                    )
+            self.assertEqual((outcome, list(map(len, seen))), (vector["ends"], vector["sends"]), vector)
+            self.assertLessEqual(
+                len({request for requests in seen for request in requests}), 1, "always the same envelope"
+            )
 
-    def test_an_unfinished_request_is_taken_up_with_its_envelope(self):
-        seen, order, once = [], tally.Order("fast", tally.Kind.MESSAGE, b""), {"request_id": str(uuid.uuid4())}
+    def test_retry_of_unfinished_request_reuses_envelope(self):
+        seen, params, once = [], tally.RequestParams("fast", tally.Kind.MESSAGE, b""), {"request_id": str(uuid.uuid4())}
         with tally.Client(
-            dataclasses.replace(PROFILE, endpoints=[self.scripted(["VOTERS"] * 2, None, seen)])
+            dataclasses.replace(PROFILE, endpoints=[self.mock_node(["VOTERS"] * 2, None, seen)])
         ) as client:
-            self.assertRaises(tally.Unavailable, client.sign, order, lambda _: True, **once)
-            client.sign(order, lambda _: True, **once)
+            self.assertRaises(tally.Unavailable, client.sign, params, lambda _: True, **once)
+            client.sign(params, lambda _: True, **once)
         self.assertEqual(seen, seen[:1] * 3)
 
-    def test_an_answer_without_a_signature_is_not_believed(self):
-        with tally.Client(dataclasses.replace(PROFILE, endpoints=[self.scripted([], None, [])])) as client:
+    def test_response_without_signature_is_rejected(self):
+        with tally.Client(dataclasses.replace(PROFILE, endpoints=[self.mock_node([], None, [])])) as client:
             self.assertRaises(tally.WrongAnswer, Account(client, "hot", VENDOR).sign_transaction, usdc(1, 0))
             self.assertRaises(
                 tally.WrongAnswer, client.sign_message, "fast", bytes.fromhex(KEYS["fast"]["public_key"]), b""
             )
 
-    def test_profiles_say_what_is_wrong_and_show_no_key(self):
+    def test_profile_reports_errors_and_hides_keys(self):
         self.assertNotIn("PRIVATE", repr(PROFILE))
         with tempfile.TemporaryDirectory() as folder:
             shutil.copy(CLUSTER / "ca.pem", folder)
@@ -125,57 +151,57 @@ class Vectors(unittest.TestCase):
 class Cluster(unittest.TestCase):
     def setUp(self):
         self.client = self.enterContext(tally.Client.from_profile())
-        self.hot, self.said, self.mail = (
-            Account(self.client, one, KEYS[one]["evm_address"]) for one in ("hot", "said", "mail")
+        self.hot, self.personal, self.mail = (
+            Account(self.client, key, KEYS[key]["evm_address"]) for key in ("hot", "personal", "mail")
         )
 
-    def test_a_chain_takes_each_type_from_web3(self):
-        w3 = Web3(Web3.HTTPProvider(WORLD["chain"]))
+    def test_chain_accepts_each_transaction_type_from_web3(self):
+        w3 = Web3(Web3.HTTPProvider(FIXTURE["chain"]))
         w3.provider.make_request("anvil_setBalance", [self.hot.address, hex(10**20)])
-        w3.middleware_onion.add(self.hot.middleware(**PATIENT))
+        w3.middleware_onion.add(self.hot.middleware(**LONG_TIMEOUT))
         for kind, more in enumerate([{"gasPrice": 10**10}, {"gasPrice": 10**10, "accessList": []}, {}]):
             sent = w3.eth.send_transaction({"from": self.hot.address, "to": VENDOR, "value": 10**15, **more})
             receipt = w3.eth.wait_for_transaction_receipt(sent)
             self.assertEqual((receipt["status"], receipt["from"], receipt["type"]), (1, self.hot.address, kind))
 
     def test_an_id_is_signed_once_and_results_are_checked(self):
-        once = {"request_id": str(uuid.uuid4()), **PATIENT}
+        once = {"request_id": str(uuid.uuid4()), **LONG_TIMEOUT}
         raw = self.hot.sign_transaction(usdc(5, 100), **once)
         with tally.Client(dataclasses.replace(PROFILE, endpoints=PROFILE.endpoints[::-1])) as other:
             self.assertEqual(Account(other, "hot", self.hot.address).sign_transaction(usdc(5, 100), **once), raw)
         self.assertRaisesRegex(tally.Refused, "REQUEST_ID_CONFLICT", self.hot.sign_transaction, usdc(6, 100), **once)
         self.assertRaises(
-            tally.WrongAnswer, Account(self.client, "hot", VENDOR).sign_transaction, usdc(5, 101), **PATIENT
+            tally.WrongAnswer, Account(self.client, "hot", VENDOR).sign_transaction, usdc(5, 101), **LONG_TIMEOUT
         )
         with self.assertRaises(tally.Denied) as denied:
-            self.hot.sign_transaction(usdc(5000, 102), **PATIENT)
+            self.hot.sign_transaction(usdc(5000, 102), **LONG_TIMEOUT)
         self.assertEqual(
             (denied.exception.reason, denied.exception.metadata["rule"]), ("POLICY_DENIED", "payouts-small")
         )
 
-    def waiting(self, nonce):
-        with self.assertRaises(tally.NeedsApproval) as waits:
-            self.hot.sign_transaction(usdc(1500, nonce), valid_for=3600, note="Invoice 7", **PATIENT)
-        return waits.exception.request_id
+    def submit_for_approval(self, nonce):
+        with self.assertRaises(tally.NeedsApproval) as pending:
+            self.hot.sign_transaction(usdc(1500, nonce), valid_for=3600, note="Invoice 7", **LONG_TIMEOUT)
+        return pending.exception.request_id
 
-    def test_persons_approve_reject_and_a_client_cancels(self):
-        request_id = self.waiting(110)
+    def test_approve_reject_and_cancel(self):
+        request_id = self.submit_for_approval(110)
         self.assertRaises(tally.NeedsApproval, self.hot.sign_transaction, usdc(1500, 110), request_id=request_id)
-        threading.Timer(1, lambda: [say("approve", request_id, person) for person in ("alice", "bob")]).start()
+        threading.Timer(1, lambda: [decide("approve", request_id, approver) for approver in ("alice", "bob")]).start()
         raw = self.hot.sign_transaction(usdc(1500, 110), request_id=request_id, wait=180)
         self.assertEqual(Local.recover_transaction(raw), self.hot.address)
         for nonce, reason, end in [
-            (111, "REJECTED", lambda one: say("reject", one, "bob")),
+            (111, "REJECTED", lambda pending: decide("reject", pending, "bob")),
             (112, "CANCELLED", self.client.cancel),
         ]:
-            end(request_id := self.waiting(nonce))
+            end(request_id := self.submit_for_approval(nonce))
             self.assertRaisesRegex(
                 tally.Refused, reason, self.hot.sign_transaction, usdc(1500, nonce), request_id=request_id, wait=180
             )
 
     def test_messages_and_typed_data(self):
-        signature = self.said.sign_message("你好", **PATIENT)
-        self.assertEqual(Local.recover_message(encode_defunct(text="你好"), signature=signature), self.said.address)
+        signature = self.personal.sign_message("你好", **LONG_TIMEOUT)
+        self.assertEqual(Local.recover_message(encode_defunct(text="你好"), signature=signature), self.personal.address)
         domain = [{"name": "name", "type": "string"}, {"name": "chainId", "type": "uint256"}]
         types = {"EIP712Domain": domain, "Mail": [{"name": "n", "type": "uint256"}, {"name": "b", "type": "bytes"}]}
         mail = {
@@ -184,18 +210,18 @@ class Cluster(unittest.TestCase):
             "domain": {"name": "x", "chainId": 1},
             "message": {"n": 2**70 + 1, "b": b"\1"},
         }
-        signature = self.mail.sign_typed_data(mail, **PATIENT)
+        signature = self.mail.sign_typed_data(mail, **LONG_TIMEOUT)
         self.assertEqual(
             Local.recover_message(encode_typed_data(full_message=mail), signature=signature), self.mail.address
         )
 
-    def test_a_node_that_hangs_is_left(self):
+    def test_fails_over_from_unresponsive_node(self):
         public, config = bytes.fromhex(KEYS["fast"]["public_key"]), f"{CLUSTER}/node-1/node.toml"
-        self.client.sign_message("fast", public, b"before", **PATIENT)
+        self.client.sign_message("fast", public, b"before", **LONG_TIMEOUT)
         pid = int(subprocess.check_output(["pgrep", "--full", f"tallyd --config {config}$"]))
         os.kill(pid, signal.SIGSTOP)
         try:
-            self.assertEqual(self.client.sign_message("fast", public, b"meanwhile", **PATIENT).rule, "messages")
+            self.assertEqual(self.client.sign_message("fast", public, b"meanwhile", **LONG_TIMEOUT).rule, "messages")
         finally:
             os.kill(pid, signal.SIGCONT)
 

@@ -1,26 +1,36 @@
-// Asks for signatures, waits for persons, and takes requests back.
+// Requests signatures, waits for approvals, and cancels requests.
 
 import { createPublicKey, verify } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { NeedsApproval, Refused, refusal, TallyError, Unavailable, WrongAnswer } from "./errors.js";
-import { CancellationBodySchema, type SignResponse, type Request as Told } from "./gen/tally/v1/signing_pb.js";
+import { CancellationBodySchema, type Request as ProtoRequest, type SignResponse } from "./gen/tally/v1/signing_pb.js";
 import type { Envelope } from "./gen/tally/v1/types_pb.js";
-import { ACTION_SIGN, envelope, hex, idBytes, Kind, type Options, type Order, seal, USUAL_MS } from "./intent.js";
+import {
+  ACTION_SIGN,
+  DEFAULT_VALIDITY_MS,
+  envelope,
+  hex,
+  idBytes,
+  Kind,
+  type Options,
+  type RequestParams,
+  signIntent,
+} from "./intent.js";
 import { Nodes } from "./nodes.js";
 import { Profile } from "./profile.js";
 
-/** For all attempts at a signature, for one reading at one node, and between two looks at a request that waits. */
+/** The total signing timeout, the timeout of one read, and the polling interval for pending requests. */
 const [SIGN_MS, READ_MS, POLL_MS] = [45_000, 5_000, 1_000];
 
-/** Intents that are kept after `Unavailable`, the oldest giving way: only the very same envelope takes a request up again. */
+/** Number of recent intents cached after `Unavailable`. Only the identical envelope can resume a request. */
 const UNFINISHED_MAX = 1024;
 
-/** By the numbers of `RequestState`. */
+/** Indexed by `RequestState`. */
 const STATES = ["received", "received", "refused", "completed", "waiting"] as const;
 
-/** A result, as `SignResponse` of signing.proto has it. */
+/** A signing result (`SignResponse` in signing.proto). */
 export interface Signed {
   requestId: string;
   rule: string;
@@ -30,7 +40,7 @@ export interface Signed {
   finalTransaction: Uint8Array;
 }
 
-/** A request as the node has it that knows most. */
+/** The most advanced status that any node reports for a request. */
 export interface Request {
   requestId: string;
   key: string;
@@ -41,13 +51,13 @@ export interface Request {
   signed?: Signed;
 }
 
-/** Whether a result is the key's signature of just this order. To throw says no. */
+/** Verifies that a result is the key's signature over exactly the requested content. Throwing counts as false. */
 export type Check = (signed: Signed) => boolean | Promise<boolean>;
 
-/** It connects when it first has to, and idle connections keep no program alive. */
+/** A client that connects on first use. Idle connections do not keep the process alive. */
 export class Client {
   readonly #nodes: Nodes;
-  readonly #unfinished = new Map<string, [Order, Envelope]>();
+  readonly #unfinished = new Map<string, [RequestParams, Envelope]>();
 
   constructor(readonly profile: Profile) {
     this.#nodes = new Nodes(profile);
@@ -61,42 +71,46 @@ export class Client {
     this.#nodes.close();
   }
 
-  /** Signs, or throws why not. One bad node can answer anything, and a request id may have been used for something
-   * else: hence `check`. */
-  async sign(order: Order, check: Check, options: Options = {}): Promise<Signed> {
-    const { requestId, intent: fresh } = seal(this.profile, order, options);
+  /** Requests a signature, and throws `TallyError` on failure. `check` must verify the result: a malicious node can
+   * return anything, and the request ID may already have been used for other content. */
+  async sign(params: RequestParams, check: Check, options: Options = {}): Promise<Signed> {
+    const { requestId, intent: fresh } = signIntent(this.profile, params, options);
     const earlier = this.#unfinished.get(requestId);
     this.#unfinished.delete(requestId);
     let intent = fresh;
-    if (earlier && isDeepStrictEqual(earlier[0], order)) {
+    if (earlier && isDeepStrictEqual(earlier[0], params)) {
       intent = earlier[1];
-    } else if ((options.validForMs ?? options.waitMs ?? 0) > USUAL_MS) {
-      const short = seal(this.profile, order, { ...options, requestId, validForMs: USUAL_MS }).intent;
-      intent = (await this.#mayAskPersons(order, short)) ? fresh : short;
+    } else if ((options.validForMs ?? options.waitMs ?? 0) > DEFAULT_VALIDITY_MS) {
+      const short = signIntent(this.profile, params, { ...options, requestId, validForMs: DEFAULT_VALIDITY_MS }).intent;
+      intent = (await this.#mayNeedApproval(params, short)) ? fresh : short;
     }
     const { waitMs = 0, timeoutMs = SIGN_MS } = options;
-    let wrong = new WrongAnswer(`the result is not the signature of this order by the pinned key ${order.key}`);
-    const afterwards = (error: unknown) => {
-      if (error instanceof Unavailable && this.#unfinished.set(requestId, [order, intent]).size > UNFINISHED_MAX) {
+    let mismatch = new WrongAnswer(`the result is not a signature over this request by the pinned key ${params.key}`);
+    const recover = (error: unknown) => {
+      if (error instanceof Unavailable && this.#unfinished.set(requestId, [params, intent]).size > UNFINISHED_MAX) {
         this.#unfinished.delete(this.#unfinished.keys().next().value ?? "");
       }
-      if (error instanceof Refused && error.reason === "VALIDITY_TOO_LONG" && options.validForMs !== USUAL_MS) {
-        // No rule asks persons after all. This refusal leaves the id free.
-        return this.sign(order, check, { ...options, requestId, validForMs: USUAL_MS });
+      if (
+        error instanceof Refused &&
+        error.reason === "VALIDITY_TOO_LONG" &&
+        options.validForMs !== DEFAULT_VALIDITY_MS
+      ) {
+        // No rule requires approval after all. This error does not consume the request ID.
+        return this.sign(params, check, { ...options, requestId, validForMs: DEFAULT_VALIDITY_MS });
       }
-      // A repeated id has other times than at first, so it is another intent to the nodes.
-      if (error instanceof Refused && error.reason === "REQUEST_ID_CONFLICT") wrong = error;
+      // A retry has new timestamps, so the nodes see a different intent with the same ID.
+      if (error instanceof Refused && error.reason === "REQUEST_ID_CONFLICT") mismatch = error;
       else if (!(error instanceof NeedsApproval && waitMs > 0)) throw error;
       return this.#wait(requestId, waitMs);
     };
     try {
       const signed = await this.#nodes
-        .call(order.key, (service, call) => service.sign({ intent }, call), timeoutMs)
-        .then((answer) => result(requestId, answer), afterwards);
-      const isIt = await Promise.resolve(signed)
+        .call(params.key, (service, call) => service.sign({ intent }, call), timeoutMs)
+        .then((response) => result(requestId, response), recover);
+      const isValid = await Promise.resolve(signed)
         .then(check)
         .catch(() => false);
-      if (isIt !== true) throw wrong;
+      if (isValid !== true) throw mismatch;
       return signed;
     } catch (error) {
       if (error instanceof TallyError) error.requestId = requestId;
@@ -104,8 +118,8 @@ export class Client {
     }
   }
 
-  /** Nodes take a long request only if it does, and to find out by trying would put a refusal into their logs. */
-  #mayAskPersons({ key }: Order, { payload }: Envelope): Promise<boolean> {
+  /** Nodes allow a long validity only if approval is required. Simulating first avoids logging an error. */
+  #mayNeedApproval({ key }: RequestParams, { payload }: Envelope): Promise<boolean> {
     return this.#nodes
       .call(key, (service, call) => service.simulate({ intent: payload }, call), READ_MS)
       .then(
@@ -114,7 +128,7 @@ export class Client {
       );
   }
 
-  /** With an Ed25519 key for messages, whose public key is the one of your own configuration. */
+  /** Signs with an Ed25519 message key. Take `publicKey` from your own configuration, not from a node. */
   signMessage(key: string, publicKey: Uint8Array, content: Uint8Array, options?: Options): Promise<Signed> {
     const x = Buffer.from(publicKey).toString("base64url");
     const pinned = createPublicKey({ key: { kty: "OKP", crv: "Ed25519", x }, format: "jwk" });
@@ -124,9 +138,9 @@ export class Client {
 
   async #wait(requestId: string, ms: number): Promise<Signed> {
     for (
-      const until = performance.now() + ms;
+      const deadline = performance.now() + ms;
       ;
-      await sleep(Math.min(POLL_MS, Math.max(1, until - performance.now())))
+      await sleep(Math.min(POLL_MS, Math.max(1, deadline - performance.now())))
     ) {
       try {
         const { signed, state, reason, approvers } = await this.request(requestId);
@@ -136,38 +150,39 @@ export class Client {
           return Promise.reject(ended);
         }
         throw state === "waiting"
-          ? refusal("APPROVALS_REQUIRED", "It waits for persons.", { asked: approvers.join(", ") })
+          ? refusal("APPROVALS_REQUIRED", "The request is pending approval.", { asked: approvers.join(", ") })
           : new Unavailable(
               "IN_DOUBT",
-              "The nodes have this request and no result. Cancel it, and then take a new id.",
+              "The request was received but has no result. Cancel it, then use a new request ID.",
             );
       } catch (error) {
-        if (!(error instanceof NeedsApproval || error instanceof Unavailable) || performance.now() >= until)
+        if (!(error instanceof NeedsApproval || error instanceof Unavailable) || performance.now() >= deadline)
           throw error;
       }
     }
   }
 
-  /** Asks the nodes in turn: one that was away has not heard of it. The result in it is not checked. */
+  /** Queries each node in turn, since one may have missed the request. Does not verify the signature. */
   async request(requestId: string): Promise<Request> {
-    const asked = { tenant: this.profile.names.tenant, requestId: idBytes(requestId) };
-    const [told, troubles] = [[] as Request[], [] as unknown[]];
+    const query = { tenant: this.profile.names.tenant, requestId: idBytes(requestId) };
+    const [statuses, errors] = [[] as Request[], [] as unknown[]];
     for (const link of this.#nodes.links) {
       try {
-        const { request } = await this.#nodes.once(link, (service, call) => service.getRequest(asked, call), READ_MS);
-        if (request?.result) return known(request);
-        if (request) told.push(known(request));
+        const { request } = await this.#nodes.once(link, (service, call) => service.getRequest(query, call), READ_MS);
+        if (request?.result) return decodeRequest(request);
+        if (request) statuses.push(decodeRequest(request));
       } catch (error) {
-        troubles.push(error);
+        errors.push(error);
       }
     }
-    const best = ["refused", "waiting"].flatMap((state) => told.filter((one) => one.state === state))[0] ?? told[0];
+    const best =
+      ["refused", "waiting"].flatMap((state) => statuses.filter((status) => status.state === state))[0] ?? statuses[0];
     if (best) return best;
-    // A node that is away may know it.
-    throw troubles.find((error) => error instanceof Unavailable) ?? troubles[0];
+    // Prefer `Unavailable`, because an unreachable node may have the request.
+    throw errors.find((error) => error instanceof Unavailable) ?? errors[0];
   }
 
-  /** Afterwards its signature can never be made. ALREADY_SIGNED says that it is too late. */
+  /** Cancels a request so that it can never be signed. Fails with ALREADY_SIGNED if it is too late. */
   async cancel(requestId: string): Promise<void> {
     const { key, intentDigest } = await this.request(requestId);
     const fields = { ...this.profile.names, requestId: idBytes(requestId), intentDigest, key, action: ACTION_SIGN };
@@ -182,16 +197,20 @@ function result(requestId: string, { rule, signature, signedPayload, finalTransa
   return { requestId, rule, signature: bytes, recoveryId, signedPayload, finalTransaction };
 }
 
-function known(told: Told): Request {
-  const [requestId, state, waits] = [hex(told.requestId), STATES[told.state] ?? "received", told.pending?.state ?? ""];
-  const isEnded = state === "waiting" && ["rejected", "cancelled", "expired"].includes(waits);
+function decodeRequest(proto: ProtoRequest): Request {
+  const [requestId, state, approval] = [
+    hex(proto.requestId),
+    STATES[proto.state] ?? "received",
+    proto.pending?.state ?? "",
+  ];
+  const isEnded = state === "waiting" && ["rejected", "cancelled", "expired"].includes(approval);
   return {
     requestId,
-    key: told.key,
-    intentDigest: told.intentDigest,
+    key: proto.key,
+    intentDigest: proto.intentDigest,
     state: isEnded ? "refused" : state,
-    reason: isEnded ? waits.toUpperCase() : told.reason,
-    approvers: told.pending?.approvers.map(({ person }) => person) ?? [],
-    signed: told.result && result(requestId, told.result),
+    reason: isEnded ? approval.toUpperCase() : proto.reason,
+    approvers: proto.pending?.approvers.map(({ person }) => person) ?? [],
+    signed: proto.result && result(requestId, proto.result),
   };
 }

@@ -1,12 +1,12 @@
-// What can go wrong, by who has to act.
+// Error classes, grouped by how the caller should respond.
 
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { REASONS } from "./gen/reasons.js";
 
-/** Any error of this package. */
+/** Base class of this package's errors. */
 export class TallyError extends Error {
-  /** Of the request that it is about, in hex. */
+  /** The ID of the affected request, in hex. */
   requestId?: string;
 
   constructor(message: string) {
@@ -18,52 +18,55 @@ export class TallyError extends Error {
 /** The profile or an argument is wrong. Nothing was sent. */
 export class UsageError extends TallyError {}
 
-/** A node has answered with something else than was asked for. Do not use it, and tell the operators. */
+/** A node's response does not match the request. Do not use it, and notify the operators. */
 export class WrongAnswer extends TallyError {}
 
 /** A node refused the call. `reason` is a code from docs/reference/errors.md, and `metadata` has the details. */
 export class Refused extends TallyError {
   isRetried = false;
   retryAfterMs?: number;
+  /** @deprecated Use `description`. */
+  readonly sentence: string;
 
   constructor(
     readonly reason: string,
-    readonly sentence: string,
+    readonly description: string,
     readonly metadata: Record<string, string> = {},
     readonly endpoint = "",
   ) {
-    super(`${reason}: ${sentence}`);
+    super(`${reason}: ${description}`);
+    this.sentence = description;
   }
 }
 
-/** Rules, a limit, a freeze or a person forbid it. Asking again does not help. */
+/** A rule, limit, freeze or approver denied the request. Retrying does not help. */
 export class Denied extends Refused {}
 
-/** Persons are asked. This is no failure: the nodes sign once they have approved. */
+/** The request is pending approval. The nodes sign it once it is approved. */
 export class NeedsApproval extends Refused {}
 
-/** Something is away. The request may still be signed: repeat it with the same `requestId`. */
+/** A node or HSM is unavailable. The request may still be signed: retry with the same `requestId`. */
 export class Unavailable extends Refused {}
 
-/** No node has answered in time. */
+/** No node responded in time. */
 export class Unreachable extends Unavailable {}
 
 const CLASSES: Record<string, typeof Refused> = { denied: Denied, approval: NeedsApproval, unavailable: Unavailable };
 const RETRIED = [Code.Unavailable, Code.DeadlineExceeded, Code.Aborted];
 
-export function refusal(reason: string, sentence: string, metadata = {}, endpoint = ""): Refused {
+export function refusal(reason: string, description: string, metadata = {}, endpoint = ""): Refused {
   const [kind, isRetried] = (Object.hasOwn(REASONS, reason) && REASONS[reason]) || ["other", false];
-  return Object.assign(new (CLASSES[kind] ?? Refused)(reason, sentence, metadata, endpoint), { isRetried });
+  return Object.assign(new (CLASSES[kind] ?? Refused)(reason, description, metadata, endpoint), { isRetried });
 }
 
-export function unreachable(what: string, endpoint: string): Refused {
-  const advice = "check that nodes run and that the profile's certificates are the cluster's";
-  return Object.assign(new Unreachable("UNREACHABLE", `${endpoint}: ${what}; ${advice}`, {}, endpoint), {
+export function unreachable(cause: string, endpoint: string): Refused {
+  const advice = "check that the nodes are running and that the profile's TLS certificates belong to this cluster";
+  return Object.assign(new Unreachable("UNREACHABLE", `${endpoint}: ${cause}; ${advice}`, {}, endpoint), {
     isRetried: true,
   });
 }
 
-/** The fields of a message of google.rpc, by number. Those that we read are numbers, texts and messages. */
+/** Decodes the varint and length-delimited fields of a google.rpc message, indexed by field number. */
 function fields(message: Uint8Array = new Uint8Array()) {
   const [reader, numbers, parts] = [new BinaryReader(message), [] as number[], [] as Uint8Array[][]];
   while (reader.pos < reader.len) {
@@ -75,8 +78,8 @@ function fields(message: Uint8Array = new Uint8Array()) {
   return { numbers, parts, text: (field: number) => new TextDecoder().decode(parts[field]?.[0]) };
 }
 
-/** The error of a call that has failed. A known reason decides; the code beside it may be a proxy's. */
-export function ofCall({ code, rawMessage, details, cause }: ConnectError, endpoint: string): Refused {
+/** Converts a failed call. A known reason overrides the gRPC status, which a proxy may have set. */
+export function fromRpcError({ code, rawMessage, details, cause }: ConnectError, endpoint: string): Refused {
   const detail = (name: string) =>
     details.flatMap((one) => ("type" in one && one.type === `google.rpc.${name}` ? [fields(one.value)] : []))[0];
   const [info, retry] = [detail("ErrorInfo"), detail("RetryInfo")];
@@ -87,12 +90,12 @@ export function ofCall({ code, rawMessage, details, cause }: ConnectError, endpo
     const retryAfterMs = retry && seconds * 1e3 + nanos / 1e6;
     return Object.assign(refusal(reason, rawMessage, metadata, endpoint), { retryAfterMs });
   }
-  // Connect makes `Internal` or `Canceled` of a connection that breaks.
+  // Connect reports a broken connection as `Internal` or `Canceled`.
   const isBroken = cause !== undefined || [Code.Internal, Code.Canceled].includes(code);
   const isRetried = RETRIED.includes(code);
   if (!reason && (isRetried || isBroken)) return unreachable(rawMessage, endpoint);
   const isDenied = [Code.PermissionDenied, Code.Unauthenticated].includes(code);
   const Class = isDenied ? Denied : isRetried || code === Code.ResourceExhausted ? Unavailable : Refused;
-  const word = reason || Code[code].replace(/\B[A-Z]/g, "_$&").toUpperCase();
-  return Object.assign(new Class(word, rawMessage, metadata, endpoint), { isRetried });
+  const errorCode = reason || Code[code].replace(/\B[A-Z]/g, "_$&").toUpperCase();
+  return Object.assign(new Class(errorCode, rawMessage, metadata, endpoint), { isRetried });
 }

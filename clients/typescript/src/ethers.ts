@@ -36,7 +36,7 @@ export class TallySigner extends AbstractSigner {
     this.address = getAddress(key.address);
   }
 
-  /** The same signer with a request id, a note or a time to wait, as for one payment. */
+  /** Returns a copy of this signer with extra options, such as the request ID and note of one payment. */
   with(options: Options): TallySigner {
     return new TallySigner(this.client, this.key, this.provider, { ...this.options, ...options });
   }
@@ -55,9 +55,9 @@ export class TallySigner extends AbstractSigner {
       throw new UsageError(`\`from\` is not ${this.address}, the address of ${this.key.key}`);
     }
     const tx = Transaction.from({ ...rest, to: to && (await resolveAddress(to, this.provider)) } as TransactionLike);
-    const order = { kind: Kind.EvmTransaction, content: getBytes(tx.unsignedSerialized), chainId: tx.chainId };
+    const params = { kind: Kind.EvmTransaction, content: getBytes(tx.unsignedSerialized), chainId: tx.chainId };
     const recover = (signed: Hex) => recoverAddress(tx.unsignedHash, signed);
-    tx.signature = await signature(this.client, this.key, order, recover, this.options);
+    tx.signature = await signature(this.client, this.key, params, recover, this.options);
     return tx.serialized;
   }
 
@@ -73,8 +73,8 @@ export class TallySigner extends AbstractSigner {
     value: Record<string, unknown>,
   ): Promise<string> {
     const content = json(TypedDataEncoder.getPayload(domain, types, value));
-    const order = { kind: Kind.TypedData, content, chainId: domain.chainId };
+    const params = { kind: Kind.TypedData, content, chainId: domain.chainId };
     const recover = (signed: Hex) => verifyTypedData(domain, types, value, signed);
-    return signature(this.client, this.key, order, recover, this.options);
+    return signature(this.client, this.key, params, recover, this.options);
   }
 }

@@ -1,4 +1,4 @@
-// What the accounts for ethers and viem share.
+// Code shared by the ethers and viem accounts.
 
 import type { Client, Signed } from "./client.js";
 import { UsageError } from "./errors.js";
@@ -6,21 +6,21 @@ import { hex, Kind, type Options } from "./intent.js";
 
 export type Hex = `0x${string}`;
 
-/** `address` is from your own configuration (`tally key show`), and each result is checked against it. A key has one
- * purpose, so messages need another account than transactions and typed data. */
+/** Every signature is verified against `address`, so take it from your own configuration (`tally key show`). A key has
+ * one purpose, so use one account for messages and another for transactions and typed data. */
 export interface Key {
   key: string;
   address: string;
   path?: number[];
 }
 
-/** r, s and v. */
+/** Encodes a signature as r, s, v. */
 const withV = ({ signature, recoveryId }: Signed): Hex => `0x${hex(signature)}${(27 + recoveryId).toString(16)}`;
 
 export const isSame = (one: string, other: string): boolean => one.toLowerCase() === other.toLowerCase();
 
-/** Has content signed, and gives r, s and v once `recover` has found the pinned address in them. Only these are taken
- * from the node: the caller's library puts the transaction together. */
+/** Requests a signature and returns r, s, v if it recovers to the pinned address. Nothing else from the response is
+ * used: the caller's library assembles the transaction. */
 export async function signature(
   client: Client,
   { key, address, path }: Key,
@@ -30,10 +30,10 @@ export async function signature(
 ): Promise<Hex> {
   if (kind !== Kind.PersonalMessage && !chainId) throw new UsageError("`chainId` is missing");
   const chain = chainId ? `eip155:${BigInt(`${chainId}`)}` : "";
-  const isIt = async (signed: Signed) => isSame(await recover(withV(signed)), address);
-  return withV(await client.sign({ key, kind, content, chain, path }, isIt, options));
+  const isValid = async (signed: Signed) => isSame(await recover(withV(signed)), address);
+  return withV(await client.sign({ key, kind, content, chain, path }, isValid, options));
 }
 
-/** Typed data as nodes read it: large numbers as text. */
+/** Encodes typed data as JSON, with bigints as strings. */
 export const json = (document: object): Uint8Array =>
   Buffer.from(JSON.stringify(document, (_, value) => (typeof value === "bigint" ? `${value}` : value)));

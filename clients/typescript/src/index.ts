@@ -1,4 +1,4 @@
-// Client of Tigertally. Accounts for Ethereum are in "@tigertally/client/ethers" and "@tigertally/client/viem".
+// Tigertally client. Ethereum accounts are in "@tigertally/client/ethers" and "@tigertally/client/viem".
 
 export { type Check, Client, type Request, type Signed } from "./client.js";
 export {
@@ -11,5 +11,5 @@ export {
   UsageError,
   WrongAnswer,
 } from "./errors.js";
-export { Kind, type Options, type Order, seal } from "./intent.js";
+export { Kind, type Options, type Order, type RequestParams, seal, signIntent } from "./intent.js";
 export { Profile } from "./profile.js";

@@ -1,4 +1,4 @@
-// Who this client is and which nodes it calls: the profile.toml that `tally` reads.
+// The client's identity and node endpoints, from the same profile.toml that `tally` reads.
 
 import { createECDH, createPrivateKey, createPublicKey, type KeyObject, sign } from "node:crypto";
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
@@ -6,18 +6,18 @@ import { dirname, resolve } from "node:path";
 import { parse, type TomlError } from "smol-toml";
 import { UsageError } from "./errors.js";
 
-/** The order of P-256 (FIPS 186-5). Nodes take the lower of s and its negation only. */
+/** The order of P-256 (FIPS 186-5). Nodes accept only low-s signatures. */
 const P256_ORDER = 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n;
 
-/** PKCS #8 up to the 32 private bytes (RFC 8410, RFC 5915). */
+/** The PKCS #8 prefixes that precede a 32-byte private key (RFC 8410, RFC 5915). */
 const PKCS8 = {
   ed25519: "302e020100300506032b657004220420",
   p256: "3041020100301306072a8648ce3d020106082a8648ce3d030107042730250201010420",
 };
 
-const TEXTS = ["tenant", "client", "cluster", "ca", "cert", "key", "intent_key"];
+const STRING_FIELDS = ["tenant", "client", "cluster", "ca", "cert", "key", "intent_key"];
 
-/** `ca`, `cert` and `key` are PEM; `intentKey` is the line of `tally keyfile new`. */
+/** `ca`, `cert` and `key` are PEM. `intentKey` is the content of a file from `tally keyfile new`. */
 export interface Settings {
   tenant: string;
   client: string;
@@ -29,21 +29,21 @@ export interface Settings {
   intentKey: string;
 }
 
-/** Its keys are private fields, which nothing prints. */
+/** A client profile. Keys are stored in private fields, so logging a profile does not reveal them. */
 export class Profile {
   readonly names: { tenant: string; client: string; cluster: string };
   readonly endpoints: string[];
-  /** The intent key's public half, as the roster writes it. */
+  /** The public intent key, in roster format. */
   readonly keyId: string;
   readonly #tls: { ca: string; cert: string; key: string };
   readonly #intentKey: KeyObject;
 
   constructor({ tenant, client, cluster, endpoints, ca, cert, key, intentKey }: Settings) {
     for (const [name, value] of Object.entries({ tenant, client, cluster })) {
-      if (!/^[!-~]+$/.test(value)) throw new UsageError(`\`${name}\` is a name of roster.toml, in plain letters`);
+      if (!/^[!-~]+$/.test(value)) throw new UsageError(`\`${name}\` must be an ASCII name from roster.toml`);
     }
-    if (!Array.isArray(endpoints) || !endpoints.length || !endpoints.every((one) => `${one}`.startsWith("https://"))) {
-      throw new UsageError('`endpoints` is a list of addresses such as "https://127.0.0.1:7101"');
+    if (!Array.isArray(endpoints) || !endpoints.length || !endpoints.every((url) => `${url}`.startsWith("https://"))) {
+      throw new UsageError('`endpoints` must be a list of URLs such as "https://127.0.0.1:7101"');
     }
     const [, kind, digits] = /^(ed25519|p256):([0-9a-fA-F]{64})$/.exec(intentKey.trim()) ?? [];
     if (!digits) throw new UsageError("`intent_key` must hold one line: `ed25519:` or `p256:` and 64 hex digits");
@@ -60,7 +60,7 @@ export class Profile {
     [this.names, this.endpoints, this.#tls] = [{ tenant, client, cluster }, [...endpoints], { ca, cert, key }];
   }
 
-  /** Reads a profile; without a path, that of TALLY_PROFILE, or client/profile.toml. */
+  /** Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml. */
   static load(path: string = process.env.TALLY_PROFILE || "client/profile.toml"): Profile {
     const source = read(path, false);
     let table: Record<string, unknown>;
@@ -70,11 +70,11 @@ export class Profile {
       const { line, column, message } = error as TomlError;
       throw new UsageError(`${path}:${line}:${column}: ${message.split("\n")[0]}`);
     }
-    const unknown = Object.keys(table).find((name) => name !== "endpoints" && !TEXTS.includes(name));
+    const unknown = Object.keys(table).find((name) => name !== "endpoints" && !STRING_FIELDS.includes(name));
     if (unknown) throw new UsageError(`${path}: unknown field \`${unknown}\``);
     const text = (name: string): string => {
       const value = table[name];
-      if (typeof value !== "string") throw new UsageError(`${path}: \`${name}\` is missing, or is no text in quotes`);
+      if (typeof value !== "string") throw new UsageError(`${path}: \`${name}\` is missing or is not a string`);
       return value;
     };
     const file = (name: string) => read(resolve(dirname(path), text(name)), name.endsWith("key"));
@@ -105,9 +105,9 @@ function read(path: string, isSecret: boolean): string {
   let file: number | undefined;
   try {
     file = openSync(path, "r");
-    const { mode: whole, uid } = fstatSync(file);
-    const mode = (whole & 0o7777).toString(8).padStart(4, "0");
-    // systemd's credentials and the secrets of Kubernetes are root's, with mode 0440.
+    const { mode: rawMode, uid } = fstatSync(file);
+    const mode = (rawMode & 0o7777).toString(8).padStart(4, "0");
+    // systemd credentials and Kubernetes secrets are owned by root, with mode 0440.
     const isPrivate = ["0400", "0600"].includes(mode) || (mode === "0440" && uid === 0) || process.platform === "win32";
     if (isSecret && !isPrivate) {
       throw new UsageError(`${path} holds a private key but has mode ${mode}; run: chmod 0400 ${path}`);

@@ -21,7 +21,7 @@ import { TallyError } from "./errors.js";
 import { type Hex, json, type Key, signature } from "./evm.js";
 import { Kind, type Options } from "./intent.js";
 
-/** viem handles errors of its own class only, so ours are the `cause`: `error.walk((e) => e instanceof Denied)`. */
+/** Creates an account. Errors are wrapped in viem's `BaseError`: use `error.walk((e) => e instanceof Denied)`. */
 export function tallyAccount(client: Client, key: Key, options: Options = {}): LocalAccount {
   const sign = (kind: Kind, content: Uint8Array, hash: Hex, chainId?: unknown) => {
     const recover = (signed: Hex) => recoverAddress({ hash, signature: signed });

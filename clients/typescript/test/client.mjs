@@ -1,4 +1,4 @@
-// The installed package against the vectors, scripted servers, a real cluster and a chain. ../../test/packages.py runs it.
+// Tests the installed package against vectors, mock servers, a cluster and a chain. Run by ../../test/packages.py.
 
 import assert from "node:assert/strict";
 import { execFile, execFileSync } from "node:child_process";
@@ -16,23 +16,26 @@ import * as ethers from "ethers";
 import * as viem from "viem";
 import { mainnet } from "viem/chains";
 
-const world = JSON.parse(process.env.WORLD);
+const fixture = JSON.parse(process.env.FIXTURE);
 const [VENDOR, USDC] = ["0x70997970C51812dc3A010C7d01b50e0d17dc79C8", "0xA0b86991c6218b36c1d19D4a2e9Eb0cE3606eB48"];
-const [hot, said, mail] = ["hot", "said", "mail"].map((key) => ({ key, address: world.keys[key].evm_address }));
-const fast = Buffer.from(world.keys.fast.public_key, "hex");
+const [hot, personal, mail] = ["hot", "personal", "mail"].map((key) => ({
+  key,
+  address: fixture.keys[key].evm_address,
+}));
+const fast = Buffer.from(fixture.keys.fast.public_key, "hex");
 /** The machine may be busy. */
-const PATIENT = { timeoutMs: 180_000 };
+const LONG_TIMEOUT = { timeoutMs: 180_000 };
 
 const client = tally.Client.fromProfile();
-const signer = new TallySigner(client, hot, null, PATIENT);
-const read = (path) => readFileSync(`${world.cluster}/${path}`, "utf8");
-const profile = (more) =>
+const signer = new TallySigner(client, hot, null, LONG_TIMEOUT);
+const read = (path) => readFileSync(`${fixture.cluster}/${path}`, "utf8");
+const profile = (overrides) =>
   new tally.Profile({
     ...client.profile.names,
     ...client.profile.tls(),
     endpoints: client.profile.endpoints,
     intentKey: read("client/intent.key"),
-    ...more,
+    ...overrides,
   });
 const usdc = (whole, nonce) => ({
   chainId: 1,
@@ -44,112 +47,121 @@ const usdc = (whole, nonce) => ({
   maxPriorityFeePerGas: 1n,
 });
 
-async function say(verdict, id, person) {
-  const words = [verdict, id, "--key", `${world.cluster}/client/people/${person}.key`, "--yes"];
-  assert.ifError(await new Promise((done) => execFile(world.tally, words, done)));
+async function decide(verdict, id, approver) {
+  const args = [verdict, id, "--key", `${fixture.cluster}/client/people/${approver}.key`, "--yes"];
+  assert.ifError(await new Promise((done) => execFile(fixture.tally, args, done)));
 }
 
-/** A server that refuses with these words, and then signs; for null, a port where nobody listens. */
-async function scripted(words, retryAfterMs, seen) {
+/** Starts a server that returns these error codes, then succeeds. For null, returns a closed port. */
+async function mockNode(reasons, retryAfterMs, seen) {
   const message = (...parts) =>
     parts.reduce((writer, [field, part]) => writer.tag(field, 2).bytes(Buffer.from(part)), new BinaryWriter()).finish();
   const detail = (name, value) => [3, message([1, `type.googleapis.com/google.rpc.${name}`], [2, value])];
   const tls = { key: read("node-1/node.key"), cert: read("node-1/node.pem"), ca: read("ca.pem"), requestCert: true };
-  const server = createSecureServer(tls, async (request, answer) => {
+  const server = createSecureServer(tls, async (request, response) => {
     const body = Buffer.concat(await request.toArray()).toString("hex");
-    const word = request.url.endsWith("/Sign") ? words[seen.push(body) - 1] : "MALFORMED";
-    answer.setHeader("content-type", "application/grpc");
-    if (!word) return answer.addTrailers({ "grpc-status": "0" }) ?? answer.end(Buffer.alloc(5));
-    const details = [detail("ErrorInfo", message([1, word], [2, "tally"]))];
+    const reason = request.url.endsWith("/Sign") ? reasons[seen.push(body) - 1] : "MALFORMED";
+    response.setHeader("content-type", "application/grpc");
+    if (!reason) return response.addTrailers({ "grpc-status": "0" }) ?? response.end(Buffer.alloc(5));
+    const details = [detail("ErrorInfo", message([1, reason], [2, "tally"]))];
     const delay = new BinaryWriter().tag(2, 0).int32((retryAfterMs ?? 0) * 1e6);
     if (retryAfterMs) details.push(detail("RetryInfo", message([1, delay.finish()])));
     const status = Buffer.concat([Buffer.of(8, 13), message(...details)]);
-    answer.writeHead(200, { "grpc-status": "13", "grpc-status-details-bin": status.toString("base64") }).end();
+    response.writeHead(200, { "grpc-status": "13", "grpc-status-details-bin": status.toString("base64") }).end();
   });
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   const { port } = server.address();
-  if (!words) server.close();
+  if (!reasons) server.close();
   return `https://127.0.0.1:${port}`;
 }
 
 after(() => client.close());
 
-test("the vectors' intents", () => {
-  const own = profile({ intentKey: `ed25519:${"07".repeat(32)}` });
-  for (const { content, request_id: requestId, valid_for_ms: validForMs, note, now_ms, ...one } of world.intents) {
-    const order = { ...one, content: Buffer.from(content, "hex") };
-    const { bytes } = tally.seal(own, order, { requestId, note, validForMs }, now_ms);
-    assert.equal(Buffer.from(bytes).toString("hex"), one.envelope);
+test("intents match the test vectors", () => {
+  const custom = profile({ intentKey: `ed25519:${"07".repeat(32)}` });
+  for (const { content, request_id: requestId, valid_for_ms: validForMs, note, now_ms, ...vector } of fixture.intents) {
+    const params = { ...vector, content: Buffer.from(content, "hex") };
+    const { bytes } = tally.signIntent(custom, params, { requestId, note, validForMs }, now_ms);
+    assert.equal(Buffer.from(bytes).toString("hex"), vector.envelope);
   }
 });
 
-test("the vectors' calls", async () => {
+test("deprecated names still work", () => {
+  assert.equal(tally.seal, tally.signIntent);
+  const { sentence, description } = new tally.Refused("FROZEN", "text");
+  assert.deepEqual([sentence, description], ["text", "text"]);
+  assert.match(readFileSync(new URL("index.d.ts", import.meta.resolve("@tigertally/client")), "utf8"), /type Order\b/);
+});
+
+test("retries match the test vectors", async () => {
   const kinds = { denied: tally.Denied, approval: tally.NeedsApproval, unavailable: tally.Unavailable, other: Error };
-  for (const one of world.calls) {
-    const seen = one.nodes.map(() => []);
-    const endpoints = await Promise.all(one.nodes.map((words, at) => scripted(words, one.retry_after_ms, seen[at])));
-    const own = new tally.Client(profile({ endpoints }));
-    const ends = await own
+  for (const vector of fixture.calls) {
+    const seen = vector.nodes.map(() => []);
+    const endpoints = await Promise.all(
+      vector.nodes.map((reasons, at) => mockNode(reasons, vector.retry_after_ms, seen[at])),
+    );
+    const custom = new tally.Client(profile({ endpoints }));
+    const ends = await custom
       .sign({ key: "fast", kind: tally.Kind.Message, content: fast }, () => true)
       .then(
         () => "signed",
         (error) => `${Object.keys(kinds).find((kind) => error instanceof kinds[kind])} ${error.reason}`,
       );
-    own.close();
-    assert.deepEqual([ends, seen.map(({ length }) => length)], [one.ends, one.sends], one.name);
+    custom.close();
+    assert.deepEqual([ends, seen.map(({ length }) => length)], [vector.ends, vector.sends], vector.name);
     assert(new Set(seen.flat()).size <= 1, "always the same envelope");
   }
 });
 
-test("an unfinished request is taken up with its envelope", async () => {
+test("a retry of an unfinished request reuses its envelope", async () => {
   const [seen, requestId] = [[], randomUUID()];
-  const own = new tally.Client(profile({ endpoints: [await scripted(["VOTERS", "VOTERS"], 0, seen)] }));
-  const ask = () => own.sign({ key: "fast", kind: tally.Kind.Message, content: fast }, () => true, { requestId });
-  await assert.rejects(ask(), tally.Unavailable);
-  await ask().finally(() => own.close());
+  const custom = new tally.Client(profile({ endpoints: [await mockNode(["VOTERS", "VOTERS"], 0, seen)] }));
+  const sign = () => custom.sign({ key: "fast", kind: tally.Kind.Message, content: fast }, () => true, { requestId });
+  await assert.rejects(sign(), tally.Unavailable);
+  await sign().finally(() => custom.close());
   assert.deepEqual(seen, Array(3).fill(seen[0]));
 });
 
-test("a key of P-256 signs with a low s, and no key is printed", () => {
-  const own = profile({ intentKey: `p256:${"07".repeat(32)}` });
-  const spki = Buffer.from(`3039301306072a8648ce3d020106082a8648ce3d030107032200${own.keyId.slice(5)}`, "hex");
+test("P-256 signatures have a low s, and keys are not printed", () => {
+  const custom = profile({ intentKey: `p256:${"07".repeat(32)}` });
+  const spki = Buffer.from(`3039301306072a8648ce3d020106082a8648ce3d030107032200${custom.keyId.slice(5)}`, "hex");
   const key = createPublicKey({ key: spki, format: "der", type: "spki" });
   for (let n = 0; n < 32; n++) {
-    const signature = own.sign(fast);
+    const signature = custom.sign(fast);
     assert(signature[32] < 0x80 && verify("sha256", fast, { key, dsaEncoding: "ieee-p1363" }, signature));
   }
   assert.doesNotMatch(inspect(signer, { depth: 9 }), /PRIVATE/);
 });
 
 test("an id is signed once, and results are checked", async () => {
-  const only = signer.with({ requestId: randomUUID() });
-  const raw = await only.signTransaction(usdc(5, 200));
-  assert.equal(await only.signTransaction(usdc(5, 200)), raw);
-  await assert.rejects(only.signTransaction(usdc(6, 200)), { reason: "REQUEST_ID_CONFLICT" });
-  const wrong = new TallySigner(client, { key: "hot", address: VENDOR }, null, PATIENT);
+  const fixedId = signer.with({ requestId: randomUUID() });
+  const raw = await fixedId.signTransaction(usdc(5, 200));
+  assert.equal(await fixedId.signTransaction(usdc(5, 200)), raw);
+  await assert.rejects(fixedId.signTransaction(usdc(6, 200)), { reason: "REQUEST_ID_CONFLICT" });
+  const wrong = new TallySigner(client, { key: "hot", address: VENDOR }, null, LONG_TIMEOUT);
   await assert.rejects(wrong.signTransaction(usdc(5, 201)), tally.WrongAnswer);
   const denied = await signer.signTransaction(usdc(5000, 202)).catch((error) => error);
   assert(denied instanceof tally.Denied && denied.metadata.rule === "payouts-small", denied);
 });
 
-test("persons approve and reject, and a client cancels", async () => {
-  const waiting = async (nonce) => {
-    const waits = await signer.signTransaction(usdc(1500, nonce)).catch((error) => error);
-    assert(waits instanceof tally.NeedsApproval, waits);
-    const { requestId } = waits;
+test("requests can be approved, rejected and cancelled", async () => {
+  const submitForApproval = async (nonce) => {
+    const pending = await signer.signTransaction(usdc(1500, nonce)).catch((error) => error);
+    assert(pending instanceof tally.NeedsApproval, pending);
+    const { requestId } = pending;
     return [requestId, () => signer.with({ requestId, waitMs: 180_000 }).signTransaction(usdc(1500, nonce))];
   };
-  const [id, result] = await waiting(210);
-  const [raw] = await Promise.all([result(), say("approve", id, "alice").then(() => say("approve", id, "bob"))]);
+  const [id, result] = await submitForApproval(210);
+  const [raw] = await Promise.all([result(), decide("approve", id, "alice").then(() => decide("approve", id, "bob"))]);
   assert.equal(ethers.Transaction.from(raw).from, hot.address);
-  const [[rejected, first], [cancelled, second]] = [await waiting(211), await waiting(212)];
-  await Promise.all([say("reject", rejected, "bob"), client.cancel(cancelled)]);
+  const [[rejected, first], [cancelled, second]] = [await submitForApproval(211), await submitForApproval(212)];
+  await Promise.all([decide("reject", rejected, "bob"), client.cancel(cancelled)]);
   await assert.rejects(first(), { reason: "REJECTED" });
   await assert.rejects(second(), { reason: "CANCELLED" });
 });
 
-test("a chain takes what viem sends, and viem passes a denial on", async () => {
-  const [account, transport] = [tallyAccount(client, hot, PATIENT), viem.http(world.chain)];
+test("the chain accepts viem transactions, and viem propagates denials", async () => {
+  const [account, transport] = [tallyAccount(client, hot, LONG_TIMEOUT), viem.http(fixture.chain)];
   const wallet = viem.createWalletClient({ account, chain: mainnet, transport }).extend(viem.publicActions);
   for (const fees of [{}, { gasPrice: 10n ** 10n }]) {
     const hash = await wallet.sendTransaction({ to: VENDOR, value: 10n ** 15n, ...fees });
@@ -163,22 +175,22 @@ test("a chain takes what viem sends, and viem passes a denial on", async () => {
 test("both libraries sign messages and typed data, and the other one verifies", async () => {
   const [domain, message] = [{ name: "x", chainId: 1 }, { n: 2n ** 70n + 1n }];
   const data = { domain, types: { Mail: [{ name: "n", type: "uint256" }] }, primaryType: "Mail", message };
-  let signature = await new TallySigner(client, said, null, PATIENT).signMessage("你好");
-  assert(await viem.verifyMessage({ address: said.address, message: "你好", signature }));
-  signature = await new TallySigner(client, mail, null, PATIENT).signTypedData(domain, data.types, message);
+  let signature = await new TallySigner(client, personal, null, LONG_TIMEOUT).signMessage("你好");
+  assert(await viem.verifyMessage({ address: personal.address, message: "你好", signature }));
+  signature = await new TallySigner(client, mail, null, LONG_TIMEOUT).signTypedData(domain, data.types, message);
   assert(await viem.verifyTypedData({ address: mail.address, ...data, signature }));
-  signature = await tallyAccount(client, said, PATIENT).signMessage({ message: { raw: "0x6869" } });
-  assert.equal(ethers.verifyMessage("hi", signature), said.address);
-  signature = await tallyAccount(client, mail, PATIENT).signTypedData(data);
+  signature = await tallyAccount(client, personal, LONG_TIMEOUT).signMessage({ message: { raw: "0x6869" } });
+  assert.equal(ethers.verifyMessage("hi", signature), personal.address);
+  signature = await tallyAccount(client, mail, LONG_TIMEOUT).signTypedData(data);
   assert.equal(ethers.verifyTypedData(domain, data.types, message, signature), mail.address);
 });
 
-test("a node that hangs is left", async () => {
-  await client.signMessage("fast", fast, Buffer.from("before"), PATIENT);
-  const pid = Number(execFileSync("pgrep", ["--full", `tallyd --config ${world.cluster}/node-1/node.toml$`]));
+test("the client fails over from an unresponsive node", async () => {
+  await client.signMessage("fast", fast, Buffer.from("before"), LONG_TIMEOUT);
+  const pid = Number(execFileSync("pgrep", ["--full", `tallyd --config ${fixture.cluster}/node-1/node.toml$`]));
   process.kill(pid, "SIGSTOP");
   try {
-    assert.equal((await client.signMessage("fast", fast, Buffer.from("meanwhile"), PATIENT)).rule, "messages");
+    assert.equal((await client.signMessage("fast", fast, Buffer.from("meanwhile"), LONG_TIMEOUT)).rule, "messages");
   } finally {
     process.kill(pid, "SIGCONT");
   }

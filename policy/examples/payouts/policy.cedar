@@ -1,5 +1,5 @@
-// Small payouts in USDC to known vendors, by day. The fee, in the chain's own coin, is bounded too: a client that went
-// astray could else burn what the key holds.
+// Small daytime payouts in USDC to known vendors. The fee, in the native coin, is also capped. Otherwise a faulty
+// or compromised client could spend the key's balance on fees.
 
 @id("payouts-small")
 permit (principal in Group::"payouts", action == Action::"sign", resource == Key::"hot")

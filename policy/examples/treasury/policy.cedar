@@ -1,5 +1,5 @@
-// What is permitted. All else is denied, and a forbid wins over every permit. Amounts are in whole units; the fee is the
-// most that a transaction can cost, in the chain's own coin. limits.toml says how much of it in a day.
+// Requests are denied by default, and a forbid overrides every permit. Amounts are in whole units. The fee is the
+// maximum cost of a transaction, in the native coin. Daily totals are capped in limits.toml.
 
 @id("payouts-small")
 @description("Small payouts in USDC to vendors whom we know. Nobody is asked.")
@@ -23,7 +23,7 @@ forbid (principal, action == Action::"sign", resource == Key::"hot") when { cont
 @id("never-to-these")
 forbid (principal, action == Action::"sign", resource) when { context.tx.to in List::"blocked" };
 
-// Leave to move value is asked for as an action of its own: a rule for `sign` never gives any.
+// Allowances have their own action. A rule for `sign` never permits them.
 
 @id("approve-vendors")
 @description("A vendor may collect a little by itself.")
@@ -79,7 +79,7 @@ when { context.typed.chain == "eip155:1" && context.typed.domain == "Vendor" && 
        && context.typed.contract == Address::"0x70997970c51812dc3a010c7d01b50e0d17dc79c8"
        && context.typed.primary == "Session" && context.typed.fields.contains("purpose=invoices") };
 
-// Whoever may stop things keeps that until what takes it away has waited: give it to clients in several hands.
+// Revoking the right to freeze or veto is time-locked. Grant it to several independently controlled clients.
 
 @id("operators-stop-keys")
 @description("One key of their own tenant at a time; \"all\" would be everything, of every tenant.")

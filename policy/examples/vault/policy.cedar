@@ -1,4 +1,4 @@
-// A reserve that is kept in a vault (ERC-4626). What is not named here is denied, as in any bundle: `mint` and `redeem` too.
+// A reserve held in an ERC-4626 vault. Calls that no rule permits are denied, including `mint` and `redeem`.
 
 @id("keep")
 @description("Up to 5,000 into the vault, for the key itself.")

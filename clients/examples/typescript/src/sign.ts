@@ -1,7 +1,7 @@
-// Asks a Tigertally cluster for a signed EVM transaction, with @grpc/grpc-js and the .proto files alone.
+// Signs an EVM transaction with a Tigertally cluster, using only @grpc/grpc-js and the .proto files.
 //
-// What it shows, in the order in which proto/tally/v1/types.proto specifies it: the unsigned transaction, the intent, its DSSE
-// envelope with the client's Ed25519 signature, the call, and why it was refused. Prints the raw signed transaction.
+// The steps follow proto/tally/v1/types.proto: encode the transaction, build the intent, sign its DSSE envelope with the
+// client's Ed25519 key, call a node, and decode any error. Prints the raw signed transaction.
 
 import { createPrivateKey, type KeyObject, randomBytes, sign } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import loader, { type MessageTypeDefinition } from "@grpc/proto-loader";
 const PAYLOAD_TYPE = "application/vnd.tally.intent.v1+protobuf";
 const ACTION_SIGN = 1, KIND_EVM_TRANSACTION = 1, PURPOSE_TRANSACTION = 1;
 
-// The same bytes may be sent again to another node: the request id names one signature for ever.
+// Resending the same bytes to another node is safe, because each request ID is signed at most once.
 const TRY_NEXT_NODE = [grpc.status.UNAVAILABLE, grpc.status.ABORTED, grpc.status.DEADLINE_EXCEEDED];
 
 type Item = Buffer | Item[];
@@ -36,7 +36,7 @@ const hex = (text: string): Buffer => Buffer.from(text.replace(/^0x/, ""), "hex"
 
 const { values: arg } = parseArgs({
   options: {
-    profile: { type: "string" }, // profile.toml, as `tally` takes it
+    profile: { type: "string" }, // the profile.toml that `tally` uses
     proto: { type: "string" }, // the directory proto/ of this repository
     key: { type: "string" },
     to: { type: "string" },
@@ -44,13 +44,13 @@ const { values: arg } = parseArgs({
     chain: { type: "string", default: "1" },
     nonce: { type: "string", default: "0" },
     value: { type: "string", default: "0" },
-    gas: { type: "string", default: "300000" }, // most that is used; what is left over is not paid
-    fee: { type: "string", default: "20000000000" }, // most paid for a unit of gas, in wei
+    gas: { type: "string", default: "300000" }, // gas limit; unused gas is not charged
+    fee: { type: "string", default: "20000000000" }, // maximum fee per gas, in wei
     tip: { type: "string", default: "1000000000" },
   },
 });
 
-function given(name: "profile" | "proto" | "key" | "to"): string {
+function required(name: "profile" | "proto" | "key" | "to"): string {
   const value = arg[name];
   if (value === undefined) {
     console.error(`--${name} is missing`);
@@ -59,8 +59,8 @@ function given(name: "profile" | "proto" | "key" | "to"): string {
   return value;
 }
 
-/** A profile is flat TOML: strings, and one list of strings, which JSON reads alike. */
-function profileOf(file: string): Record<string, string> & { endpoints: string[] } {
+/** A profile is flat TOML whose values (strings and one list of strings) are also valid JSON. */
+function readProfile(file: string): Record<string, string> & { endpoints: string[] } {
   const lines = readFileSync(file, "utf8").split("\n").filter((line) => line.includes("="));
   const pairs = lines.map((line) => [line.slice(0, line.indexOf("=")).trim(), JSON.parse(line.slice(line.indexOf("=") + 1))]);
   return Object.fromEntries(pairs);
@@ -71,10 +71,10 @@ function unsignedTransaction(): Buffer {
   const [chain, nonce, tip, fee, gas, value] = [arg.chain, arg.nonce, arg.tip, arg.fee, arg.gas, arg.value].map((n) =>
     number(BigInt(n!)),
   ) as [Buffer, Buffer, Buffer, Buffer, Buffer, Buffer];
-  return Buffer.concat([Buffer.from([2]), rlp([chain, nonce, tip, fee, gas, hex(given("to")), value, hex(arg.data!), []])]);
+  return Buffer.concat([Buffer.from([2]), rlp([chain, nonce, tip, fee, gas, hex(required("to")), value, hex(arg.data!), []])]);
 }
 
-/** The file holds the 32 bytes of the seed; Node wants them in PKCS#8 (RFC 8410). */
+/** Wraps the file's 32-byte seed in PKCS#8 (RFC 8410), as Node requires. */
 function intentKey(file: string): KeyObject {
   const [kind, digits] = readFileSync(file, "utf8").trim().split(":");
   if (kind !== "ed25519") throw new Error(`${file}: this example signs with Ed25519 keys only, not ${kind}`);
@@ -82,23 +82,23 @@ function intentKey(file: string): KeyObject {
   return createPrivateKey({ key: der, format: "der", type: "pkcs8" });
 }
 
-const include = [given("proto"), join(given("proto"), "..", "clients", "examples")];
+const include = [required("proto"), join(required("proto"), "..", "clients", "examples")];
 const options = { includeDirs: include, keepCase: true, longs: String, defaults: true };
 const definition = loader.loadSync(["tally/v1/signing.proto", "errors.proto"], options);
 const message = (name: string) => definition[name] as MessageTypeDefinition<object, object>;
 
-const profile = profileOf(given("profile"));
-const beside = (name: string) => join(dirname(given("profile")), profile[name]!);
+const profile = readProfile(required("profile"));
+const profilePath = (name: string) => join(dirname(required("profile")), profile[name]!);
 
 function intent(): Buffer {
   const now = Date.now();
-  // Defaults are left out, as the encoding wants it: what is not named here.
+  // The canonical encoding omits default values, so do not list such fields here.
   return message("tally.v1.IntentBody").serialize({
     request_id: randomBytes(16),
     tenant: profile["tenant"],
     client: profile["client"],
     action: ACTION_SIGN,
-    key: given("key"),
+    key: required("key"),
     kind: KIND_EVM_TRANSACTION,
     chain: `eip155:${arg.chain}`,
     content: unsignedTransaction(),
@@ -121,7 +121,7 @@ interface Signed {
 }
 
 function call(endpoint: string, request: object): Promise<Signed> {
-  const [ca, key, cert] = ["ca", "key", "cert"].map((name) => readFileSync(beside(name))) as [Buffer, Buffer, Buffer];
+  const [ca, key, cert] = ["ca", "key", "cert"].map((name) => readFileSync(profilePath(name))) as [Buffer, Buffer, Buffer];
   const Service = (grpc.loadPackageDefinition(definition) as any).tally.v1.SigningService;
   const client = new Service(endpoint.replace("https://", ""), grpc.credentials.createSsl(ca, key, cert));
   return new Promise((resolve, reject) =>
@@ -133,8 +133,8 @@ function call(endpoint: string, request: object): Promise<Signed> {
   );
 }
 
-/** The reason, its sentence, and facts such as the rule. */
-function why(error: grpc.ServiceError): string {
+/** Formats the error code, the message, and metadata such as the rule. */
+function describeError(error: grpc.ServiceError): string {
   const trailer = error.metadata.get("grpc-status-details-bin")[0];
   const status = Buffer.isBuffer(trailer) ? (message("tally.examples.Status").deserialize(trailer) as any) : { details: [] };
   const detail = status.details.find((d: any) => d.type_url?.endsWith("/google.rpc.ErrorInfo"));
@@ -143,7 +143,7 @@ function why(error: grpc.ServiceError): string {
   return `${info.reason}: ${error.details} ${JSON.stringify(info.metadata)}`;
 }
 
-const request = { intent: envelope(intent(), intentKey(beside("intent_key"))) };
+const request = { intent: envelope(intent(), intentKey(profilePath("intent_key"))) };
 let failed: grpc.ServiceError | undefined;
 for (const endpoint of profile.endpoints) {
   try {
@@ -156,5 +156,5 @@ for (const endpoint of profile.endpoints) {
     if (!TRY_NEXT_NODE.includes(failed.code)) break;
   }
 }
-console.error(failed === undefined ? "the profile names no endpoint" : why(failed));
+console.error(failed === undefined ? "the profile has no endpoints" : describeError(failed));
 process.exit(failed?.code === grpc.status.PERMISSION_DENIED ? 3 : 1);

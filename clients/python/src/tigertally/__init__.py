@@ -1,8 +1,8 @@
-"""Client of Tigertally. Accounts for Ethereum are in `tigertally.evm`."""
+"""Tigertally client. Ethereum accounts are in `tigertally.evm`."""
 
 from .client import Client, Request, Signed
 from .errors import Denied, NeedsApproval, Refused, TallyError, Unavailable, Unreachable, UsageError, WrongAnswer
-from .intent import Intent, Kind, Options, Order
+from .intent import Intent, Kind, Options, Order, RequestParams, SignedIntent
 from .profile import Profile
 
 __all__ = [
@@ -16,7 +16,9 @@ __all__ = [
     "Profile",
     "Refused",
     "Request",
+    "RequestParams",
     "Signed",
+    "SignedIntent",
     "TallyError",
     "Unavailable",
     "Unreachable",

@@ -1,4 +1,4 @@
-"""The messages of proto/tally/v1, from its descriptor set: generated code would refuse any older protobuf."""
+"""Loads proto/tally/v1 from its descriptor set, because generated code rejects older protobuf runtimes."""
 
 from importlib.resources import files
 from typing import Any
@@ -11,10 +11,10 @@ for _file in descriptor_pb2.FileDescriptorSet.FromString((files("tigertally") / 
 
 
 def message(name: str) -> Any:
-    """The class of a message."""
+    """Returns the class of the named message."""
     return message_factory.GetMessageClass(_POOL.FindMessageTypeByName(f"tally.v1.{name}"))
 
 
 def encode(name: str, /, **fields: object) -> bytes:
-    """Ascending fields and no defaults, which is the only encoding of a signed body that nodes take."""
+    """Encodes canonically, as nodes require for signed bodies: fields in ascending order, defaults omitted."""
     return bytes(message(name)(**fields).SerializeToString(deterministic=True))

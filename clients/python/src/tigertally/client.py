@@ -1,4 +1,4 @@
-"""Asks for signatures, waits for persons, and takes requests back."""
+"""Requests signatures, waits for approvals, and cancels requests."""
 
 import os
 import time
@@ -15,27 +15,27 @@ from .errors import NeedsApproval, Refused, TallyError, Unavailable, WrongAnswer
 from .intent import (
     ACTION_SIGN,
     CANCELLATION_TYPE,
-    USUAL_SECONDS,
-    Intent,
+    DEFAULT_VALIDITY_SECONDS,
     Kind,
     Options,
-    Order,
+    RequestParams,
+    SignedIntent,
     envelope,
     id_bytes,
-    seal,
+    sign_intent,
 )
 from .profile import Profile
 
-# Seconds for all attempts at a signature, for one reading at one node, and between two looks at a request that waits.
+# The total signing timeout, the timeout of one read, and the polling interval for pending requests.
 _SIGN_SECONDS, _READ_SECONDS, _POLL_SECONDS = 45.0, 5.0, 1.0
-# Intents that are kept after `Unavailable`, the oldest giving way: only the very same envelope takes a request up again.
+# Number of recent intents cached after `Unavailable`. Only the identical envelope can resume a request.
 _UNFINISHED_MAX = 1024
 _STATES = {1: "received", 2: "refused", 3: "completed", 4: "waiting"}
 
 
 @dataclass(frozen=True)
 class Signed:
-    """A result, as `SignResponse` of signing.proto has it. A signature may be a credential, so it is not printed."""
+    """A signing result (`SignResponse` in signing.proto). `repr` omits signatures, which may be credentials."""
 
     request_id: str
     rule: str
@@ -47,7 +47,7 @@ class Signed:
 
 @dataclass(frozen=True)
 class Request:
-    """A request as the node has it that knows most. `state` is received, waiting, completed or refused."""
+    """The most advanced status that any node reports. `state` is received, waiting, completed or refused."""
 
     request_id: str
     key: str
@@ -62,11 +62,11 @@ Check = Callable[[Signed], bool]
 
 
 class Client:
-    """Threads may share one. It connects when it first has to."""
+    """A thread-safe client that connects on first use."""
 
     def __init__(self, profile: Profile) -> None:
         self.profile, self._nodes = profile, Nodes(profile)
-        self._unfinished: dict[str, tuple[Order, Intent]] = {}
+        self._unfinished: dict[str, tuple[RequestParams, SignedIntent]] = {}
 
     @classmethod
     def from_profile(cls, path: str | os.PathLike[str] | None = None) -> Self:
@@ -81,57 +81,65 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def sign(self, order: Order, check: Check, **options: Unpack[Options]) -> Signed:
-        """Signs, or raises why not. `check` says whether a result is the key's signature of just this order: one bad
-        node can answer anything, and a request id may have been used for something else."""
-        intent = seal(self.profile, order, options)
-        if (earlier := self._unfinished.pop(intent.request_id, None)) and earlier[0] == order:
+    def sign(self, order: RequestParams, check: Check, **options: Unpack[Options]) -> Signed:
+        """Requests a signature, and raises `TallyError` on failure.
+
+        `check` must verify that the result is the key's signature over exactly this content. A malicious node can
+        return anything, and the request ID may already have been used for other content.
+        """
+        params = order  # The argument keeps its released name for callers that pass it by keyword.
+        intent = sign_intent(self.profile, params, options)
+        if (earlier := self._unfinished.pop(intent.request_id, None)) and earlier[0] == params:
             intent = earlier[1]
-        elif options.get("valid_for", options.get("wait", 0)) > USUAL_SECONDS:
-            short = seal(self.profile, order, options | {"request_id": intent.request_id, "valid_for": USUAL_SECONDS})
-            intent = intent if self._may_ask_persons(order, short) else short
+        elif options.get("valid_for", options.get("wait", 0)) > DEFAULT_VALIDITY_SECONDS:
+            short = sign_intent(
+                self.profile, params, options | {"request_id": intent.request_id, "valid_for": DEFAULT_VALIDITY_SECONDS}
+            )
+            intent = intent if self._may_need_approval(params, short) else short
         try:
-            return self._obtain(order, intent, check, options)
+            return self._submit(params, intent, check, options)
         except TallyError as error:
             error.request_id = intent.request_id
             raise
 
-    def _may_ask_persons(self, order: Order, intent: Intent) -> bool:
-        """Nodes take a long request only if it does, and to find out by trying would put a refusal into their logs."""
+    def _may_need_approval(self, params: RequestParams, intent: SignedIntent) -> bool:
+        """Nodes allow a long validity only if approval is required. Simulating first avoids logging an error."""
         request = encode("SimulateRequest", intent=message("Envelope").FromString(intent.envelope).payload)
         try:
-            return bool(self._nodes.call(order.key, "Simulate", request, _READ_SECONDS).judgement.verdict != "permit")
+            return bool(self._nodes.call(params.key, "Simulate", request, _READ_SECONDS).judgement.verdict != "permit")
         except Refused:
             return True
 
-    def _obtain(self, order: Order, intent: Intent, check: Check, options: Options) -> Signed:
+    def _submit(self, params: RequestParams, intent: SignedIntent, check: Check, options: Options) -> Signed:
         request = encode("SignRequest", intent=message("Envelope").FromString(intent.envelope))
-        wrong: TallyError = WrongAnswer(f"the result is not the signature of this order by the pinned key {order.key}")
+        mismatch: TallyError = WrongAnswer(
+            f"the result is not a signature over this request by the pinned key {params.key}"
+        )
         try:
-            answer = self._nodes.call(order.key, "Sign", request, options.get("timeout", _SIGN_SECONDS))
-            signed = _signed(intent.request_id, answer)
+            response = self._nodes.call(params.key, "Sign", request, options.get("timeout", _SIGN_SECONDS))
+            signed = _decode_signed(intent.request_id, response)
         except Unavailable:
-            self._unfinished[intent.request_id] = (order, intent)
+            self._unfinished[intent.request_id] = (params, intent)
             for oldest in list(self._unfinished)[:-_UNFINISHED_MAX]:
                 self._unfinished.pop(oldest, None)
             raise
         except Refused as error:
-            if error.reason == "VALIDITY_TOO_LONG" and options.get("valid_for") != USUAL_SECONDS:
-                # No rule asks persons after all. This refusal leaves the id free.
-                options = options | {"request_id": intent.request_id, "valid_for": USUAL_SECONDS}
-                return self._obtain(order, seal(self.profile, order, options), check, options)
-            # A repeated id has other times than at first, so it is another intent to the nodes.
+            if error.reason == "VALIDITY_TOO_LONG" and options.get("valid_for") != DEFAULT_VALIDITY_SECONDS:
+                # No rule requires approval after all. This error does not consume the request ID.
+                options = options | {"request_id": intent.request_id, "valid_for": DEFAULT_VALIDITY_SECONDS}
+                return self._submit(params, sign_intent(self.profile, params, options), check, options)
+            # A retry has new timestamps, so the nodes see a different intent with the same ID.
             if error.reason == "REQUEST_ID_CONFLICT":
-                wrong = error
+                mismatch = error
             elif not (isinstance(error, NeedsApproval) and options.get("wait")):
                 raise
             signed = self._wait(intent.request_id, options.get("wait", 0))
         if not check(signed):
-            raise wrong
+            raise mismatch
         return signed
 
     def sign_message(self, key: str, public_key: bytes, content: bytes, **options: Unpack[Options]) -> Signed:
-        """With an Ed25519 key for messages, whose public key is the one of your own configuration."""
+        """Signs with an Ed25519 message key. Take `public_key` from your own configuration, not from a node."""
         public = Ed25519PublicKey.from_public_bytes(public_key)
 
         def verifies(signed: Signed) -> bool:
@@ -141,76 +149,80 @@ class Client:
                 return False
             return True
 
-        return self.sign(Order(key, Kind.MESSAGE, content), verifies, **options)
+        return self.sign(RequestParams(key, Kind.MESSAGE, content), verifies, **options)
 
     def _wait(self, request_id: str, seconds: float) -> Signed:
-        until = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
         while True:
             try:
-                known = self.request(request_id)
-                if known.signed:
-                    return known.signed
-                if known.state == "refused":
-                    raise refusal(known.reason, "The request has ended without a signature.", {}, "")
-                trouble = _not_yet(known)
+                status = self.request(request_id)
+                if status.signed:
+                    return status.signed
+                if status.state == "refused":
+                    raise refusal(status.reason, "The request has ended without a signature.", {}, "")
+                last_error = _pending_error(status)
             except Unavailable as error:
-                trouble = error
-            if time.monotonic() >= until:
-                raise trouble
-            time.sleep(max(0, min(_POLL_SECONDS, until - time.monotonic())))
+                last_error = error
+            if time.monotonic() >= deadline:
+                raise last_error
+            time.sleep(max(0, min(_POLL_SECONDS, deadline - time.monotonic())))
 
     def request(self, request_id: str) -> Request:
-        """Asks the nodes in turn: one that was away has not heard of it. The result in it is not checked."""
-        asked = encode("GetRequestRequest", tenant=self.profile.tenant, request_id=id_bytes(request_id))
-        told, troubles = [], []
+        """Queries each node in turn, since one may have missed the request. Does not verify the signature."""
+        query = encode("GetRequestRequest", tenant=self.profile.tenant, request_id=id_bytes(request_id))
+        statuses, errors = [], []
         for endpoint in self._nodes.endpoints:
             try:
-                known = _request(self._nodes.once(endpoint, "GetRequest", asked, _READ_SECONDS).request)
+                status = _decode_request(self._nodes.once(endpoint, "GetRequest", query, _READ_SECONDS).request)
             except Refused as error:
-                troubles.append(error)
+                errors.append(error)
                 continue
-            if known.signed:
-                return known
-            told.append(known)
-        if told:
-            return max(told, key=lambda known: (known.state == "refused", known.state == "waiting"))
-        # A node that is away may know it.
-        raise max(troubles, key=lambda error: isinstance(error, Unavailable))
+            if status.signed:
+                return status
+            statuses.append(status)
+        if statuses:
+            return max(statuses, key=lambda status: (status.state == "refused", status.state == "waiting"))
+        # Prefer `Unavailable`, because an unreachable node may have the request.
+        raise max(errors, key=lambda error: isinstance(error, Unavailable))
 
     def cancel(self, request_id: str) -> None:
-        """Afterwards its signature can never be made. ALREADY_SIGNED says that it is too late."""
-        known, profile = self.request(request_id), self.profile
+        """Cancels a request so that it can never be signed. Fails with ALREADY_SIGNED if it is too late."""
+        status, profile = self.request(request_id), self.profile
         body = encode(
             "CancellationBody",
             cluster=profile.cluster,
             tenant=profile.tenant,
             client=profile.client,
             request_id=id_bytes(request_id),
-            intent_digest=known.intent_digest,
-            key=known.key,
+            intent_digest=status.intent_digest,
+            key=status.key,
             action=ACTION_SIGN,
         )
         cancellation = message("Envelope").FromString(envelope(profile, CANCELLATION_TYPE, body))
         request = encode("CancelRequestRequest", cancellation=cancellation)
-        self._nodes.call(known.key, "CancelRequest", request, _SIGN_SECONDS)
+        self._nodes.call(status.key, "CancelRequest", request, _SIGN_SECONDS)
 
 
-def _not_yet(known: Request) -> Refused:
-    if known.state == "waiting":
-        return refusal("APPROVALS_REQUIRED", "It waits for persons.", {"asked": ", ".join(known.approvers)}, "")
-    return Unavailable("IN_DOUBT", "The nodes have this request and no result. Cancel it, and then take a new id.")
+def _pending_error(status: Request) -> Refused:
+    if status.state == "waiting":
+        return refusal(
+            "APPROVALS_REQUIRED", "The request is pending approval.", {"asked": ", ".join(status.approvers)}, ""
+        )
+    return Unavailable("IN_DOUBT", "The request was received but has no result. Cancel it, then use a new request ID.")
 
 
-def _signed(request_id: str, answer: Any) -> Signed:
-    signature, recovery_id = answer.signature.bytes, answer.signature.recovery_id
-    return Signed(request_id, answer.rule, signature, recovery_id, answer.signed_payload, answer.final_transaction)
+def _decode_signed(request_id: str, response: Any) -> Signed:
+    signature, recovery_id = response.signature.bytes, response.signature.recovery_id
+    return Signed(
+        request_id, response.rule, signature, recovery_id, response.signed_payload, response.final_transaction
+    )
 
 
-def _request(told: Any) -> Request:
-    request_id, state, reason = told.request_id.hex(), _STATES.get(told.state, "received"), told.reason
-    ended = {"rejected": "REJECTED", "cancelled": "CANCELLED", "expired": "EXPIRED"}.get(told.pending.state)
+def _decode_request(proto: Any) -> Request:
+    request_id, state, reason = proto.request_id.hex(), _STATES.get(proto.state, "received"), proto.reason
+    ended = {"rejected": "REJECTED", "cancelled": "CANCELLED", "expired": "EXPIRED"}.get(proto.pending.state)
     if ended and state == "waiting":
         state, reason = "refused", ended
-    signed = _signed(request_id, told.result) if told.HasField("result") else None
-    approvers = tuple(approver.person for approver in told.pending.approvers)
-    return Request(request_id, told.key, told.intent_digest, state, reason, approvers, signed)
+    signed = _decode_signed(request_id, proto.result) if proto.HasField("result") else None
+    approvers = tuple(approver.person for approver in proto.pending.approvers)
+    return Request(request_id, proto.key, proto.intent_digest, state, reason, approvers, signed)

@@ -1,4 +1,4 @@
-"""What can go wrong, by who has to act."""
+"""Error classes, grouped by how the caller should respond."""
 
 import json
 from collections.abc import Mapping
@@ -12,10 +12,10 @@ _RETRIED = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc
 
 
 class TallyError(Exception):
-    """Any error of this package."""
+    """Base class of this package's errors."""
 
     request_id: str | None = None
-    """Of the request that it is about, in hex."""
+    """The ID of the affected request, in hex."""
 
 
 class UsageError(TallyError):
@@ -23,7 +23,7 @@ class UsageError(TallyError):
 
 
 class WrongAnswer(TallyError):
-    """A node has answered with something else than was asked for. Do not use it, and tell the operators."""
+    """A node's response does not match the request. Do not use it, and notify the operators."""
 
 
 class Refused(TallyError):
@@ -33,53 +33,55 @@ class Refused(TallyError):
         self, reason: str, sentence: str = "", metadata: Mapping[str, str] | None = None, endpoint: str = ""
     ) -> None:
         super().__init__(reason, sentence, metadata, endpoint)
-        self.reason, self.sentence, self.metadata, self.endpoint = reason, sentence, dict(metadata or {}), endpoint
+        self.reason, self.description, self.metadata, self.endpoint = reason, sentence, dict(metadata or {}), endpoint
+        self.sentence = sentence
+        """Deprecated: use `description`."""
         self.is_retried = False
         self.retry_after: float | None = None
 
     def __str__(self) -> str:
-        facts = "".join(f"\n  {name}: {value}" for name, value in sorted(self.metadata.items()))
+        details = "".join(f"\n  {name}: {value}" for name, value in sorted(self.metadata.items()))
         request = f"\n  request: {self.request_id}" if self.request_id else ""
-        return f"{self.reason}: {self.sentence}{facts}{request}"
+        return f"{self.reason}: {self.description}{details}{request}"
 
 
 class Denied(Refused):
-    """Rules, a limit, a freeze or a person forbid it. Asking again does not help."""
+    """A rule, limit, freeze or approver denied the request. Retrying does not help."""
 
 
 class NeedsApproval(Refused):
-    """Persons are asked. This is no failure: the nodes sign once they have approved."""
+    """The request is pending approval. The nodes sign it once it is approved."""
 
 
 class Unavailable(Refused):
-    """Something is away. The request may still be signed: repeat it with the same `request_id`."""
+    """A node or HSM is unavailable. The request may still be signed: retry with the same `request_id`."""
 
 
 class Unreachable(Unavailable):
-    """No node has answered in time."""
+    """No node responded in time."""
 
 
 _CLASSES = {"denied": Denied, "approval": NeedsApproval, "unavailable": Unavailable}
 
 
-def refusal(reason: str, sentence: str, metadata: Mapping[str, str], endpoint: str) -> Refused:
-    """The error of a reason."""
+def refusal(reason: str, description: str, metadata: Mapping[str, str], endpoint: str) -> Refused:
+    """Builds the exception for an error code."""
     kind, is_retried = _REASONS.get(reason, ("other", False))
-    error = _CLASSES.get(kind, Refused)(reason, sentence, metadata, endpoint)
+    error = _CLASSES.get(kind, Refused)(reason, description, metadata, endpoint)
     error.is_retried = is_retried
     return error
 
 
-def unreachable(what: str, endpoint: str) -> Refused:
-    advice = "check that nodes run and that the profile's certificates are the cluster's"
-    error = Unreachable("UNREACHABLE", f"{endpoint}: {what}; {advice}", {}, endpoint)
+def unreachable(cause: str, endpoint: str) -> Refused:
+    advice = "check that the nodes are running and that the profile's TLS certificates belong to this cluster"
+    error = Unreachable("UNREACHABLE", f"{endpoint}: {cause}; {advice}", {}, endpoint)
     error.is_retried = True
     return error
 
 
-def of_call(call: grpc.Call, endpoint: str) -> Refused:
-    """The error of a call that has failed. A known reason decides; the code beside it may be a proxy's."""
-    code, sentence = call.code(), call.details() or ""
+def from_rpc_error(call: grpc.Call, endpoint: str) -> Refused:
+    """Converts a failed call. A known reason overrides the gRPC status, which a proxy may have set."""
+    code, description = call.code(), call.details() or ""
     info, retry = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
     for name, value in call.trailing_metadata() or ():
         if name == "grpc-status-details-bin" and isinstance(value, bytes):
@@ -87,14 +89,14 @@ def of_call(call: grpc.Call, endpoint: str) -> Refused:
                 _ = detail.Unpack(info) or detail.Unpack(retry)
     reason = info.reason if info.domain == "tally" else ""
     if reason in _REASONS:
-        error = refusal(reason, sentence, info.metadata, endpoint)
+        error = refusal(reason, description, info.metadata, endpoint)
         error.retry_after = retry.retry_delay.ToMilliseconds() / 1000 if retry.HasField("retry_delay") else None
         return error
     if not reason and code in _RETRIED:
-        return unreachable(sentence, endpoint)
+        return unreachable(description, endpoint)
     is_denied = code in (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
-    is_away = code in _RETRIED or code == grpc.StatusCode.RESOURCE_EXHAUSTED
-    kind = Denied if is_denied else Unavailable if is_away else Refused
-    error = kind(reason or code.name, sentence, info.metadata, endpoint)
+    is_unavailable = code in _RETRIED or code == grpc.StatusCode.RESOURCE_EXHAUSTED
+    kind = Denied if is_denied else Unavailable if is_unavailable else Refused
+    error = kind(reason or code.name, description, info.metadata, endpoint)
     error.is_retried = code in _RETRIED
     return error

@@ -16,20 +16,20 @@ INTENT_TYPE = "application/vnd.tally.intent.v1+protobuf"
 CANCELLATION_TYPE = "application/vnd.tally.cancellation.v1+protobuf"
 ACTION_SIGN = 1
 
-# How long a request is valid unless more is asked for.
-USUAL_SECONDS = 300
+# Default validity period of a request.
+DEFAULT_VALIDITY_SECONDS = 300
 
-# The bounds of nodes: an envelope, a note, and the time of a request without persons and with them.
+# Limits that nodes enforce: envelope size, note size, and validity period without and with approval.
 _ENVELOPE_MAX_BYTES = 64 * 1024
 _NOTE_MAX_BYTES = 256
 _SHORT_MAX_MS, _LONG_MAX_MS = 10 * 60_000, 24 * 60 * 60_000
 
-# An intent begins in the past, so that a clock that is ahead does no harm.
-_EARLIER_MIN_MS, _EARLIER_MAX_MS = 2_000, 299_000
+# The validity period is backdated to tolerate a client clock that runs ahead.
+_BACKDATE_MIN_MS, _BACKDATE_MAX_MS = 2_000, 299_000
 
 
 class Kind(IntEnum):
-    """What the content is: `IntentBody.kind` of types.proto."""
+    """The content type (`IntentBody.kind` in types.proto)."""
 
     EVM_TRANSACTION = 1
     MESSAGE = 2
@@ -46,8 +46,8 @@ _PURPOSE_TRANSACTION = 1
 
 
 @dataclass(frozen=True)
-class Order:
-    """What is to be signed, and with which key. `chain` is CAIP-2, such as "eip155:1"."""
+class RequestParams:
+    """The content to sign and the key to use. `chain` is a CAIP-2 ID, such as "eip155:1"."""
 
     key: str
     kind: Kind
@@ -57,23 +57,23 @@ class Order:
 
 
 class Options(TypedDict, total=False):
-    """Of each call that signs. Times are in seconds."""
+    """Options for signing calls. Times are in seconds."""
 
     request_id: str
-    """32 hex digits, or a UUID. Store it before the call: one id is signed once, however often it is asked."""
+    """The idempotency key: 32 hex digits or a UUID. Store it before the call. Each ID is signed at most once."""
     note: str
-    """For approvers and the log."""
+    """Shown to approvers and recorded in the audit log."""
     valid_for: float
-    """How long persons may take; without it `wait`, and five minutes at least. At most a day."""
+    """The validity period, at most a day. Defaults to `wait` or five minutes, whichever is longer."""
     wait: float
-    """How long to wait for persons before `NeedsApproval` is raised."""
+    """How long to wait for approval before raising `NeedsApproval`."""
     timeout: float
-    """For all attempts at the nodes together; 45 without it."""
+    """The total timeout across all attempts. Defaults to 45."""
 
 
 @dataclass(frozen=True)
-class Intent:
-    """A signed order."""
+class SignedIntent:
+    """A request signed with the client's intent key."""
 
     request_id: str
     envelope: bytes
@@ -81,30 +81,30 @@ class Intent:
 
 def id_bytes(request_id: str) -> bytes:
     if not re.fullmatch("[0-9a-fA-F]{32}", digits := str(request_id).replace("-", "")):
-        raise UsageError("a request id is 32 hex digits, or a UUID")
+        raise UsageError("the request ID must be 32 hex digits or a UUID")
     return bytes.fromhex(digits)
 
 
 def envelope(profile: Profile, payload_type: str, payload: bytes) -> bytes:
-    """A DSSE envelope around a body."""
+    """Signs a payload and returns its DSSE envelope."""
     signed = b"DSSEv1 %d %s %d %s" % (len(payload_type), payload_type.encode(), len(payload), payload)
     key_id, signature = profile.sign(signed)
     signatures = [{"key_id": key_id, "signature": signature}]
     return encode("Envelope", payload=payload, payload_type=payload_type, signatures=signatures)
 
 
-def seal(profile: Profile, order: Order, options: Options, now_ms: int | None = None) -> Intent:
-    """Draws a request id unless there is one, sets the times, and signs."""
+def sign_intent(profile: Profile, params: RequestParams, options: Options, now_ms: int | None = None) -> SignedIntent:
+    """Builds and signs an intent. Generates a request ID if `options` has none."""
     if unknown := sorted(options.keys() - Options.__optional_keys__):
         raise UsageError(f"unknown option `{unknown[0]}`")
     request_id, note = id_bytes(options.get("request_id", secrets.token_hex(16))), options.get("note", "")
     if len(note.encode()) > _NOTE_MAX_BYTES or re.search("[\x00-\x1f\x7f-\x9f]", note):
-        raise UsageError("a note has at most 256 bytes, and no control characters")
-    valid_ms = round(1000 * options.get("valid_for", max(options.get("wait", 0), USUAL_SECONDS)))
+        raise UsageError("the note must be at most 256 bytes, with no control characters")
+    valid_ms = round(1000 * options.get("valid_for", max(options.get("wait", 0), DEFAULT_VALIDITY_SECONDS)))
     if not 0 < valid_ms <= _LONG_MAX_MS:
-        raise UsageError("`valid_for` and `wait` are seconds, and at most a day")
-    valid_ms = min(valid_ms, _LONG_MAX_MS - _EARLIER_MIN_MS)
-    longest = _SHORT_MAX_MS if valid_ms <= _SHORT_MAX_MS - _EARLIER_MIN_MS else _LONG_MAX_MS
+        raise UsageError("`valid_for` and `wait` are in seconds; the validity must be positive and at most a day")
+    valid_ms = min(valid_ms, _LONG_MAX_MS - _BACKDATE_MIN_MS)
+    longest = _SHORT_MAX_MS if valid_ms <= _SHORT_MAX_MS - _BACKDATE_MIN_MS else _LONG_MAX_MS
     now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
     body = encode(
         "IntentBody",
@@ -112,18 +112,30 @@ def seal(profile: Profile, order: Order, options: Options, now_ms: int | None = 
         tenant=profile.tenant,
         client=profile.client,
         action=ACTION_SIGN,
-        key=order.key,
-        path=order.path,
-        kind=order.kind,
-        chain=order.chain,
-        content=order.content,
-        purpose=_PURPOSES.get(order.kind, _PURPOSE_TRANSACTION),
-        not_before_ms=now_ms - min(longest - valid_ms, _EARLIER_MAX_MS),
+        key=params.key,
+        path=params.path,
+        kind=params.kind,
+        chain=params.chain,
+        content=params.content,
+        purpose=_PURPOSES.get(params.kind, _PURPOSE_TRANSACTION),
+        not_before_ms=now_ms - min(longest - valid_ms, _BACKDATE_MAX_MS),
         expires_at_ms=now_ms + valid_ms,
         note=note,
         cluster=profile.cluster,
     )
-    sealed = envelope(profile, INTENT_TYPE, body)
-    if len(sealed) > _ENVELOPE_MAX_BYTES:
-        raise UsageError("a request has at most 64 KiB; `tally sign` takes larger files")
-    return Intent(request_id.hex(), sealed)
+    encoded = envelope(profile, INTENT_TYPE, body)
+    if len(encoded) > _ENVELOPE_MAX_BYTES:
+        raise UsageError("the request exceeds 64 KiB; use `tally sign` for larger files")
+    return SignedIntent(request_id.hex(), encoded)
+
+
+Order = RequestParams
+"""Deprecated: use `RequestParams`."""
+
+Intent = SignedIntent
+"""Deprecated: use `SignedIntent`."""
+
+
+def seal(profile: Profile, order: RequestParams, options: Options, now_ms: int | None = None) -> SignedIntent:
+    """Deprecated: use `sign_intent`."""
+    return sign_intent(profile, order, options, now_ms)

@@ -1,4 +1,4 @@
-"""Who this client is and which nodes it calls: the profile.toml that `tally` reads."""
+"""The client's identity and node endpoints, from the same profile.toml that `tally` reads."""
 
 import os
 import re
@@ -15,14 +15,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from .errors import UsageError
 
-# The order of P-256 (FIPS 186-5). Nodes take the lower of s and its negation only.
+# The order of P-256 (FIPS 186-5). Nodes accept only low-s signatures.
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
-_TEXTS = ("tenant", "client", "cluster", "ca", "cert", "key", "intent_key")
+_STRING_FIELDS = ("tenant", "client", "cluster", "ca", "cert", "key", "intent_key")
 
 
 @dataclass(frozen=True)
 class Profile:
-    """`ca`, `cert` and `key` are PEM; `intent_key` is the line of `tally keyfile new`."""
+    """`ca`, `cert` and `key` are PEM. `intent_key` is the content of a file from `tally keyfile new`."""
 
     tenant: str
     client: str
@@ -36,14 +36,14 @@ class Profile:
     def __post_init__(self) -> None:
         for name in ("tenant", "client", "cluster"):
             if not re.fullmatch("[!-~]+", getattr(self, name)):
-                raise UsageError(f"`{name}` is a name of roster.toml, in plain letters")
-        if not self.endpoints or not all(str(one).startswith("https://") for one in self.endpoints):
-            raise UsageError('`endpoints` is a list of addresses such as "https://127.0.0.1:7101"')
+                raise UsageError(f"`{name}` must be an ASCII name from roster.toml")
+        if not self.endpoints or not all(str(url).startswith("https://") for url in self.endpoints):
+            raise UsageError('`endpoints` must be a list of URLs such as "https://127.0.0.1:7101"')
         self.sign(b"")
 
     @classmethod
     def load(cls, path: str | os.PathLike[str] | None = None) -> Self:
-        """Reads a profile; without a path, that of TALLY_PROFILE, or client/profile.toml."""
+        """Reads a profile. The path defaults to TALLY_PROFILE, then to client/profile.toml."""
         file = Path(path or os.environ.get("TALLY_PROFILE") or "client/profile.toml")
         try:
             table = tomllib.loads(_read(file).decode("utf-8-sig"))
@@ -51,17 +51,17 @@ class Profile:
             raise UsageError(f"{file} is not UTF-8 text; save it as UTF-8") from None
         except tomllib.TOMLDecodeError as error:
             raise UsageError(f"{file} is not a profile: {error}") from None
-        if unknown := sorted(table.keys() - {*_TEXTS, "endpoints"}):
+        if unknown := sorted(table.keys() - {*_STRING_FIELDS, "endpoints"}):
             raise UsageError(f"{file}: unknown field `{unknown[0]}`")
-        if missing := [name for name in _TEXTS if not isinstance(table.get(name), str)]:
-            raise UsageError(f"{file}: `{missing[0]}` is missing, or is no text in quotes")
+        if missing := [name for name in _STRING_FIELDS if not isinstance(table.get(name), str)]:
+            raise UsageError(f"{file}: `{missing[0]}` is missing or is not a string")
         ca, cert = (_read(file.parent / table[name]) for name in ("ca", "cert"))
         key, intent_key = (_read(file.parent / table[name], is_secret=True) for name in ("key", "intent_key"))
         endpoints = table["endpoints"] if isinstance(table.get("endpoints"), list) else []
         return cls(table["tenant"], table["client"], table["cluster"], endpoints, ca, cert, key, intent_key)
 
     def sign(self, message: bytes) -> tuple[str, bytes]:
-        """The intent key's public half as the roster writes it, and its signature."""
+        """Signs with the intent key. Returns the public key in roster format and the signature."""
         line = re.fullmatch(rb"(?:\xef\xbb\xbf)?(ed25519|p256):([0-9a-fA-F]{64})\s*", self.intent_key)
         if not line:
             raise UsageError("`intent_key` must hold one line: `ed25519:` or `p256:` and 64 hex digits")
@@ -80,7 +80,7 @@ def _read(path: Path, is_secret: bool = False) -> bytes:
         with path.open("rb") as file:
             status = os.fstat(file.fileno())
             mode = stat.S_IMODE(status.st_mode)
-            # systemd's credentials and the secrets of Kubernetes are root's, with mode 0440.
+            # systemd credentials and Kubernetes secrets are owned by root, with mode 0440.
             is_private = mode in (0o400, 0o600) or (mode == 0o440 and status.st_uid == 0) or os.name != "posix"
             if is_secret and not is_private:
                 raise UsageError(f"{path} holds a private key but has mode {mode:04o}; run: chmod 0400 {path}")
