@@ -13,7 +13,7 @@ mod examine;
 mod gcm;
 mod hash;
 mod limits;
-mod patient;
+mod target;
 mod random;
 mod signing;
 mod stored;
@@ -22,7 +22,7 @@ pub(crate) mod unlisted;
 mod wrap;
 
 use crate::fault::{Class, Fault};
-use patient::Target;
+use target::Target;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 

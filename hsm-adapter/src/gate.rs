@@ -1,7 +1,7 @@
 //! A module's locks, which decide which operations may run in it concurrently. Every wait has a deadline, because a
 //! call into a module may never return. A hung worker loses its locks.
 
-use crate::turn::wait;
+use crate::deadline::wait;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 

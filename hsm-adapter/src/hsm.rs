@@ -16,7 +16,7 @@ use crate::probe::capabilities;
 use crate::profile::Profile;
 use crate::seal;
 use crate::token::LoginGuard;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use crate::worker_session::{SharedState, Attempt, WorkerSession};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};

@@ -5,7 +5,7 @@ use crate::config::config_error;
 use crate::fault::{Class, Fault};
 use crate::keys::{IDENTITY_ID, IDENTITY_LABEL, Key};
 use crate::profile::EcPoint;
-use crate::resident;
+use crate::signing_keys;
 use crate::templates::Templates;
 use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
 use cryptoki::session::Session;
@@ -16,12 +16,12 @@ use tally_domain::{Digest, HsmScheme, PublicKey, spki};
 /// Chooses the scheme of a new identity key by trying it. The mechanism list is not reliable, because an HSM's mode may
 /// forbid a listed mechanism.
 pub fn choose_scheme(session: &Session, templates: Templates) -> Result<HsmScheme, Fault> {
-    match resident::try_signing(session, HsmScheme::Ed25519, templates) {
+    match signing_keys::try_signing(session, HsmScheme::Ed25519, templates) {
         // Some HSMs reject Ed25519 with a vendor-specific code. If P-256 works, the HSM is not broken.
         Err(fault) if matches!(fault.class, Class::Refused | Class::Unknown) => {}
         outcome => return outcome.map(|()| HsmScheme::Ed25519),
     }
-    match resident::try_signing(session, HsmScheme::EcdsaP256, templates) {
+    match signing_keys::try_signing(session, HsmScheme::EcdsaP256, templates) {
         Err(fault) if fault.class == Class::Refused => Err(match Templates::probe(session)? {
             Some(probed) if probed != templates && probed != Templates::STANDARD => profile_mismatch(probed),
             _ => fault,
@@ -42,14 +42,14 @@ fn profile_mismatch(probed: Templates) -> Fault {
 /// Generates the key pair, and returns the private key's handle.
 pub fn generate(session: &Session, templates: Templates) -> Result<ObjectHandle, Fault> {
     let scheme = choose_scheme(session, templates)?;
-    let (mechanism, public) = resident::public_template(IDENTITY_LABEL, ObjectId(IDENTITY_ID), scheme);
+    let (mechanism, public) = signing_keys::public_template(IDENTITY_LABEL, ObjectId(IDENTITY_ID), scheme);
     let private = templates.adapt(Key::Identity.attributes_with(scheme));
     Ok(session.generate_key_pair(&mechanism, &templates.adapt(public), &private)?.1)
 }
 
 /// Returns the public key, and the encoding that the HSM uses for its point.
 pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
-    let found = resident::find_public_keys(session, ObjectId(IDENTITY_ID))?;
+    let found = signing_keys::find_public_keys(session, ObjectId(IDENTITY_ID))?;
     let [only] = found.as_slice() else {
         return Err(config_error(format!("the HSM has {} public key objects for the identity key, instead of one", found.len())).into());
     };
@@ -57,7 +57,7 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
     let [Attribute::EcPoint(point)] = point.as_slice() else {
         return Err(config_error("the identity key has no public point".into()).into());
     };
-    let bare = resident::raw_point(point);
+    let bare = signing_keys::raw_point(point);
     let key = match PublicKey::from_key(HsmScheme::EcdsaP256, &bare) {
         Ok(PublicKey::P256(key)) => VerifyingKey::P256(key),
         _ => VerifyingKey::ed25519(&bare)
@@ -70,9 +70,9 @@ pub fn public(session: &Session) -> Result<(VerifyingKey, EcPoint), Fault> {
 /// s.
 pub fn sign(session: &Session, key: ObjectHandle, public: &VerifyingKey, message: &[u8]) -> Result<Vec<u8>, Fault> {
     match public {
-        VerifyingKey::Ed25519(_) => resident::sign(session, key, HsmScheme::Ed25519, message),
+        VerifyingKey::Ed25519(_) => signing_keys::sign(session, key, HsmScheme::Ed25519, message),
         VerifyingKey::P256(_) => {
-            let signature = resident::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
+            let signature = signing_keys::sign(session, key, HsmScheme::EcdsaP256, &Digest::of(message).0)?;
             spki::low_s(HsmScheme::EcdsaP256, &signature).map_err(|_| Fault::bad_result("C_Sign", "a malformed ECDSA signature"))
         }
     }

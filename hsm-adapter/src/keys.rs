@@ -4,7 +4,7 @@
 use crate::config::{Role, config_error};
 use crate::fault::Fault;
 use crate::identity;
-use crate::resident;
+use crate::signing_keys;
 use crate::templates::Templates;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
@@ -96,13 +96,13 @@ impl Key {
     pub fn attributes_with(self, identity: HsmScheme) -> Vec<Attribute> {
         let (label, key_type, mechanism, usage) = match self {
             Self::Identity => {
-                let (_, key_type, mechanism, usage) = resident::private_key_spec(identity);
+                let (_, key_type, mechanism, usage) = signing_keys::private_key_spec(identity);
                 (IDENTITY_LABEL, key_type, mechanism, usage)
             }
             Self::Sealing(_) => (SEALING_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypt_usage()),
             Self::Kek(_) => (KEK_LABEL, KeyType::AES, MechanismType::AES_GCM, encrypt_usage()),
             Self::Transfer => (TRANSFER_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
-            Self::Signing(_, scheme) => resident::private_key_spec(scheme),
+            Self::Signing(_, scheme) => signing_keys::private_key_spec(scheme),
             Self::Vault(VaultKey::Wrapping(_)) => (WRAPPING_LABEL, KeyType::AES, MechanismType::AES_KEY_WRAP, wrap_usage()),
             Self::Vault(VaultKey::Index(_)) => {
                 (INDEX_LABEL, KeyType::GENERIC_SECRET, MechanismType::SHA256_HMAC, hmac_usage())
@@ -149,7 +149,7 @@ pub fn generate(session: &Session, key: Key, rules: KeyRules) -> Result<(), Faul
     }
     let created = match key {
         Key::Identity => identity::generate(session, rules.templates)?,
-        Key::Signing(id, scheme) => resident::generate(session, id, scheme, rules.templates)?,
+        Key::Signing(id, scheme) => signing_keys::generate(session, id, scheme, rules.templates)?,
         Key::Sealing(_) | Key::Kek(_) => {
             let mut template = rules.templates.adapt(key.attributes());
             template.push(Attribute::ValueLen(SECRET_KEY_BYTES.into()));
@@ -214,7 +214,7 @@ pub fn inspect(session: &Session, rules: KeyRules) -> Result<(), Fault> {
             let id = attributes.iter().find_map(|a| if let Attribute::Id(id) = a { Some(id.as_slice()) } else { None });
             let key = match id {
                 Some(id) if class == ObjectClass::PRIVATE_KEY && *id == IDENTITY_ID => Some(Key::Identity),
-                Some(_) if class == ObjectClass::PRIVATE_KEY => resident::recognize(&attributes),
+                Some(_) if class == ObjectClass::PRIVATE_KEY => signing_keys::recognize(&attributes),
                 Some(id) if class == ObjectClass::SECRET_KEY => recognize(id, &attributes),
                 _ => None,
             };

@@ -67,7 +67,7 @@ mod pool;
 mod probe;
 mod profile;
 mod remote;
-mod resident;
+mod signing_keys;
 mod schemes;
 mod seal;
 mod selftest;
@@ -76,7 +76,7 @@ mod softhsm_lock;
 mod spy;
 mod templates;
 mod token;
-mod turn;
+mod deadline;
 mod wire;
 mod worker_session;
 

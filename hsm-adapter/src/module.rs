@@ -7,7 +7,7 @@ use crate::owner_process::OwnerProcess;
 use crate::softhsm_lock::TokenDirectory;
 use crate::spy;
 use crate::token::Pkcs11Token;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::slot::TokenInfo;

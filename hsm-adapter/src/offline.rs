@@ -5,7 +5,7 @@ use crate::config::{Config, Mode, Role, config_error};
 use crate::fault::Fault;
 use crate::module::Module;
 use crate::token::LoginGuard;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use crate::worker_session::oaep;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};

@@ -3,7 +3,7 @@
 
 use crate::gate::WorkerId;
 use crate::owner_process::OwnerProcess;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use futures_channel::oneshot;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 
 mod backup;
 mod child;
-mod keeper;
+mod supervisor;
 mod link;
 mod partner;
 mod vault;
@@ -14,7 +14,7 @@ use crate::hsm::CONNECT_TIMEOUT;
 use crate::pin::PinSource;
 use crate::profile::Profile;
 use crate::wire::{Request, Bytes, WireResult, HsmSettings, Hello, ProcessTask};
-use keeper::Supervisor;
+use supervisor::Supervisor;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -78,7 +78,7 @@ pub struct RemoteHsm {
 /// [`HsmError`].
 pub fn provision_remote(config: &RemoteConfig) -> Result<VerifyingKey, HsmError> {
     Config::check_limits(config.workers, config.deadline)?;
-    keeper::run_once(config, ProcessTask::Provision(config.settings(config.role)), CONNECT_TIMEOUT)
+    supervisor::run_once(config, ProcessTask::Provision(config.settings(config.role)), CONNECT_TIMEOUT)
 }
 
 impl RemoteHsm {

@@ -1,7 +1,7 @@
 //! Probes which signing keys an HSM can generate, using session key pairs that are destroyed afterwards.
 
 use crate::fault::{Class, Fault};
-use crate::resident;
+use crate::signing_keys;
 use crate::templates::Templates;
 use crate::token::Pkcs11Token;
 use cryptoki::mechanism::MechanismType;
@@ -23,7 +23,7 @@ impl Schemes {
         // Use the mechanism list, because SoftHSM also returns information about mechanisms that it does not allow.
         let list = token.module.context.get_mechanism_list(token.slot())?;
         let ecdsa = list.contains(&MechanismType::ECDSA);
-        let try_scheme = |scheme| resident::try_signing(session, scheme, templates);
+        let try_scheme = |scheme| signing_keys::try_signing(session, scheme, templates);
         let p256 = ecdsa && is_supported(try_scheme(HsmScheme::EcdsaP256))?;
         let offers = |scheme| match try_scheme(scheme) {
             // An HSM may report an unknown curve with any code (Kryoptic: `CKR_GENERAL_ERROR`). This HSM is not broken,
@@ -61,7 +61,7 @@ fn supports_rsa(token: &Pkcs11Token, list: &[MechanismType]) -> Result<bool, Fau
             return Ok(false);
         }
         let info = token.module.context.get_mechanism_info(token.slot(), mechanism)?;
-        if u64::try_from(info.max_key_size()).unwrap_or(0) < resident::RSA_BITS {
+        if u64::try_from(info.max_key_size()).unwrap_or(0) < signing_keys::RSA_BITS {
             return Ok(false);
         }
     }

@@ -6,7 +6,7 @@ mod vault;
 use crate::config::{Config, config_error};
 use crate::hsm::{Pkcs11Hsm, provision};
 use crate::pairing::{LocalPartner, PAIRING_TIMEOUT, PAIRING, Partner as _};
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use crate::wire::{
     self, Response, Request, Bytes, WireResult, HsmSettings, Frame, Hello, Malformed, ProcessTask, PairingRequest, Pulse, WireError,
 };

@@ -4,7 +4,7 @@
 //! because a transient fault must not weaken a key that lives for years.
 
 use crate::fault::{Class, Fault};
-use crate::resident;
+use crate::signing_keys;
 use cryptoki::object::Attribute;
 use cryptoki::session::Session;
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ impl Templates {
     /// Probes which attributes the HSM accepts, using session key pairs. Returns `None` if it generates no pair at all.
     pub(crate) fn probe(session: &Session) -> Result<Option<Self>, Fault> {
         for scheme in [HsmScheme::EcdsaP256, HsmScheme::Ed25519] {
-            let accepts = |templates| match resident::try_pair(session, scheme, templates, |_| Ok(())) {
+            let accepts = |templates| match signing_keys::try_pair(session, scheme, templates, |_| Ok(())) {
                 Err(fault) if fault.class == Class::Refused => Ok(false),
                 outcome => outcome.map(|()| true),
             };

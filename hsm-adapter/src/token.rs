@@ -4,7 +4,7 @@ use crate::fault::{Class, Fault};
 use crate::gate::ModuleGuard;
 use crate::keys::Key;
 use crate::module::Module;
-use crate::turn::{OpDeadline, wait};
+use crate::deadline::{OpDeadline, wait};
 use cryptoki::error::{Error, RvError};
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState, UserType};

@@ -4,18 +4,18 @@
 //! A frame is `length (4, little endian) || id (8, little endian) || body`, where the length covers the ID and the
 //! body. Responses carry the ID of their request and arrive in any order. A malformed frame closes the connection.
 
-mod answer;
-mod ask;
+mod response;
+mod request;
 mod backup;
 mod fault;
-mod part;
+mod pairing;
 mod status;
 mod vault;
 
-pub use answer::{Response, WireResult, Pulse, outcome};
-pub use ask::{Request, HsmSettings, Hello, ProcessTask};
+pub use response::{Response, WireResult, Pulse, outcome};
+pub use request::{Request, HsmSettings, Hello, ProcessTask};
 pub use fault::WireError;
-pub use part::PairingRequest;
+pub use pairing::PairingRequest;
 pub use vault::{WireRowSeal, VaultRequest};
 
 use serde::{Deserialize, Serialize};

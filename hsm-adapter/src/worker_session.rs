@@ -2,7 +2,7 @@
 
 mod backup;
 mod kek;
-mod resident;
+mod signing_keys;
 mod transfer;
 mod vault;
 
@@ -19,7 +19,7 @@ use crate::profile::{Capabilities, GcmIv, Profile};
 use crate::seal;
 use crate::templates::Templates;
 use crate::token::{OpenSession, Pkcs11Token};
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use cryptoki::object::ObjectHandle;
 use cryptoki::session::{Session, SessionState};
 use std::cell::RefCell;

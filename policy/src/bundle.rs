@@ -7,7 +7,7 @@ mod assets;
 mod console;
 mod content;
 mod contracts;
-mod doubts;
+mod warnings;
 mod groups;
 mod header;
 mod keys;
@@ -15,28 +15,28 @@ mod limits;
 mod lists;
 mod networks;
 mod quorums;
-mod reading;
+mod parse;
 mod roster;
 mod signed;
-mod sources;
-mod spans;
+mod risk_providers;
+mod durations;
 
 pub(crate) use abi::{Kind, Value};
 pub(crate) use address::{address_in, any_address, has_bad_checksum, address_problem, read_any as read_address};
 pub(crate) use assets::{Asset, Assets, AssetAmount};
 pub(crate) use contracts::{CALLS, Call, Contracts, is_call};
-pub(crate) use doubts::Warnings;
+pub(crate) use warnings::Warnings;
 pub(crate) use groups::{Groups, Approver};
 pub(crate) use keys::KeyNames;
 pub(crate) use limits::{GroupBy, Limit, Cap, Scope, exact_units, numbers as limit_numbers};
 pub(crate) use lists::{ACCOUNT_FORM, ListEntry, Lists, iban};
 pub(crate) use networks::{KeyNetwork, Networks};
 pub(crate) use quorums::{missing, parse as parse_quorums};
-pub(crate) use reading::{
+pub(crate) use parse::{
     NAME_FORM, Source, is_invisible, confusable_in_line, confusable_character, valid_name, text as file_text, toml as read_toml,
 };
-pub(crate) use sources::{RiskProviders, RiskProvider};
-pub(crate) use spans::DAY_MS;
+pub(crate) use risk_providers::{RiskProviders, RiskProvider};
+pub(crate) use durations::DAY_MS;
 
 pub use admins::Admins;
 pub use console::{Console, EnrolledPasskey, Screen, UserAccess, View};
@@ -48,7 +48,7 @@ pub use limits::LIMITS_MAX;
 pub use quorums::{APPROVALS_MAX, Quorum};
 pub use roster::{earlier_entry, read_roster, with_nodes, with_nodes_and_voting};
 pub use signed::{SIGNED_BUNDLE_MAX_BYTES, SignedBundle, Trust};
-pub use spans::format_duration as span_words;
+pub use durations::format_duration as span_words;
 
 use crate::accounts::AccountIndex;
 use crate::error::BundleError;

@@ -12,7 +12,7 @@ use crate::bundle::{Bundle, Files};
 use crate::charges::charges;
 use crate::decide::{Decision, DecisionRequest, PolicyAction, decide_approved};
 use crate::error::BundleError;
-use crate::statements::Attestations;
+use crate::attestations::Attestations;
 use std::collections::BTreeMap;
 use tally_domain::facts::Facts;
 use tally_domain::key::change::ChangeFacts;

@@ -3,7 +3,7 @@
 use crate::bundle::{Bundle, GroupBy, CALLS, AssetAmount, Limit, ListEntry, Cap, Scope};
 use crate::decide::{DecisionRequest, PolicyAction};
 use std::collections::BTreeMap;
-use tally_domain::claim::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
+use tally_domain::reservation::{BUCKETS_MAX, authorized_payment, permit_nonce, spent_coin};
 use tally_domain::facts::{
     Allowance, Amount, AssetRef, Authorization, Facts, Movement, OpaqueFacts, PaymentFacts, SpendFacts, SpendTerms,
     TransactionFacts, TypedDataFacts,

@@ -7,10 +7,10 @@ mod payment;
 mod records;
 mod spend;
 mod token;
-mod waiting;
+mod pending;
 mod wrap;
 
-pub use waiting::{ApprovalPath, ApprovalRequirement};
+pub use pending::{ApprovalPath, ApprovalRequirement};
 
 pub(crate) use exact::FIELDS as EXACT_FIELDS;
 
@@ -19,7 +19,7 @@ use crate::approvals::Approvals;
 use crate::bundle::{Asset, Bundle};
 use crate::charges::charges;
 use crate::rules::Effect;
-use crate::statements::{VerifiedAttestations, MissingAttestation, Attestations};
+use crate::attestations::{VerifiedAttestations, MissingAttestation, Attestations};
 use crate::summary::MESSAGE_DISPLAY_MAX_BYTES;
 use cedar_policy::{Context, Request, RestrictedExpression};
 use exact::ExactFields;
@@ -222,7 +222,7 @@ fn by_rules(bundle: &Bundle, request: &DecisionRequest<'_>, approvals: &Approval
         PolicyAction::Sign(Facts::Raw(raw)) => evaluator.evaluate("sign_raw", "raw", raw_record(raw)),
         PolicyAction::Sign(Facts::RawList(list)) => {
             let each = list.iter().map(|raw| evaluator.evaluate("sign_raw", "raw", raw_record(raw)));
-            waiting::combine(each).unwrap_or_else(|| deny_with_error("the list has no digests".into()))
+            pending::combine(each).unwrap_or_else(|| deny_with_error("the list has no digests".into()))
         }
         PolicyAction::Sign(Facts::Payment(payment)) => evaluator.payment(payment),
         PolicyAction::Sign(Facts::TypedData(typed)) => evaluator.typed_data(typed),
@@ -261,7 +261,7 @@ impl Evaluator<'_> {
     fn transaction(&self, tx: &TransactionFacts) -> Decision {
         let movements = tx.movements.iter().map(|movement| self.movement(tx, movement));
         let all = movements.chain(tx.allowances.iter().map(|allowance| self.allowance_of_transaction(tx, allowance)));
-        waiting::combine(all).unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
+        pending::combine(all).unwrap_or_else(|| deny_with_error("the transaction does nothing".into()))
     }
 
     fn movement(&self, tx: &TransactionFacts, movement: &Movement) -> Decision {

@@ -14,15 +14,15 @@ mod lists;
 mod name_use;
 mod nodes;
 mod people;
-mod powers;
-mod reach;
+mod protective_rights;
+mod static_match;
 mod rules;
 
 pub use nodes::node_change;
-pub use powers::RevokedRight;
+pub use protective_rights::RevokedRight;
 
 use crate::bundle::{ASSETS, BUNDLE, Bundle, CONTRACTS, GROUPS, NETWORKS, ROSTER, SOURCES, span_words};
-use powers::ProtectiveRights;
+use protective_rights::ProtectiveRights;
 use std::collections::BTreeSet;
 use tally_domain::{ClientId, RiskProviderName};
 

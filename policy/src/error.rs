@@ -1,9 +1,9 @@
 //! Bundle errors, each with a location, a cause and a remedy.
 
-mod open;
+mod verify;
 mod problem;
 
-pub use open::BundleVerifyError;
+pub use verify::BundleVerifyError;
 pub use problem::Problem;
 
 use std::fmt;

@@ -4,14 +4,14 @@
 mod comparisons;
 mod conditions;
 mod contradictions;
-mod key_ends;
+mod key_lifecycle;
 mod literals;
 mod ranges;
 mod references;
 mod scopes;
 mod source;
-mod sources;
-pub(crate) mod spelling;
+mod risk_providers;
+pub(crate) mod canonical;
 
 pub(crate) use literals::{Band, Literals};
 pub(crate) use references::Definitions;
@@ -277,7 +277,7 @@ impl Rule {
 
     /// Whether the rule tests for the presence of an attribute.
     pub(crate) fn tests_presence(&self) -> bool {
-        sources::tests_presence(&self.ast)
+        risk_providers::tests_presence(&self.ast)
     }
 
     /// Whether its scope has an action that uses keys, and this key.
@@ -388,7 +388,7 @@ fn unapprovable_action(policy: &Policy) -> Option<String> {
         ActionConstraint::In(actions) => actions,
     };
     let mut names = actions.iter().map(|action| action.id().unescaped().to_owned());
-    let is_approvable = |name: &str| name == "reveal" || key_ends::ACTIONS.contains(&name);
+    let is_approvable = |name: &str| name == "reveal" || key_lifecycle::ACTIONS.contains(&name);
     names.find(|name| name != "sign" && !name.starts_with("sign_") && !is_call(name) && !is_approvable(name))
 }
 
@@ -396,7 +396,7 @@ fn unapprovable_action(policy: &Policy) -> Option<String> {
 fn validate(file: &File<'_>, schema: &Schema, set: &PolicySet, drafts: &[ParsedRule<'_>]) -> Result<(), BundleError> {
     let result = Validator::new(schema.clone()).validate(set, ValidationMode::Strict);
     let mut invalid: BTreeSet<_> = result.validation_errors().map(|e| e.policy_id()).collect();
-    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_ends::is_valid_for_other_actions(rule, schema)));
+    invalid.retain(|id| !set.policy(id).is_some_and(|rule| key_lifecycle::is_valid_for_other_actions(rule, schema)));
     let errors = result.validation_errors().filter(|e| invalid.contains(e.policy_id()));
     let errors = errors.map(|e| (e.policy_id(), DetailedError::from(e)));
     let warnings = result.validation_warnings().map(|w| (w.policy_id(), DetailedError::from(w)));

@@ -5,13 +5,13 @@ mod allowance;
 mod call;
 mod safe;
 mod spend;
-mod words;
+mod client_text;
 
-pub use words::{MESSAGE_DISPLAY_MAX_BYTES, ClientText};
+pub use client_text::{MESSAGE_DISPLAY_MAX_BYTES, ClientText};
 
 use crate::bundle::Bundle;
 use crate::decide::{DecisionRequest, PolicyAction};
-use crate::statements::VerifiedAttestations;
+use crate::attestations::VerifiedAttestations;
 use std::fmt::Write as _;
 use tally_domain::digest::TaggedHash;
 use tally_domain::facts::{

@@ -12,12 +12,12 @@ pub(crate) use checks::{check_bundle_version, check_short_validity, check_times,
 pub use create::admit_create;
 
 use crate::approval::{PermittedBy, ApprovalQuery};
-use crate::claims;
+use crate::reservations;
 use crate::freeze::Freezes;
 use std::sync::Arc;
 use tally_audit::event::Verdict;
 use tally_chains::{Decoded, Jobs};
-use tally_domain::claim::Claimant;
+use tally_domain::reservation::Claimant;
 use tally_domain::dsse::{self, Envelope};
 use tally_domain::facts::Facts;
 use tally_domain::key::{KeyRecord, KeyState};
@@ -25,7 +25,7 @@ use tally_domain::reason::Cause;
 use tally_domain::{Action, Charge, Digest, Edition, Intent, Reason, Refusal, UnixMillis};
 use tally_mpc::derive;
 use tally_policy::{Bundle, Decision, NEAR_MISSES_MAX, ApprovalRequirement};
-use tally_tokenization::plain::field_with_pan;
+use tally_tokenization::plaintext::field_with_pan;
 
 /// An intent from a known client, whose signature has been verified over the received bytes. The policy has not been
 /// evaluated yet.
@@ -178,7 +178,7 @@ impl SignRequest {
     /// Id of the effect that this request can cause only once, if there is one.
     fn derive_exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || sender(&self.record, self.intent());
-        claims::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        reservations::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 

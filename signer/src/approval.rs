@@ -5,7 +5,7 @@
 use crate::admit::{VerifiedIntent, check_short_validity, permitting_rule};
 use crate::boot::BootIdentity;
 use crate::request::Operation;
-use crate::words::{explain_denial, client_text};
+use crate::client_text::{explain_denial, client_text};
 use std::cell::LazyCell;
 use tally_audit::event::{ApprovalPending, EventBody};
 use tally_domain::approval::Verdict;
@@ -17,7 +17,7 @@ use tally_policy::{
     APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, ApprovalRequirement, PolicyAction, ApprovalText,
     InvalidApproval, check_approval, decide, decide_approved, approval_text_with,
 };
-use tally_tokenization::plain::contains_pan;
+use tally_tokenization::plaintext::contains_pan;
 
 /// A request that may need approval, as this node decodes it: to sign with any key, or to use a token domain.
 #[derive(Debug, Clone, Copy)]

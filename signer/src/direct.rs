@@ -11,7 +11,7 @@
 //! ```
 
 use crate::admit::Permit;
-use crate::claims::{BadVote, Ballot};
+use crate::reservations::{BadVote, Ballot};
 use crate::host::Host;
 use crate::release::{self, UnreleasedPartial};
 use crate::session::{Failure, SessionError};

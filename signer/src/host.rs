@@ -4,15 +4,15 @@
 
 use crate::admit::{VerifiedIntent, Permit, SignRequest};
 use crate::boot::BootIdentity;
-use crate::claims::holds::Holds;
-use crate::claims::lines::LimitBuckets;
+use crate::reservations::holds::Holds;
+use crate::reservations::buckets::LimitBuckets;
 use crate::freeze::Freezes;
 use crate::presign::Pool;
 use crate::session::{Failure, Members};
 use rand_core::Rng;
 use std::sync::Arc;
 use tally_audit::event::Origin;
-use tally_domain::bound::InheritedRequest;
+use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::{KeyRecord, KeyState};
 use tally_domain::ports::store::{AttemptRow, BanRow, WriteBatch, Write};
 use tally_domain::{Charge, Digest, Intent, KeyName, NodeName, Refusal, UnixMillis};

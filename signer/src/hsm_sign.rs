@@ -4,7 +4,7 @@
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times, expect_action, payload};
 use crate::approval::unless_rejected;
 use crate::boot::BootIdentity;
-use crate::claims::{self};
+use crate::reservations::{self};
 use crate::freeze::{Freezes, unless_frozen};
 use crate::request::{Operation, Permit, ClearedPermit, complete};
 use crate::result::{JobResult, SignResult, WireSignature};
@@ -118,7 +118,7 @@ impl Operation for HsmSignRequest {
 
     fn exclusion_key(&self, bundle: &Bundle) -> Option<Digest> {
         let sender = || self.public_key.secp256k1_compressed();
-        claims::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
+        reservations::exclusion_key(bundle, self.intent(), &self.facts, self.account_nonce, sender)
     }
 }
 

@@ -21,7 +21,7 @@ pub use host::{Audience, LeaderHost};
 pub use voters::{NoVote, read_vote};
 
 use crate::admit::{self, VerifiedIntent, Permit};
-use crate::claims::{Partition, BudgetSearch};
+use crate::reservations::{Partition, BudgetSearch};
 use crate::direct::concat_batches;
 use crate::member::{admit_locally, check_still_active};
 use crate::recovery::RecoveryAction;

@@ -10,26 +10,26 @@
 //! return actions. Leader and member act through an interface ([`host`]). The node drives them with real components,
 //! and the simulator drives them from a seed.
 //!
-//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`claims::ReservedPermit`] ->
-//! [`claims::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step can create each
+//! Types enforce the order of signing steps: [`admit::Opened`] -> [`admit::Permit`] -> [`reservations::ReservedPermit`] ->
+//! [`reservations::Certified`] -> [`release::UnreleasedPartial`] -> [`release::Released`]. Only the preceding step can create each
 //! type. Every other action, including signing in an HSM, follows [`admit::Opened`] -> [`request::Permit`] ->
-//! [`request::ClearedPermit`]. It starts only with [`claims::Cleared`], the clearance of every limit that applies.
+//! [`request::ClearedPermit`]. It starts only with [`reservations::Cleared`], the clearance of every limit that applies.
 
 pub mod admit;
 pub mod approval;
 pub mod boot;
 pub mod checks;
-pub mod claims;
+pub mod reservations;
 pub mod direct;
 pub mod fence;
 pub mod freeze;
-pub mod hand_over;
+pub mod state_sync;
 pub mod host;
 pub mod hsm_key;
 pub mod hsm_sign;
-pub mod judge;
+pub mod evaluate;
 pub mod kek;
-pub mod key_end;
+pub mod retirement;
 pub mod keygen_session;
 pub mod lead;
 pub mod member;
@@ -45,7 +45,7 @@ pub mod tokens;
 pub mod veto;
 pub mod vouchers;
 mod wire;
-mod words;
+mod client_text;
 pub mod wrap;
 
 pub use session::{Action, Failure, PersistId};

@@ -3,7 +3,7 @@
 
 use crate::admit::SignRequest;
 use crate::boot::BootIdentity;
-use crate::claims::CertifiedVote;
+use crate::reservations::CertifiedVote;
 use prost::Message as _;
 use tally_audit::event::EventBody;
 use tally_domain::digest::TaggedHash;

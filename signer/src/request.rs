@@ -7,7 +7,7 @@
 
 use crate::admit::VerifiedIntent;
 use crate::approval::ApprovalQuery;
-use crate::claims::{Clearance, HomeWork, decide_home, decide_home_with_approvals};
+use crate::reservations::{Clearance, HomeWork, decide_home, decide_home_with_approvals};
 use crate::wrap::FactsFromHome;
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;

@@ -12,8 +12,8 @@ pub mod switch;
 
 use crate::admit::{VerifiedIntent, check_bundle_version, check_sign_times};
 use crate::freeze::Freezes;
-use crate::judge::KeyView;
-use crate::key_end::threshold_key_facts;
+use crate::evaluate::KeyView;
+use crate::retirement::threshold_key_facts;
 use crate::request::{Operation, Permit};
 use tally_domain::key::KeyRecord;
 use tally_domain::key::change::{ChangeFacts, Holders, ShareChange, ShareChangeParams, join_names};

@@ -11,7 +11,7 @@ mod attempt;
 mod stage;
 mod votes;
 
-use crate::claims::Ballot;
+use crate::reservations::Ballot;
 use crate::freeze::unless_frozen;
 use crate::result::{self, SignResult};
 use crate::session::{Action, Failure, PersistId, SessionError};

@@ -5,10 +5,10 @@
 //! has lost access does not get it.
 
 mod as_voter;
-mod done;
+mod outcome;
 
 pub use as_voter::{FactsFromHome, admit_wrap_as_voter};
-pub use done::{WrapOutcome, WrapInProgress};
+pub use outcome::{WrapOutcome, WrapInProgress};
 
 use crate::admit::{VerifiedIntent, expect_action};
 use crate::kek::{KekView, version_refusal};

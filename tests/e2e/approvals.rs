@@ -2,10 +2,10 @@
 //! then. A rejection is final on every node.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::*;
-use crate::harness::watch;
-use crate::main_job::export_logs;
+use crate::harness::requests::*;
+use crate::harness::approvers::*;
+use crate::harness::telemetry;
+use crate::signing::export_logs;
 use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, RequestParams, RequestState};
 use tally_domain::approval::Verdict;
@@ -46,7 +46,7 @@ async fn request_with_two_approvals_is_signed_in_the_background_and_fetched_late
     let requested: Vec<_> = displayed[1].approvers.iter().map(|(approver, _)| approver.as_str()).collect();
     assert_eq!(requested, ["alice", "bob"]);
 
-    let waiting = |i| watch::metric_value(&cluster, i, "tally_requests_waiting_for_persons");
+    let waiting = |i| telemetry::metric_value(&cluster, i, "tally_requests_waiting_for_persons");
     assert_eq!([0, 1, 2].map(waiting), [1.0; 3]);
 
     let after_one = submit_approval(&cluster.at(1), id, "alice").await.unwrap();

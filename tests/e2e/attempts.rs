@@ -1,7 +1,7 @@
 //! Each request ID has one intent and one result, on every node and under concurrent calls.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use tally_client::{RequestParams, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 

@@ -1,18 +1,18 @@
 //! Share backups on real nodes, from the first backup of existing keys to their export for a wallet.
 
-mod homes;
+mod hsm_backups;
 mod offline;
 mod rebuild;
-mod way_out;
+mod key_export;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::backup_dir;
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
 use crate::harness::sinks;
 use crate::harness::states::{wait_all_connected, wait_sessions_idle};
-use crate::harness::watch::metric_value;
-use crate::main_job::export_logs;
+use crate::harness::telemetry::metric_value;
+use crate::signing::export_logs;
 use serde_json::json;
 use tally_client::{BackupsInfo, Client, ClientError, RequestParams};
 use tally_domain::{KeySpec, Purpose, Reason, Scheme, Threshold};
@@ -61,7 +61,7 @@ async fn key_backups_can_be_decrypted_and_used_for_export() {
     no_key_is_active_without_all_backups(cluster).await;
     offline::verify(cluster);
     offline::drill(cluster).await;
-    way_out::all_schemes(cluster).await;
+    key_export::all_schemes(cluster).await;
     another_recovery_key(cluster).await;
     configuration(cluster);
     sinks::assert_emitted(cluster, 0, &["backup.written"]).await;

@@ -1,8 +1,8 @@
 //! Invalid approvals, and requests that no approval can permit. Nodes refuse each with a specific reason.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::orders::*;
-use crate::harness::people::*;
+use crate::harness::requests::*;
+use crate::harness::approvers::*;
 use crate::harness::raw;
 use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
 use tally_client::{Client, RequestState};

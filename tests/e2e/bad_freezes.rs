@@ -2,7 +2,7 @@
 
 use crate::freezes::{announce, freeze, unfreeze_intent, key_scope, signed_freezes};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw;
 use tally_client::RequestParams;
 use tally_domain::{Action, Reason, RequestId, Scope};

@@ -2,10 +2,10 @@
 //! written.
 
 use crate::harness::cluster::{Cluster, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::wait::{wait_for, wait_until};
-use crate::harness::watch;
+use crate::harness::telemetry;
 use std::ops::Range;
 use std::path::PathBuf;
 use tally_client::NodeInfo;
@@ -64,7 +64,7 @@ pub fn spawn_requests(cluster: &Cluster, i: usize, nonces: Range<u64>) -> JoinSe
 
 /// Returns the number of session messages that a node has received.
 fn messages_received(cluster: &Cluster, i: usize) -> f64 {
-    let numbers = watch::node_metrics(cluster, i);
+    let numbers = telemetry::node_metrics(cluster, i);
     let of = |line: &str| line.starts_with("tally_calls_total{method=\"Deliver\"");
     let counts = numbers.lines().filter(|line| of(line)).filter_map(|line| line.rsplit(' ').next());
     counts.map(|count| count.parse::<f64>().unwrap()).sum()
@@ -76,7 +76,7 @@ async fn s_3_15_failed_check_aborts_all_sessions_with_the_peer_and_the_ban_persi
     // These sessions stay open, because the second node sends nothing in them.
     std::fs::write(&pair.silent, "hello").unwrap();
     let open = [spawn_requests(&pair.cluster, 0, 0..8), spawn_requests(&pair.cluster, 1, 8..16)];
-    let are_open = async || (0..2).all(|i| watch::metric_value(&pair.cluster, i, "tally_sessions") >= 16.0);
+    let are_open = async || (0..2).all(|i| telemetry::metric_value(&pair.cluster, i, "tally_sessions") >= 16.0);
     wait_until("both nodes have 16 sessions open", are_open).await;
 
     // The ban cannot be written to disk, but is still enforced.

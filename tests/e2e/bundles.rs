@@ -1,7 +1,7 @@
 //! Nodes with different policy bundles do not sign with each other, and say so with both digests.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use tally_domain::Reason;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,11 +4,11 @@
 use crate::harness::cards::{CANARY, hybrid, create_domain, spec, tokenize};
 use crate::harness::cluster::Cluster;
 use crate::harness::json_rpc;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::programs;
 use crate::harness::secrets::{Secrets, encodings};
 use crate::harness::vault::*;
-use crate::harness::watch::*;
+use crate::harness::telemetry::*;
 use base64::Engine as _;
 use k256::elliptic_curve::ff::PrimeField as _;
 use k256::{ProjectivePoint, Scalar};

@@ -1,11 +1,11 @@
 //! Cancelled requests. No node signs one, even if approvals arrive later or the node was down during the cancellation.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::*;
+use crate::harness::requests::*;
+use crate::harness::approvers::*;
 use crate::harness::programs;
 use crate::harness::states::wait_sessions_idle;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use futures_util::future::select_all;
 use serde_json::Value;
 use std::process::Command;

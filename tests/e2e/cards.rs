@@ -2,9 +2,9 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::vault::{found_in_files, home, verify_audit_logs};
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
 use tally_client::{Client, RequestParams};
 use tally_domain::Reason;

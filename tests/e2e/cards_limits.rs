@@ -2,10 +2,10 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::people::{submit_approval, wait_for_verdicts, submit_verdict, poll_request};
+use crate::harness::requests::*;
+use crate::harness::approvers::{submit_approval, wait_for_verdicts, submit_verdict, poll_request};
 use crate::harness::vault::verify_audit_logs;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
 use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::{Client, ClientError, RequestParams, RequestState, SignedIntent, together};
@@ -181,6 +181,6 @@ async fn large_stream_needs_two_approvals_and_opens_only_for_its_client() {
     })
     .await;
     let bundle = tally_node::load_bundle(&cluster.dir.path().join("policy")).unwrap();
-    let approvers = crate::harness::people::BundleApprovers(&bundle);
+    let approvers = crate::harness::approvers::BundleApprovers(&bundle);
     verify_together(TrustedInputs::from(bundle.roster()).with_rules(&[&approvers]), &export_logs(&cluster).await).unwrap();
 }

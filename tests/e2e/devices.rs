@@ -3,9 +3,9 @@
 use crate::harness::cards::*;
 use crate::harness::cluster::{Cluster, tallyd};
 use crate::harness::custody::{backup_dir, recovery_share_args};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::vault::{create_kek, unwrap_blob, verify_audit_logs, wrap};
-use crate::tokens::Faults;
+use crate::hsm_faults::Faults;
 use tally_hsm_adapter::testing::SoftHsmToken;
 
 /// Moves node `i`, which has never run, to a new HSM that emulates `device`. Updates its identity key in the roster.

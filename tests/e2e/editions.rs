@@ -5,9 +5,9 @@ mod older_peers;
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
-use crate::main_job::export_logs;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
+use crate::signing::export_logs;
 use tally_audit::verify::verify_together;
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
 use tally_client::{Client, RequestParams};

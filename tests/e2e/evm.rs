@@ -2,8 +2,8 @@
 //! reason.
 
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
-use crate::harness::orders::*;
-use crate::harness::people::*;
+use crate::harness::requests::*;
+use crate::harness::approvers::*;
 use crate::harness::programs;
 use serde_json::Value;
 use std::process::Command;

@@ -2,11 +2,11 @@
 //! No signature is released in between.
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
 use crate::harness::raw;
-use crate::harness::watch;
-use crate::main_job::export_logs;
+use crate::harness::telemetry;
+use crate::signing::export_logs;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;
 use tally_client::{Client, ClientError, Frozen, RequestParams, SignedIntent, Unfrozen};
@@ -37,7 +37,7 @@ pub async fn unfreeze(client: &Client, scope: &Scope, freezes: &[&Frozen]) -> Re
 pub async fn wait_for_freezes(cluster: &Cluster, i: usize, count: usize) {
     let has_all = async |c: Client| (c.freezes().await.unwrap().len() == count).then_some(());
     poll_request(cluster, i, &format!("knows {count} freezes"), has_all).await;
-    assert_eq!(watch::metric_value(cluster, i, "tally_freezes"), f64::from(u32::try_from(count).unwrap()));
+    assert_eq!(telemetry::metric_value(cluster, i, "tally_freezes"), f64::from(u32::try_from(count).unwrap()));
 }
 
 async fn verify_logs(cluster: &Cluster) {

@@ -3,10 +3,10 @@
 
 use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
-use crate::tokens::Faults;
+use crate::hsm_faults::Faults;
 use tally_client::{Client, ClientError, RequestParams};
 use tally_domain::{KekChange, KekNumber, Reason, Scope};
 

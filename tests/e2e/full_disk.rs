@@ -3,10 +3,10 @@
 
 use crate::harness::cards::*;
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::vault::found_in_files;
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
+use crate::harness::telemetry;
 use std::path::PathBuf;
 use tally_client::{ClientError, RequestParams, RequestState};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
@@ -46,7 +46,7 @@ impl Disks {
     }
 
     async fn wait_idle(&self) {
-        let is_idle = |i| watch::metric_value(&self.cluster, i, "tally_requests_inflight") == 0.0;
+        let is_idle = |i| telemetry::metric_value(&self.cluster, i, "tally_requests_inflight") == 0.0;
         wait_until("no node works on a request", async || (0..3).all(is_idle)).await;
     }
 
@@ -171,7 +171,7 @@ async fn a_member_whose_disk_fills_during_a_session_is_not_reported_as_unreachab
     assert_eq!((refused.reason, refused.metadata.get("node").map(String::as_str)), (Reason::Storage, Some("node-2")));
 
     disks.free_space();
-    let is_idle = |i| watch::metric_value(&disks.cluster, i, "tally_requests_inflight") == 0.0;
+    let is_idle = |i| telemetry::metric_value(&disks.cluster, i, "tally_requests_inflight") == 0.0;
     wait_until("no node works on a request", async || (0..2).all(is_idle)).await;
     verify_ed25519(&public_key, b"no space", &client.sign(&intent).await.unwrap().signature);
 }

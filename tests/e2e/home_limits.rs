@@ -3,11 +3,11 @@
 
 use crate::freezes::{freeze, unfreeze};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw;
 use crate::harness::states::wait_key_active;
 use crate::harness::vault::*;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use futures_util::future::join_all;
 use tally_audit::event::{Event, EventBody};
 use tally_client::{Client, ClientError, RequestParams, RequestState};

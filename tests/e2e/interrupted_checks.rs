@@ -3,10 +3,10 @@
 
 use crate::bans::{Pair, spawn_requests};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::replicas::{self, client_at, owner};
 use crate::harness::wait::wait_until;
-use crate::harness::{ports, watch};
+use crate::harness::{ports, telemetry};
 use crate::presignatures::permit_refresh;
 use rustix::process::{Pid, Signal, kill_process};
 use tally_client::NodeInfo;
@@ -61,7 +61,7 @@ async fn s_3_16_a_peer_whose_bans_are_never_stored_is_blocked_at_the_bound_until
     }
     wait_for_log(&pair.cluster, 1, "no presignatures are made with this peer for now key=hot peer=node-1", 1).await;
     assert!(pair.cluster.log_of(0).contains("too many checks were interrupted"));
-    assert_eq!(watch::metric_value(&pair.cluster, 0, METRIC), f64::from(INTERRUPTIONS_MAX));
+    assert_eq!(telemetry::metric_value(&pair.cluster, 0, METRIC), f64::from(INTERRUPTIONS_MAX));
 
     // The key signs with the third node, and neither that nor a restart ends the block. The second node stops
     // cheating first, or the third would ban it.
@@ -92,7 +92,7 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
         let (vote, first) = (pair.cluster.pause_at(0, "vote.before"), u64::from(times) * 100);
         let calls = [spawn_requests(&pair.cluster, 0, first..first + 2), spawn_requests(&pair.cluster, 1, first + 2..first + 4)];
         vote.wait_reached().await;
-        wait_until("4 sessions are open", async || watch::metric_value(&pair.cluster, 0, "tally_sessions") >= 4.0).await;
+        wait_until("4 sessions are open", async || telemetry::metric_value(&pair.cluster, 0, "tally_sessions") >= 4.0).await;
         pair.cluster.kill(0);
         drop((calls, vote));
         // The second node is left waiting, which is no interruption of its own.
@@ -105,7 +105,7 @@ async fn s_3_16_a_crash_bans_nobody_and_counts_once_however_many_sessions_are_op
         assert!(pair.status(1).await.suspicions.interrupted_checks.is_empty());
     }
     sign(&pair.cluster.at(0), pay(1_000, 1)).await.unwrap();
-    assert_eq!(watch::metric_value(&pair.cluster, 0, METRIC), 2.0);
+    assert_eq!(telemetry::metric_value(&pair.cluster, 0, METRIC), 2.0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,7 @@
 //! `kill -9` just before and just after each durable write. Nothing is lost, and no request ever has two results.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use std::collections::BTreeSet;
 use tally_client::{ClientError, RequestParams, RequestState, SignedIntent, Signed};
 use tally_domain::RequestId;

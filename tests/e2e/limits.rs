@@ -1,11 +1,11 @@
 //! Limits in real processes: three signers and two witnesses, of whom four must agree.
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::vault::verify_audit_logs;
-use crate::harness::watch;
+use crate::harness::telemetry;
 use crate::limits_votes::VoteRequester;
 use std::collections::BTreeMap;
 use tally_client::{Client, ClientError, RequestState, SignedIntent, Signed};
@@ -76,10 +76,10 @@ async fn a_limit_holds_exactly_whichever_leader_is_asked() {
     assert_eq!(charge.stands.map(|s| (s.taken, s.left, s.full)), Some((999_000_000, 1_000_000, false)));
     cluster.at(2).sign(&last).await.unwrap();
     assert_limit_exceeded(sign(&cluster.at(0), pay(4, 1)).await, "hot-usdc-day", 86_400);
-    let numbers = watch::node_metrics(&cluster, 0);
+    let numbers = telemetry::node_metrics(&cluster, 0);
     let refused_by = |limit: &str| {
         let labels = format!("reason=\"VELOCITY_LIMIT\",rule=\"{limit}\",from=\"client\"");
-        watch::value(&numbers, &format!("tally_refusals_total{{{labels}}}"))
+        telemetry::value(&numbers, &format!("tally_refusals_total{{{labels}}}"))
     };
     assert_eq!(["fast-hour", "hot-usdc-day"].map(refused_by), [2.0, 1.0]);
     // Every certificate has a quorum of votes, and no unit of budget was certified twice.

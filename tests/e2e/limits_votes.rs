@@ -2,7 +2,7 @@
 //! that differs from what it would charge itself.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tally_client::{Client, SignedIntent};

@@ -2,11 +2,11 @@
 //! are produced or none.
 
 use crate::cancelled::tally_json;
-use crate::children::taproot_output_key;
+use crate::child_keys::taproot_output_key;
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::kills::crash_at;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use secp256k1::schnorr;
 use tally_audit::event::Event;
 use tally_audit::verify::verify_together;

@@ -3,10 +3,10 @@
 
 use crate::freezes::{freeze, wait_for_freezes, key_scope};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::states::wait_all_connected;
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
+use crate::harness::telemetry;
 use tally_client::{RequestParams, RequestState};
 use tally_domain::{KeySpec, NodeName, Purpose, Reason, RequestId, Scheme, Threshold};
 
@@ -24,9 +24,9 @@ async fn cluster_signs_with_one_node_down_and_refuses_with_two_until_they_return
     }
 
     let reached = |peer: &str| format!("tally_peer_reachable{{peer=\"{peer}\"}}");
-    wait_until("node 1 reports node 2 as unreachable", async || watch::metric_value(&cluster, 0, &reached("node-2")) == 0.0)
+    wait_until("node 1 reports node 2 as unreachable", async || telemetry::metric_value(&cluster, 0, &reached("node-2")) == 0.0)
         .await;
-    assert_eq!(watch::metric_value(&cluster, 0, &reached("node-3")), 1.0);
+    assert_eq!(telemetry::metric_value(&cluster, 0, &reached("node-3")), 1.0);
 
     cluster.kill(2);
     let id = RequestId([9; 16]);
@@ -126,11 +126,11 @@ async fn signer_that_stalls_mid_session_is_reported_within_the_timeout_and_anoth
         assert!(named(&cluster.log_of(0)), "{stage}: {}", cluster.log_of(0));
     }
     // Missing responses are counted, but no node is blamed.
-    let numbers = watch::node_metrics(&cluster, 0);
-    let of = |metric: &str| watch::value(&numbers, &format!("{metric}{{peer=\"node-2\"}}"));
+    let numbers = telemetry::node_metrics(&cluster, 0);
+    let of = |metric: &str| telemetry::value(&numbers, &format!("{metric}{{peer=\"node-2\"}}"));
     assert!(of("tally_missing_total") >= 3.0 && of("tally_blame_total") == 0.0, "{numbers}");
     let failed = "tally_session_failures_total{session=\"sign\",reason=\"SIGNERS\"}";
-    assert!(watch::value(&numbers, failed) >= 3.0);
+    assert!(telemetry::value(&numbers, failed) >= 3.0);
     std::fs::remove_file(&silent).unwrap();
     sign(&cluster.at(1), message_params("heard again")).await.unwrap();
 }

@@ -3,10 +3,10 @@
 
 use crate::harness::certs::IssuedCert;
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
+use crate::harness::telemetry;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use h2::client::{ResponseFuture, SendRequest};
@@ -96,12 +96,12 @@ async fn hostile_connections_and_messages_do_no_harm() {
         let _ = stream.flush().await;
         slow.push(stream);
     }
-    let closed = |why| watch::metric_value(&cluster, 0, &format!("tally_connections_shed_total{{why=\"{why}\"}}"));
+    let closed = |why| telemetry::metric_value(&cluster, 0, &format!("tally_connections_shed_total{{why=\"{why}\"}}"));
     let surplus = f64::from(TOO_MANY_CONNECTIONS);
     wait_until("the slow caller has all its connections", async || closed("caller") == surplus).await;
     assert_healthy(&cluster.at(0), "beside slow heads").await;
     drop((idle, slow));
-    let connections = || watch::metric_value(&cluster, 0, "tally_connections");
+    let connections = || telemetry::metric_value(&cluster, 0, "tally_connections");
     wait_until("the slow caller may connect again", async || connections() < f64::from(CONNECTIONS_PER_CLIENT) / 2.0).await;
 
     // Rapid reset: the node closes the connection and survives.
@@ -182,7 +182,7 @@ async fn overloading_client_is_shed_with_a_retry_delay_and_others_are_served() {
     let intent = Some(raw::envelope_of(&client.seal(message_params("in a hurry").request_id(hurried)).unwrap()));
     let gone = refusal_within("300m", &cluster, client_cert, SIGN, &v1::SignRequest { intent }).await;
     assert!(matches!(gone.code(), Code::DeadlineExceeded | Code::Cancelled), "{gone:?}");
-    wait_until("the work has ended", async || watch::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0).await;
+    wait_until("the work has ended", async || telemetry::metric_value(&cluster, 0, "tally_requests_inflight") == 0.0).await;
     cluster.set_paused(1, false);
     cluster.set_paused(2, false);
     assert_healthy(&client, "after all that").await;
@@ -240,10 +240,10 @@ async fn flood(cluster: &Cluster) {
         assert!(refusal.is_none(), "a call that had a slot or waited for one: {refusal:?}");
     }
     assert!(matches!(over_the_stream().await, Outcome::Signed(_)));
-    let numbers = watch::node_metrics(cluster, 0);
+    let numbers = telemetry::node_metrics(cluster, 0);
     let counted =
         ["tally_calls_shed_total{caller=\"client\"}", "tally_calls_total{method=\"Sign\",outcome=\"OVERLOADED\"}"];
-    assert_eq!(counted.map(|series| watch::value(&numbers, series)), [TOO_MANY + 1, TOO_MANY].map(f64::from));
+    assert_eq!(counted.map(|series| telemetry::value(&numbers, series)), [TOO_MANY + 1, TOO_MANY].map(f64::from));
 }
 
 /// Returns node 1's response to a call whose deadline has passed on arrival. The caller still waits for the response.

@@ -2,10 +2,10 @@
 
 use crate::cancelled::tally_json;
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::people::{BundleApprovers, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts};
+use crate::harness::requests::*;
+use crate::harness::approvers::{BundleApprovers, submit_approval, submit_pending, wait_for_signature, wait_for_verdicts};
 use crate::harness::raw;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use tally_audit::event::{Event, EventBody};
 use tally_audit::verify::{TrustedInputs, verify_together};
 use tally_client::RequestParams;

@@ -2,12 +2,12 @@
 //! Anything else gets a typed error.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::states::wait_sessions_idle;
 use crate::harness::wait::{wait_for, wait_until};
-use crate::harness::watch;
-use crate::tokens::Faults;
+use crate::harness::telemetry;
+use crate::hsm_faults::Faults;
 use tally_client::{RequestParams, SignedIntent};
 use tally_domain::{KeySpec, Purpose, Reason, RequestId, Scheme, Threshold};
 use tally_proto::v1;
@@ -71,10 +71,10 @@ async fn s_3_20_peer_with_a_false_index_or_protocol_violation_is_refused_and_nam
     let reported = cluster.at(0).sign(&intent).await.unwrap();
     assert!(!reported.signature.is_empty());
     assert!(cluster.log_of(0).contains("PROTOCOL_VIOLATION"), "{}", cluster.log_of(0));
-    let numbers = watch::node_metrics(&cluster, 0);
+    let numbers = telemetry::node_metrics(&cluster, 0);
     let failed = "tally_session_failures_total{session=\"sign\",reason=\"PROTOCOL_VIOLATION\"}";
     let blamed = ["tally_blame_total{peer=\"node-2\"}", "tally_blame_total{peer=\"node-3\"}", failed];
-    assert_eq!(blamed.map(|series| watch::value(&numbers, series)), [1.0, 0.0, 1.0]);
+    assert_eq!(blamed.map(|series| telemetry::value(&numbers, series)), [1.0, 0.0, 1.0]);
 
     // Too large for any round.
     let big = node2.deliver(frame([3; 16], 2, vec![0; 300 * 1024])).await;

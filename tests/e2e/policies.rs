@@ -3,7 +3,7 @@
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{CLUSTER, Cluster};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
 use crate::harness::sinks;
 use crate::harness::states::{AHEAD_MS, LONG_S, restart_ahead};
@@ -75,7 +75,7 @@ async fn s_2_3_restrictive_change_applies_immediately_on_all_nodes_under_load() 
     assert_eq!(admins::propose(&client, &first).await.unwrap().proposal.state, "replaced");
     verify_logs(&cluster, &[&first, &restrictive]).await;
     // Without the second bundle's signatures the logs prove nothing.
-    let logs = crate::main_job::export_logs(&cluster).await;
+    let logs = crate::signing::export_logs(&cluster).await;
     let findings = verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&bundles(&[&first])), &logs).unwrap_err();
     assert!(findings.iter().any(|f| f.to_string().contains("does not appear in any log with valid signatures")), "{findings:?}");
 }
@@ -178,7 +178,7 @@ async fn s_2_3_veto_at_one_node_blocks_the_bundle_everywhere_but_not_the_next_ve
     sign(&client, message_params("goes on")).await.unwrap();
     sinks::assert_emitted(&cluster, 0, &["bundle.vetoed"]).await;
     let second = &permissive;
-    let logs = crate::main_job::export_logs(&cluster).await;
+    let logs = crate::signing::export_logs(&cluster).await;
     let facts = bundles(&[&first, &third]).merge(bundles(&[&first, second]));
     verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&facts), &logs).unwrap();
 }

@@ -3,7 +3,7 @@
 
 use crate::harness::admins::{self, *};
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::states::LONG_S;
 use crate::harness::wait::wait_until;
 use tally_audit::verify::{TrustedInputs, verify_together};
@@ -103,7 +103,7 @@ async fn s_2_3_veto_holds_once_durable_and_can_be_retried_until_then() {
         vetoed.push(permissive);
     }
     let facts = vetoed.iter().fold(bundles(&[&first]), |all, one| all.merge(bundles(&[&first, one])));
-    let logs = crate::main_job::export_logs(&cluster).await;
+    let logs = crate::signing::export_logs(&cluster).await;
     verify_together(TrustedInputs::from(first.bundle.roster()).with_bundles(&facts), &logs).unwrap();
 }
 

@@ -1,7 +1,7 @@
 //! Bundles that are rejected over gRPC, each with a status code, a reason and an actionable message.
 
 use crate::harness::admins::{self, *};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw;
 use crate::harness::sinks;
 use crate::harness::states::{LONG_S, wait_for_clock, restart_ahead};
@@ -158,7 +158,7 @@ async fn s_2_3_a_fork_is_refused_and_kept_as_evidence_once() {
         wait_active(&cluster, i, &one).await;
     }
     sinks::assert_emitted(&cluster, 0, &["bundle.forked"]).await;
-    let logs = crate::main_job::export_logs(&cluster).await;
+    let logs = crate::signing::export_logs(&cluster).await;
     for log in &logs {
         let events = log.entries.iter().map(|entry| tally_audit::event::Event::from_entry(entry).unwrap());
         assert_eq!(events.filter(|e| e.kind() == "bundle-forked").count(), 1, "{}", log.node);

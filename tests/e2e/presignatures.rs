@@ -3,10 +3,10 @@
 
 use crate::freezes::{freeze, key_scope, unfreeze};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
-use crate::main_job::export_logs;
+use crate::harness::telemetry;
+use crate::signing::export_logs;
 use std::collections::BTreeSet;
 use tally_audit::verify::verify_together;
 use tally_client::SignedIntent;
@@ -39,7 +39,7 @@ async fn stage_count(cluster: &Cluster, stage: &str) -> u64 {
 }
 
 fn held_for_peers(cluster: &Cluster, i: usize) -> f64 {
-    watch::metric_value(cluster, i, "tally_presignatures{leader=\"peer\"}")
+    telemetry::metric_value(cluster, i, "tally_presignatures{leader=\"peer\"}")
 }
 
 async fn restart(cluster: &mut Cluster, i: usize, env: &[(&str, &str)]) {
@@ -85,7 +85,7 @@ async fn pool_fills_on_demand_and_is_emptied_by_new_shares_a_freeze_or_a_ban() {
     }
     assert_eq!((stage_count(&cluster, "direct").await, stage_count(&cluster, "offline").await), (3, 1));
     assert_eq!(pool(&cluster, "hot").await, (4, 4));
-    assert_eq!(watch::metric_value(&cluster, 0, "tally_presignatures{leader=\"node\"}"), 4.0);
+    assert_eq!(telemetry::metric_value(&cluster, 0, "tally_presignatures{leader=\"node\"}"), 4.0);
     assert_eq!(held_for_peers(&cluster, 1) + held_for_peers(&cluster, 2), 4.0);
 
     // With a presignature of the old shares the next signature would not verify, and take a second attempt.

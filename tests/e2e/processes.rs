@@ -2,10 +2,10 @@
 //! signing. Other operations fail with a reason until the process is replaced. No process outlives its node.
 
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::programs;
 use crate::harness::wait::{wait_for, wait_until};
-use crate::tokens::Faults;
+use crate::hsm_faults::Faults;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::cell::Cell;
 use std::path::Path;

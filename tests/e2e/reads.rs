@@ -1,7 +1,7 @@
 //! Read calls and their access control: requests, keys, policy, nodes, logs, reflection and health.
 
 use crate::harness::cluster::{Cluster, TENANT};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw::{self, reason_and_code};
 use tally_client::RequestState;
 use tally_domain::{DerivationPath, Reason, RequestId};

@@ -3,8 +3,8 @@
 
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, wait_active};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::{submit_approval, submit_pending, wait_for_signature, board_message, poll_request};
+use crate::harness::requests::*;
+use crate::harness::approvers::{submit_approval, submit_pending, wait_for_signature, board_message, poll_request};
 use crate::harness::released::{self, LIMIT, Fixtures, program, current_program};
 use crate::releases_output::assert_compatible;
 use std::path::PathBuf;

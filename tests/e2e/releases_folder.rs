@@ -3,14 +3,14 @@
 //! `tests/compat/<version>/folder.tar.gz` is a whole cluster as that release's programs wrote it; `TALLY_RECORD=1` writes the newest
 //! one. Its last bundle has expired, so the admins sign the next one first.
 
-mod later;
+mod since_0_2;
 mod record;
 
 use crate::freezes::{wait_for_freezes, key_scope};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, now};
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::released::{self, LIMIT, Fixtures};
 use crate::harness::wait::wait_for;
 use crate::harness::{ports, replicas};
@@ -24,7 +24,7 @@ use tally_domain::{Edition, PublicKey, Reason, RequestId};
 use tally_replica::testing::{Postgres, url};
 use tempfile::TempDir;
 
-/// The one release whose folder has nothing of what [`later`] checks.
+/// The one release whose folder has nothing of what [`since_0_2`] checks.
 const FIRST_RELEASE: &str = "0.1.0";
 
 /// The addresses are fixed, because the recorded roster contains them. They are unusual loopback addresses, with a port
@@ -116,7 +116,7 @@ async fn open(version: &str) {
         (0..3).for_each(|i| cluster.enable_backups(i));
         None
     } else {
-        Some(later::prepare(&cluster, version, &facts).await)
+        Some(since_0_2::prepare(&cluster, version, &facts).await)
     };
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
@@ -155,7 +155,7 @@ async fn open(version: &str) {
     }
     backed_up_and_refreshed(&cluster, &created).await;
     if let Some(servers) = &servers {
-        later::check(&mut cluster, servers, &created, &facts).await;
+        since_0_2::check(&mut cluster, servers, &created, &facts).await;
     }
     // The audit logs hold the release's entries, followed by those of the current code.
     let reports = admins::verify_logs(&cluster, &chain.iter().collect::<Vec<_>>()).await;

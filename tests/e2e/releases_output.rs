@@ -2,7 +2,7 @@
 //! also appear against current nodes. The current CLI must print it against both.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::usdc;
+use crate::harness::requests::usdc;
 use crate::harness::released::{Fixtures, program, current_program};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

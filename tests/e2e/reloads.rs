@@ -5,7 +5,7 @@ use crate::harness::cluster::{CLUSTER, Cluster, TENANT};
 use crate::harness::raw;
 use crate::harness::states::wait_for_clock;
 use crate::harness::wait::{wait_for, wait_until};
-use crate::harness::watch;
+use crate::harness::telemetry;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore};
@@ -49,7 +49,7 @@ async fn certificates_are_reloaded_and_invalid_ones_change_nothing() {
     std::fs::write(dir.join("node.pem"), &node.cert).unwrap();
     let fault = reload_files(&cluster, &old).await;
     assert!(fault.contains("node.pem is not valid now under"), "{fault}");
-    let failed = || watch::metric_value(&cluster, 0, "tally_reload_failed");
+    let failed = || telemetry::metric_value(&cluster, 0, "tally_reload_failed");
     assert!(cluster.log_of(0).contains("reload refused") && failed() == 1.0);
     status(&raw::as_client(&cluster, 0).await).await.unwrap();
     std::fs::write(dir.join("node.pem"), "nonsense").unwrap();

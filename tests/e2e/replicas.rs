@@ -6,7 +6,7 @@ mod faults;
 use crate::freezes::{freeze, key_scope};
 use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, expect_start_failure, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
 use crate::harness::wait::wait_for;
 use crate::harness::{ports, raw, vault};

@@ -1,10 +1,10 @@
 //! Disks that are restored from an older copy or tampered with. The node has lost votes, and must not vote again.
 
 use crate::harness::cluster::{Cluster, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::sinks;
 use crate::harness::wait::wait_until;
-use crate::main_job::export_logs;
+use crate::signing::export_logs;
 use std::path::Path;
 use tally_audit::verify::{Finding, WarningKind, Report, verify_together};
 use tally_domain::{NodeName, Reason};

@@ -4,9 +4,9 @@
 use crate::evm::{MAIL, MAIL_DIGEST};
 use crate::harness::cluster::{Cluster, USDC, VENDOR};
 use crate::harness::json_rpc::{Caller, call, finish, post_to, configure_endpoint, exchange_raw};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
+use crate::harness::telemetry;
 use futures_util::future::join_all;
 use secp256k1::ecdsa::{RecoverableSignature, RecoveryId};
 use serde_json::{Value, json};
@@ -211,7 +211,7 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
     let [hot, ..] = &endpoint.addresses;
     let notification =
         json!({ "jsonrpc": "2.0", "method": "eth_signTransaction", "params": [endpoint.transfer(hot, 1)] });
-    let signed = || watch::metric_value(&endpoint.cluster, 0, "tally_signatures_total{part=\"led\"}");
+    let signed = || telemetry::metric_value(&endpoint.cluster, 0, "tally_signatures_total{part=\"led\"}");
     let before = signed();
     let several = json!([call(1, "eth_chainId", json!([])), notification, call(2, "eth_sendTransaction", json!([])), 5, { "id": 7 }]);
     let responses = caller.post("/", &several).await;
@@ -241,15 +241,15 @@ async fn json_rpc(endpoint: &Endpoint, caller: &Caller) {
         let response: Value = serde_json::from_str(&response).unwrap();
         assert_eq!((status, &response["id"], &response["error"]["code"]), (200, &id, &json!(number)), "{body}: {response}");
     }
-    let numbers = watch::node_metrics(&endpoint.cluster, 0);
+    let numbers = telemetry::node_metrics(&endpoint.cluster, 0);
     let counted = |method: &str, outcome: &str| {
-        watch::value(&numbers, &format!("tally_calls_total{{method=\"{method}\",outcome=\"{outcome}\"}}"))
+        telemetry::value(&numbers, &format!("tally_calls_total{{method=\"{method}\",outcome=\"{outcome}\"}}"))
     };
     // The metrics count the denied transaction, the signed ones, and all invalid calls and unknown methods.
     assert_eq!(counted("eth_signTransaction", "POLICY_DENIED"), 1.0);
     assert_eq!(counted("eth_signTransaction", "ok"), 3.0);
     assert_eq!(counted("unknown", "MALFORMED"), 9.0);
-    assert!(watch::value(&numbers, "tally_call_seconds_count{method=\"eth_signTransaction\"}") >= 4.0);
+    assert!(telemetry::value(&numbers, "tally_call_seconds_count{method=\"eth_signTransaction\"}") >= 4.0);
 }
 
 /// Returns the endpoint's response to `eth_chainId`.
@@ -275,7 +275,7 @@ async fn idle_connections_and_strangers_take_no_slot(endpoint: &Endpoint, caller
 async fn flood(endpoint: &Endpoint, caller: &Caller) {
     let [.., house] = &endpoint.addresses;
     create_fast(&endpoint.client).await;
-    let counted = || watch::metric_value(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
+    let counted = || telemetry::metric_value(&endpoint.cluster, 0, "tally_calls_shed_total{caller=\"client\"}");
     let body = call(7, "personal_sign", json!(["0x68656c6c6f", house])).to_string();
     let (head, before) = (post_to("/"), counted());
     // The handshakes come first: a body keeps its slot for ten seconds only.

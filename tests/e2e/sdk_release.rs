@@ -5,7 +5,7 @@
 mod program;
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::{create_fast, key, reason, message_params, sign};
+use crate::harness::requests::{create_fast, key, reason, message_params, sign};
 use tally_client::RequestParams;
 use tally_domain::{Action, ExactAction, Purpose, Reason};
 

@@ -2,9 +2,9 @@
 
 use crate::cards_keys::connect_to_hsm;
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::wait::wait_for;
-use crate::harness::watch::metric_value;
+use crate::harness::telemetry::metric_value;
 use tally_client::KeySigners;
 use tally_domain::key::KeyRecord;
 use tally_domain::ports::hsm::{Hsm as _, SealingKeyId};

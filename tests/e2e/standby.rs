@@ -3,12 +3,12 @@
 
 use crate::harness::cards::{self, delete, hybrid, create_domain, nth_card, reveal, search, spec, strict, tokenize};
 use crate::harness::cluster::{Cluster, tallyd};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::programs;
 use crate::harness::vault::*;
 use crate::harness::wait::wait_until;
-use crate::harness::watch;
-use crate::tokens::Faults;
+use crate::harness::telemetry;
+use crate::hsm_faults::Faults;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tally_client::DomainInfo;
@@ -74,8 +74,8 @@ async fn standby_hsm_wraps_while_the_primary_is_down_but_creates_no_keys() {
     assert_eq!(reason(change(&client, "vault", KekChange::Rotate).await), Reason::Hsm);
     let lost = client.node().await.unwrap().hsm;
     assert!(lost.error.is_some() && lost.standby.is_some_and(|standby| standby.error.is_none()));
-    let numbers = watch::node_metrics(&cluster, 0);
-    let up = ["primary", "standby"].map(|token| watch::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
+    let numbers = telemetry::node_metrics(&cluster, 0);
+    let up = ["primary", "standby"].map(|token| telemetry::value(&numbers, &format!("tally_hsm_up{{token=\"{token}\"}}")));
     assert_eq!(up, [0.0, 1.0]);
 
     faults.set_rules("");

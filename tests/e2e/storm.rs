@@ -3,8 +3,8 @@
 //! usable.
 
 use crate::harness::cluster::{Cluster, ClusterSpec, TENANT};
-use crate::harness::orders::*;
-use crate::main_job::export_logs;
+use crate::harness::requests::*;
+use crate::signing::export_logs;
 use crate::presignatures::permit_refresh;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

@@ -1,8 +1,8 @@
 //! Streaming RPCs: batch signing, and watching requests from a cursor, including across a restart.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::*;
+use crate::harness::requests::*;
+use crate::harness::approvers::*;
 use crate::harness::raw;
 use crate::harness::wait::{wait_for, wait_until};
 use std::ops::ControlFlow;

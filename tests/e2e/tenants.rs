@@ -2,14 +2,14 @@
 //! its own objects, a same-tenant client in no group, and another tenant's auditor. The response for another tenant's
 //! object must be byte-identical to that for a nonexistent one.
 
-mod asks;
+mod method_requests;
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::vault::verify_audit_logs;
 use crate::harness::{admins, raw};
 use Expected::{ClusterData, NotFound, NoAcmeData, Refusal, AcmeData};
-use asks::{Objects, create_objects};
+use method_requests::{Objects, create_objects};
 use prost::Message as _;
 use std::collections::BTreeMap;
 use tally_client::{Client, RequestParams, RequestState};

@@ -2,9 +2,9 @@
 //! interpreter validates the transactions. Solana's runtime (LiteSVM) executes transactions built by its own library.
 
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
-use crate::harness::{people, released, stock};
-use crate::main_job::export_logs;
+use crate::harness::requests::*;
+use crate::harness::{approvers, released, stock};
+use crate::signing::export_logs;
 use bitcoinconsensus::{Utxo, VERIFY_ALL_PRE_TAPROOT, VERIFY_TAPROOT, verify_with_flags};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
@@ -56,7 +56,7 @@ async fn start_cluster() -> Cluster {
     }
     for approver in ["alice", "bob"] {
         let file = dir.join(format!("{approver}.key"));
-        std::fs::write(&file, format!("ed25519:{}\n", hex::encode(people::seed_of(approver)))).unwrap();
+        std::fs::write(&file, format!("ed25519:{}\n", hex::encode(approvers::seed_of(approver)))).unwrap();
         std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o400)).unwrap();
     }
     (0..3).for_each(|i| cluster.launch(i, &[]));

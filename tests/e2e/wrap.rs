@@ -1,7 +1,7 @@
 //! Key wrapping with KEKs: every call, routing from any node, idempotent retries, and all error cases.
 
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::raw;
 use crate::harness::vault::*;
 use tally_client::{Client, KeyBacking, RequestParams, RequestState};

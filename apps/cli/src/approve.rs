@@ -2,7 +2,7 @@
 //! independently. Nothing is signed if two nodes disagree or too few respond.
 
 mod agree;
-mod person;
+mod approver;
 mod show;
 
 pub use show::{Approvals, pending_lines, decisions_json, decision_lines, to_json};
@@ -11,7 +11,7 @@ use crate::input;
 use crate::output::{CommandOutput, UsageError, field};
 use agree::{AgreedView, agreed_view};
 use anyhow::{Context as _, bail};
-use person::ApproverStatus;
+use approver::ApproverStatus;
 use serde_json::json;
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ impl DecisionArgs {
             return Err(UsageError("cannot ask for confirmation without a terminal; review the request with `tally request show`, then pass --yes".into()).into());
         }
         let agreed = agreed_view(client, self.id).await?;
-        let approver = match person::identify(&agreed, &key.verifying_key(), verdict)? {
+        let approver = match approver::identify(&agreed, &key.verifying_key(), verdict)? {
             ApproverStatus::Undecided(approver) => approver,
             ApproverStatus::AlreadyDecided(earlier) => return Ok(render_repeated(&agreed, &earlier)),
         };
@@ -91,7 +91,7 @@ impl DecisionArgs {
 pub async fn decide(client: &Client, id: RequestId, key: &Path, verdict: Verdict) -> anyhow::Result<AgreedView> {
     let key = signing_key(key).map_err(ClientError::from)?;
     let agreed = agreed_view(client, id).await?;
-    if let ApproverStatus::Undecided(approver) = person::identify(&agreed, &key.verifying_key(), verdict)? {
+    if let ApproverStatus::Undecided(approver) = approver::identify(&agreed, &key.verifying_key(), verdict)? {
         sign(client, &agreed, &approver, &key, verdict, "").await?;
     }
     Ok(agreed)
@@ -186,7 +186,7 @@ fn render(agreed: &AgreedView, approver: &ApproverName, verdict: Verdict, submis
     lines.extend(show::missing_lines(&submission.last));
     let failures: Vec<_> = submission.failures.iter().map(|(e, why)| json!({ "endpoint": e, "why": why.to_string() })).collect();
     let document = json!({
-        "verdict": person::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by, "not_taken_by": failures,
+        "verdict": approver::verdict_name(verdict), "person": approver.as_str(), "taken_by": submission.accepted_by, "not_taken_by": failures,
         "request": to_json(&PendingInfo { summary: agreed.request.summary.clone(), ..submission.last.clone() }),
     });
     CommandOutput::success(lines.join("\n"), document)

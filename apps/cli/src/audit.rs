@@ -6,7 +6,7 @@ pub mod export;
 use crate::bundle::BundleApprovers;
 use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::words::utc;
+use crate::formatting::utc;
 use crate::{input, policy};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};

@@ -1,12 +1,12 @@
 //! `tally batch`: many transactions over one stream.
 
-mod kept;
+mod store;
 
 use crate::output::{Printer, CommandOutput, UsageError, metadata_lines, refusal_json, error_chain};
 use crate::profile::ProfileArg;
-use crate::{evm_tx, foreign, input};
+use crate::{evm_tx, crosscheck, input};
 use anyhow::Context as _;
-use kept::BatchStore;
+use store::BatchStore;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -185,7 +185,7 @@ type Outcome = Result<Signed, SignFailure>;
 /// Verifies the result with a library that the nodes do not use for signing. Only then does it count as signed.
 fn verify_outcome(intent: &SignedIntent, outcome: Result<Signed, ClientError>) -> Outcome {
     let signed = outcome.map_err(SignFailure::Call)?;
-    match foreign::verify(intent.intent(), &signed) {
+    match crosscheck::verify(intent.intent(), &signed) {
         Ok(_) => Ok(signed),
         Err(error) => Err(SignFailure::InvalidSignature(error_chain(&error))),
     }

@@ -9,7 +9,7 @@ mod renew;
 
 use crate::disk::{self, Mode};
 use crate::output::{CommandOutput, UsageError, field};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use authority::{Authority, DAYS_MAX, Subject};
 use pem::{Chain, CertDetails, CsrKey};
 use rustls::pki_types::ServerName;

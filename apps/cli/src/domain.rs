@@ -4,7 +4,7 @@ use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;

@@ -4,7 +4,7 @@ use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{Progress, CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::words::utc;
+use crate::formatting::utc;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

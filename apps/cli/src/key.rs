@@ -3,7 +3,7 @@
 mod addresses;
 mod create;
 mod csr;
-mod end;
+mod retirement;
 mod public;
 mod shares;
 mod show;
@@ -16,7 +16,7 @@ use crate::profile::ProfileArg;
 use addresses::{Addresses, Chain, AccountArgs, AddressTypeArg};
 use create::Create;
 use csr::Csr;
-use end::RetirementArgs;
+use retirement::RetirementArgs;
 use public::Format;
 use shares::Shares;
 use tally_client::KeyBacking;

@@ -12,7 +12,7 @@ mod audit;
 mod batch;
 mod bench;
 mod bundle;
-mod card;
+mod enrolment;
 mod cert;
 mod demo;
 mod dev;
@@ -20,7 +20,7 @@ mod disk;
 mod domain;
 mod events;
 mod evm_tx;
-mod foreign;
+mod crosscheck;
 mod freeze;
 mod hsm;
 mod input;
@@ -38,9 +38,9 @@ mod report;
 mod request;
 mod setup;
 mod sign;
-mod source;
+mod risk_provider;
 mod token;
-mod words;
+mod formatting;
 mod wrap;
 
 use clap::{Parser, Subcommand};
@@ -86,7 +86,7 @@ enum Command {
     Batch(batch::Batch),
     /// Act as a risk provider, whose attestations the policy rules can read.
     #[command(subcommand)]
-    Source(source::RiskProvider),
+    Source(risk_provider::RiskProvider),
     /// Wrap and unwrap data keys with key-encryption keys (KEKs) that are held in an HSM.
     #[command(subcommand)]
     Wrap(wrap::Wrap),

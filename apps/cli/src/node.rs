@@ -3,7 +3,7 @@
 mod brief;
 mod certificates;
 mod health;
-mod learning;
+mod state_sync;
 mod replicas;
 pub mod signers;
 mod sinks;
@@ -117,7 +117,7 @@ fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> String {
     lines.extend(work::lines(node));
     lines.extend(hsm("hsm", &node.hsm));
     lines.extend(node.hsm.standby.iter().flat_map(|standby| hsm("standby", standby)));
-    lines.extend(learning::lines(node));
+    lines.extend(state_sync::lines(node));
     if node.recovering {
         lines.push(field("RECOVERING", "restored from an older copy; inactive until its peers accept it"));
     }
@@ -205,7 +205,7 @@ fn to_json(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Value {
         "bundle_not_after_ms": node.bundle_not_after.map(|t| t.0), "time_ms": node.time.0, "started_at_ms": node.started_at.0,
         "log_size": node.log_size, "sessions": node.sessions, "keys": node.keys,
         "hsm": hsm_json(&node.hsm), "work": work::to_json(node),
-        "peers": peers.collect::<Vec<_>>(), "learning": learning::to_json(node),
+        "peers": peers.collect::<Vec<_>>(), "learning": state_sync::to_json(node),
         "quorum": {
             "limits": node.quorum.limits, "voters": node.quorum.voters, "votes": node.quorum.votes,
             "may_be_bad": node.quorum.faulty, "may_have_forgotten": node.quorum.restored,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tally_client::{ClientError, Exit, Refused};
 use tally_domain::UnixMillis;
 use tally_domain::time::format_duration;
-use tally_tokenization::plain::redact_possible_pans;
+use tally_tokenization::plaintext::redact_possible_pans;
 use tally_tokenization::scrub::scrub;
 
 /// How often the progress line is renewed.

@@ -1,14 +1,14 @@
 //! `tally policy`: inspects bundles, proposes them to the nodes, and shows the usage of their velocity limits.
 
 mod advice;
-mod ask;
+mod simulate;
 mod check;
 mod diff;
 mod enrol;
 mod explain;
 mod fetch;
 mod init;
-mod judgement;
+mod evaluation;
 mod limits;
 mod live;
 pub mod nodes;
@@ -18,7 +18,7 @@ mod show;
 mod sign;
 mod test;
 
-pub use ask::simulate_intent;
+pub use simulate::simulate_intent;
 pub use limits::remaining as limits_left;
 pub use read::{LoadedBundle, load, now, from_bytes};
 
@@ -112,7 +112,7 @@ pub enum Policy {
     ///
     /// The command shows the deciding rules, the required approvers and the remaining budget of velocity limits. It
     /// signs nothing and consumes no budget.
-    Simulate(Box<ask::Simulate>),
+    Simulate(Box<simulate::Simulate>),
     /// Explain each node's policy decision on a request.
     ///
     /// The command also shows the approvals and rejections, the state of the velocity limits at the time, and the
@@ -166,7 +166,7 @@ impl Policy {
             Self::History => live::history(profile).await,
             Self::Simulate(simulate) => simulate.run(profile).await,
             Self::Explain { id } => explain::run(profile, id).await,
-            Self::Replay { draft, since } => ask::replay(profile, &draft, &since).await,
+            Self::Replay { draft, since } => simulate::replay(profile, &draft, &since).await,
             Self::Nodes(nodes) => nodes.run(),
             Self::Sign(sign) => sign.run(profile).await,
             Self::Limits => limits::run(&profile.client()?).await,

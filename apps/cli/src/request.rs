@@ -6,7 +6,7 @@ pub mod watch;
 use crate::approve;
 use crate::input;
 use crate::output::{Printer, CommandOutput, field};
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use tally_client::{Client, RequestInfo, RequestState};
 use tally_domain::outcome::Progress;

@@ -4,12 +4,12 @@ pub mod client;
 pub mod node;
 mod pin;
 
-use crate::card::Enrolment;
+use crate::enrolment::Enrolment;
 use crate::cert::holder::{ENROLMENT_FILE, TlsOwner};
 use crate::cert::{self, pem};
 use crate::disk;
 use crate::output::{CommandOutput, field};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use serde_json::json;
 use std::path::Path;
 

@@ -5,12 +5,12 @@ mod encoded;
 mod payment;
 pub mod wallet;
 
-use crate::foreign::{self, Verification};
+use crate::crosscheck::{self, Verification};
 use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::source::RiskProviderArgs;
+use crate::risk_provider::RiskProviderArgs;
 use crate::{disk, evm_tx, output::UsageError};
 use alloy_primitives::keccak256;
 use anyhow::Context as _;
@@ -182,7 +182,7 @@ impl Sign {
             store.prepare_with(&client, params.note(&self.note), self.request_id, |params| self.sources.sign_intent(&client, params))?;
         let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
         let intent = prepared.intent;
-        let verified = foreign::verify(intent.intent(), &signed)?;
+        let verified = crosscheck::verify(intent.intent(), &signed)?;
         if let Some(out) = &self.out {
             let saved = disk::create(out, encoding.write(&signed.signed_payload), disk::Mode::Public);
             saved.with_context(|| format!("cannot save the payload, but it is signed; to retrieve it, run the command again with --request-id \

@@ -8,7 +8,7 @@ use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::{BoundCard, Client, DoneBy, Exit, RequestParams, TokenInfo};

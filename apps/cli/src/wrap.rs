@@ -1,7 +1,7 @@
 //! `tally wrap`: manages key-encryption keys (KEKs), and wraps and unwraps data with them.
 
 mod call;
-mod life;
+mod lifecycle;
 mod show;
 mod text;
 
@@ -9,7 +9,7 @@ use crate::intents::IntentStore;
 use crate::output::{Printer, CommandOutput};
 use crate::profile::ProfileArg;
 use call::{Generate, Rewrap, Seal, Unwrap};
-use life::{Create, Destroy, KekArgs, VersionArgs};
+use lifecycle::{Create, Destroy, KekArgs, VersionArgs};
 use tally_domain::{KekChange, KeyName};
 
 /// `tally wrap ...`

@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tally_client::SignedIntent;
 use tally_domain::boot::SignedMessage;
-use tally_domain::claim::Claimant;
+use tally_domain::reservation::Claimant;
 use tally_domain::ports::store::{WriteBatch, Store as _, Write};
 use tally_domain::vote::VOTE_TYPE;
 use tally_domain::{Charge, RequestId, Tenant};

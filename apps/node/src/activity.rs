@@ -5,7 +5,7 @@
 
 use crate::disk::commit;
 use crate::events::reader;
-use crate::life::Call;
+use crate::pipeline::Call;
 use crate::log::checkpoint;
 use crate::node::{Node, now};
 use crate::timings::timings;
@@ -19,7 +19,7 @@ use tally_domain::outcome::Outcome;
 use tally_domain::ports::store::{RequestState, WriteBatch};
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 use tally_domain::{Action, Edition, Reason, Refusal};
-use tally_tokenization::plain::contains_pan;
+use tally_tokenization::plaintext::contains_pan;
 use tokio::sync::Semaphore;
 
 /// The index, in the data directory.

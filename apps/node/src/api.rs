@@ -19,7 +19,7 @@ mod requests;
 mod serve;
 mod service;
 mod signatures;
-mod suspicion;
+mod bans;
 mod token;
 mod visibility;
 mod watch;

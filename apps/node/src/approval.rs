@@ -26,7 +26,7 @@ use tally_domain::{Approval, NodeName, Quorum, Reason, Refusal, RequestId, Tenan
 use tally_signer::admit::{self, VerifiedIntent, SignRequest};
 use tally_signer::approval::{ApprovalQuery, check_not_rejected, envelope_of, new_approvals_batch, verdict_batch};
 use tally_signer::hsm_sign::{self, HsmSignRequest};
-use tally_signer::key_end::RetirementRequest;
+use tally_signer::retirement::RetirementRequest;
 use tally_signer::shares::ChangeShares;
 use tally_signer::tokens::TokenRequest;
 

@@ -1,6 +1,6 @@
 //! Writes backups, encrypted to the node's recovery key, into its backup directory, and reports their status.
 
-mod old;
+mod obsolete;
 pub mod peers;
 mod scan;
 pub mod status;

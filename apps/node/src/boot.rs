@@ -1,25 +1,25 @@
 //! Starts a node: opens its store, policy bundle and HSM, and certifies a new boot key. `serve` then runs the node.
 
-mod at_rest;
+mod offline;
 mod bundle_dir;
 mod check;
-mod first_bundle;
+mod startup_bundle;
 mod follow;
 mod log_check;
 pub mod memory;
-pub mod moving;
+pub mod store_move;
 mod reload;
 pub mod restore;
 mod serve;
 mod store;
-mod token;
+mod hsm;
 
-pub use at_rest::{accept_restore, lift_ban};
+pub use offline::{accept_restore, lift_ban};
 pub use bundle_dir::load_bundle;
 pub use check::check_config;
 pub use serve::run;
 pub use store::needs_restart;
-pub use token::init_identity;
+pub use hsm::init_identity;
 
 use crate::config::Config;
 use crate::disk;
@@ -38,24 +38,24 @@ use crate::node::checks::Checks;
 use crate::node::contents::Contents;
 use crate::node::fences::Fences;
 use crate::node::freezes::Freezes;
-use crate::node::home_backups::HsmBackups;
+use crate::node::hsm_backups::HsmBackups;
 use crate::node::hsm_keys::HsmKeys;
 use crate::node::keks::Keks;
-use crate::node::key_ends::KeyRetirements;
+use crate::node::retirements::KeyRetirements;
 use crate::node::keys::Keys;
 use crate::node::last_signed::LastSigned;
 use crate::node::last_written::LastWritten;
-use crate::node::learning::StateSyncStatus;
-use crate::node::lines::BucketCache;
-use crate::node::named_lines::NamedBuckets;
+use crate::node::state_sync::StateSyncStatus;
+use crate::node::buckets::BucketCache;
+use crate::node::named_buckets::NamedBuckets;
 use crate::node::reload::LastReload;
 use crate::node::replicas::Replication;
 use crate::node::shares::Shares;
 use crate::node::sinks::Sinks;
 use crate::node::{Node, fresh_rng, now};
 use crate::sign;
-use crate::watch::metrics::{Metrics, token::MeteredHsm};
-use first_bundle::StartupBundle;
+use crate::telemetry::metrics::{Metrics, hsm::MeteredHsm};
+use startup_bundle::StartupBundle;
 use log_check::UnverifiedLog;
 use store::WritableStore;
 
@@ -75,7 +75,7 @@ use tally_policy::Bundle;
 use tally_replica::Replica;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
 use tally_signer::fence::PeerRecord;
-use tally_signer::hand_over;
+use tally_signer::state_sync;
 use tally_signer::presign::Pool;
 use tally_store::SqliteStore;
 
@@ -91,11 +91,11 @@ pub async fn boot(config: Config, owned: Option<WritableStore>) -> anyhow::Resul
         None => WritableStore::open(&config).await?,
     };
     let store = writable.store.clone();
-    let StartupBundle { bundle, begin } = first_bundle::find(&config, &*store)?;
+    let StartupBundle { bundle, begin } = startup_bundle::find(&config, &*store)?;
     let bundle = Arc::new(bundle);
     let roster = Arc::new(bundle.roster().clone());
-    let own = first_bundle::own_roster_node(&config, &bundle)?.clone();
-    first_bundle::check_cluster(&config, &bundle)?;
+    let own = startup_bundle::own_roster_node(&config, &bundle)?.clone();
+    startup_bundle::check_cluster(&config, &bundle)?;
     let tls = Tls::load(&config.tls)?;
     if !own.has_tls_key(&tls.spki_sha256()?) {
         bail!(
@@ -270,7 +270,7 @@ async fn start_incarnation(
     own.record_start(boot.start());
     let own = Write::PeerState { node: config.name.clone(), state: own.encode_to_vec() };
     let (mut writes, mut entries) = (vec![Write::Incarnation(incarnation), own], vec![entry]);
-    writes.extend(hand_over::begin(bundle.roster(), &config.name));
+    writes.extend(state_sync::begin(bundle.roster(), &config.name));
     if let Some((begin, envelope)) = begin {
         writes.push(begin);
         let first_bundle_entry = |envelope| boot.log_entry(now(), EventBody::Bundle(BundleEvent::Pinned { envelope }));

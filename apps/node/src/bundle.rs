@@ -5,10 +5,10 @@ pub mod consents;
 pub mod editions;
 pub mod encode;
 pub mod gossip;
-pub mod judge;
-mod nodes;
+pub mod simulate;
+mod membership;
 pub mod propose;
-pub mod same;
+pub mod leader_bundle;
 pub mod veto;
 mod vote;
 

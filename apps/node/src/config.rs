@@ -4,11 +4,11 @@
 mod address;
 mod console;
 mod credentials;
-mod fault;
+mod parse_error;
 mod policy;
 mod recovery;
 mod rpc;
-mod shown;
+mod telemetry;
 mod signing;
 mod sink;
 mod store;
@@ -17,7 +17,7 @@ pub use console::Console;
 pub use policy::Policy;
 pub use recovery::Recovery;
 pub use rpc::{Account, Rpc};
-pub use shown::{Metrics, Traces};
+pub use telemetry::{Metrics, Traces};
 pub use signing::Signing;
 pub use sink::{Sink, SinkKind};
 pub use store::Store;
@@ -394,7 +394,7 @@ impl Config {
     /// When it is not TOML, or has unknown fields.
     pub fn parse(text: &str, file: &Path) -> anyhow::Result<Self> {
         let mut config: Self = toml::from_str(text)
-            .map_err(|error| fault::describe(text, &error))
+            .map_err(|error| parse_error::describe(text, &error))
             .with_context(|| format!("the configuration {} is not valid", file.display()))?;
         let absolute = std::path::absolute(file).context("cannot determine the current directory")?;
         let base = absolute.parent().unwrap_or(Path::new("/"));

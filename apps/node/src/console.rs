@@ -3,22 +3,22 @@
 //! A login grants only read access. Every change is a message that the browser builds and a passkey signs. Each node
 //! verifies it like a message signed by any other key.
 
-mod answer;
+mod response;
 mod drafts;
 mod files;
 mod http;
 mod listen;
-mod looking;
+mod search;
 mod nodes;
 mod rules;
 mod sessions;
-mod touch;
-mod waiting;
+mod webauthn;
+mod pending;
 
 pub use listen::{check, serve};
 
 use crate::node::Node;
-use answer::{ApiResult, ApiError, parse_body};
+use response::{ApiResult, ApiError, parse_body};
 use serde_json::json;
 use sessions::{Sessions, ConsoleUser};
 use std::sync::Arc;
@@ -33,13 +33,13 @@ struct Console {
 async fn call(console: &Console, user: ConsoleUser, name: &str, body: &[u8]) -> ApiResult {
     let node = &console.node;
     match name {
-        "waiting" => waiting::list(node, &user).await,
-        "request" => waiting::get(node, &user, parse_body(body)?).await,
-        "say" => waiting::submit_decisions(node, &user, parse_body(body)?).await,
-        "cancel" => waiting::cancel(node, &user, parse_body(body)?).await,
-        "search" => looking::search(node, user, parse_body(body)?).await,
-        "csv" => looking::csv(node, user, parse_body(body)?).await,
-        "report" => looking::report(node, user, parse_body(body)?).await,
+        "waiting" => pending::list(node, &user).await,
+        "request" => pending::get(node, &user, parse_body(body)?).await,
+        "say" => pending::submit_decisions(node, &user, parse_body(body)?).await,
+        "cancel" => pending::cancel(node, &user, parse_body(body)?).await,
+        "search" => search::search(node, user, parse_body(body)?).await,
+        "csv" => search::csv(node, user, parse_body(body)?).await,
+        "report" => search::report(node, user, parse_body(body)?).await,
         "rules" => rules::active(node, &user),
         "draft" => drafts::check(node, user, parse_body(body)?).await,
         "replay" => drafts::replay(node, user, parse_body(body)?).await,

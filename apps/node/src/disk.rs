@@ -4,9 +4,9 @@
 pub mod failpoint;
 
 use crate::node::Node;
-use crate::node::lines::BatchReservations;
+use crate::node::buckets::BatchReservations;
 use crate::node::replicas::Replication;
-use crate::watch::metrics::names;
+use crate::telemetry::metrics::names;
 use failpoint::{Failpoint, Moment};
 use std::time::Instant;
 use tally_audit::merkle::leaf_hash;

@@ -7,7 +7,7 @@ mod http;
 mod log;
 mod nats;
 mod publisher;
-mod reach;
+mod address_filter;
 pub mod settings;
 
 pub use log::{NodeLog, check_tenants, position, reader};

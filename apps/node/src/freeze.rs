@@ -5,7 +5,7 @@ pub mod gossip;
 
 use crate::disk::commit;
 use crate::freeze::gossip::{announce_to, announce_to_all};
-use crate::life::{self, Admitted, Call, Request, RunningRequest, ActionLock, Work, majority};
+use crate::pipeline::{self, Admitted, Call, Request, RunningRequest, ActionLock, Work, majority};
 use crate::node::freezes::{FreezeItem, decode_stored};
 use crate::node::{Node, now};
 use crate::request;
@@ -29,7 +29,7 @@ use tally_signer::request::ClearedPermit;
 /// A [`Refusal`].
 pub async fn freeze(call: Call) -> Result<v1::FreezeResponse, Refusal> {
     let node = call.node.clone();
-    let (frozen, rule) = life::run(call.verify(Action::Freeze).await?, admit).await?;
+    let (frozen, rule) = pipeline::run(call.verify(Action::Freeze).await?, admit).await?;
     let acks = announce_to_all(&node, &FreezeItem::Freeze(frozen.name())).await;
     Ok(v1::FreezeResponse { freeze: Some(wire::freeze_out(&frozen)), rule, told: Some(acks) })
 }
@@ -55,7 +55,7 @@ impl Work for FreezeWork {
     type Operation = FreezeSpec;
     type Response = (SignedFreeze, String);
 
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     fn repeat(node: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         let frozen = decode_stored(node.name(), result)?;
@@ -103,7 +103,7 @@ fn check_capacity(node: &Node, tenant: &Tenant, scope: &Scope) -> Result<(), Ref
 pub async fn unfreeze(call: Call) -> Result<v1::UnfreezeResponse, Refusal> {
     let request = call.verify(Action::Unfreeze).await?;
     let (node, opened) = (request.node.clone(), request.opened.clone());
-    let (certificate, rule) = life::run(request, admit_lift).await?;
+    let (certificate, rule) = pipeline::run(request, admit_lift).await?;
     let acks = announce_to_all(&node, &FreezeItem::Unfreeze(opened.digest())).await;
     let lifts = UnfreezeSpec::from_bytes(&opened.intent().content)?.lifts;
     let lifted = lifts.iter().map(wire::freeze_name_out).collect();
@@ -121,7 +121,7 @@ impl Work for UnfreezeWork {
     type Operation = UnfreezeSpec;
     type Response = (UnfreezeCertificate, String);
 
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     /// Fetches the frozen key's record to find its tenant. A witness loses that record when it restarts.
     async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {
@@ -173,7 +173,7 @@ pub async fn propose_unfreeze(
 ) -> Result<v1::ProposeUnfreezeResponse, Refusal> {
     let (request, _guard) = Request::from_leader(node, leader, proposal.intent).await?;
     let _turn = UnfreezeWork::prepare(node, request.opened.intent()).await;
-    let statement = sign_unfreeze(node, &life::join(&request, admit_lift).await?).await?;
+    let statement = sign_unfreeze(node, &pipeline::join(&request, admit_lift).await?).await?;
     Ok(v1::ProposeUnfreezeResponse { statement: Some(wire::signed_message_out(&statement)) })
 }
 

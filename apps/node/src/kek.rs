@@ -3,8 +3,8 @@
 pub mod maintain;
 pub mod wrap;
 
-use crate::home_backup;
-use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
+use crate::hsm_backup;
+use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, fresh_rng, now};
 use crate::wire::reply;
 use rand::Rng as _;
@@ -27,8 +27,8 @@ const HSM_ATTEMPTS_MAX: u32 = 3;
 pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeKek).await?;
     let (node, key) = (request.node.clone(), request.opened.intent().key.clone());
-    let response = life::run(request, admit).await?;
-    home_backup::wait_until_saved(&node, &key).await.map(|()| response)
+    let response = pipeline::run(request, admit).await?;
+    hsm_backup::wait_until_saved(&node, &key).await.map(|()| response)
 }
 
 fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeKek> {
@@ -131,7 +131,7 @@ pub async fn create_in_hsm(node: &Arc<Node>) -> Result<(KekId, GeneratedKek), Re
     for _ in 0..HSM_ATTEMPTS_MAX {
         let mut id = KekId([0; 16]);
         fresh_rng().fill_bytes(&mut id.0);
-        match home_backup::make::kek(node, id).await? {
+        match hsm_backup::create::kek(node, id).await? {
             Ok(created) => return Ok((id, created)),
             Err(timed_out @ HsmError::Deadline { .. }) => error = timed_out,
             Err(other) => return Err(reply::from_hsm_error(&other)),

@@ -1,17 +1,17 @@
 //! Creates keys. A threshold key exists only if all signers of the roster admit the request, generate the key and
 //! certify it. `hsm` creates HSM keys. `join` takes part in a key generation that another node leads.
 
-pub mod end;
+pub mod retirement;
 pub mod erase;
 pub mod hsm;
 pub mod join;
 pub mod names;
 pub mod shares;
-pub mod shown;
+pub mod encode;
 
 use crate::backup;
 use crate::disk::commit;
-use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
+use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::log::history;
 use crate::sign::drive::{FailedSession, deliver, drive};
 use crate::timings::timings;
@@ -47,10 +47,10 @@ pub async fn create(call: Call) -> Result<v1::CreateKeyResponse, Refusal> {
     let request = call.verify_any().await?;
     let node = request.node.clone();
     let (mut key, rule) = if request.opened.intent().action == Action::CreateHsmKey {
-        hsm::create(request).await.map(|(held, rule)| (shown::hsm_key_out(&held), rule))?
+        hsm::create(request).await.map(|(held, rule)| (encode::hsm_key_out(&held), rule))?
     } else {
         request.node.check_signer()?;
-        life::run(request, admit).await.map(|(held, rule)| (shown::key_out(&held, None), rule))?
+        pipeline::run(request, admit).await.map(|(held, rule)| (encode::key_out(&held, None), rule))?
     };
     backup::status::set_backup_status(&node, &mut key);
     Ok(v1::CreateKeyResponse { key: Some(key), rule })

@@ -9,15 +9,15 @@ use crate::node::sessions::Inbound;
 use crate::node::{Node, fresh_rng, now};
 use crate::wire;
 use std::sync::Arc;
-use tally_domain::claim::{Claimant, BucketLedger};
+use tally_domain::reservation::{Claimant, BucketLedger};
 use tally_domain::dsse::Envelope;
 use tally_domain::ports::store::Write;
 use tally_domain::{Charge, Reservations, Digest, Interval, BucketId, NodeName, Refusal, UnixMillis};
 use tally_policy::{Bundle, DecisionRequest, PolicyAction};
 use tally_proto::v1;
 use tally_signer::admit::{Permit, SignRequest};
-use tally_signer::claims::lines::{self, LimitBuckets};
-use tally_signer::claims::{BucketConflict, HomeWork, BudgetExhausted, FreeBudget, BudgetSearch};
+use tally_signer::reservations::buckets::{self, LimitBuckets};
+use tally_signer::reservations::{BucketConflict, HomeWork, BudgetExhausted, FreeBudget, BudgetSearch};
 use tally_signer::lead::{NoVote, read_vote};
 use tally_signer::member::VoteOutcome;
 use tokio::sync::mpsc;
@@ -64,7 +64,7 @@ pub fn find_budget(
     holder: &Claimant,
     search: &BudgetSearch,
 ) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
-    lines::find_budget(node, holder, search, now(), &mut fresh_rng())
+    buckets::find_budget(node, holder, search, now(), &mut fresh_rng())
 }
 
 /// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
@@ -74,15 +74,15 @@ pub fn find_budget(
 /// # Errors
 /// `STORAGE`.
 pub fn refuse_exhausted(node: &Node, holder: &Claimant, charges: &[Charge], full: BudgetExhausted) -> Result<Refusal, Refusal> {
-    lines::exhausted_refusal(node, holder, charges, full, now())
+    buckets::exhausted_refusal(node, holder, charges, full, now())
 }
 
-/// As [`lines::in_the_way`], for any claimant.
+/// As [`buckets::in_the_way`], for any claimant.
 ///
 /// # Errors
-/// As [`lines::in_the_way`].
+/// As [`buckets::in_the_way`].
 pub fn conflicts_of(node: &Node, holder: &Claimant, reservations: &Reservations) -> Result<Vec<BucketConflict>, Refusal> {
-    lines::find_conflicts(node, holder, Some(reservations))
+    buckets::find_conflicts(node, holder, Some(reservations))
 }
 
 /// Builds the vote request for a node outside the signer set S.

@@ -2,21 +2,21 @@
 //! (`load`).
 
 pub mod caller;
-pub mod calls;
+pub mod call_metrics;
 pub mod connections;
 pub mod deadline;
 mod dial;
 pub mod expiry;
 pub mod gate;
-mod gather;
+mod coalesce;
 pub mod links;
 pub mod load;
 pub mod owner;
 pub mod relay;
 pub mod tls;
-pub mod turn;
+pub mod cpu_burst;
 pub mod typed_errors;
-pub mod vouched;
+pub mod forwarded_caller;
 
 /// Completes when the node receives a signal to stop.
 pub async fn stop_signal() {

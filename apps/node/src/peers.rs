@@ -10,9 +10,9 @@
 
 pub mod bans;
 pub mod epochs;
-mod given;
-pub mod hand_over;
-pub mod key_ends;
+mod rollback;
+pub mod state_sync;
+pub mod retirements;
 pub mod shares;
 
 use crate::bundle;
@@ -96,7 +96,7 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
     });
     let request = v1::GreetRequest {
         greeting: Some(build_heartbeat(node, seen).await?),
-        signed: Some(given::signatures_for(node, peer)?),
+        signed: Some(rollback::signatures_for(node, peer)?),
         lacks: lost_state.clone(),
         heard: logged_acceptance,
     };
@@ -118,9 +118,9 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
     shares::fetch_if_changed(node, peer, response.shares).await;
     let peer_seen = response.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = response.signed {
-        given::check_own_signatures(node, peer, signed).await?;
+        rollback::check_own_signatures(node, peer, signed).await?;
     }
-    given::log_acceptance(node, peer, response.acceptance).await?;
+    rollback::log_acceptance(node, peer, response.acceptance).await?;
     let lost_more = node.fences.with_peer(peer, |state| {
         state.refuses = false;
         state.lost_state.is_some_and(|digest| digest.0[..] != lost_state[..])
@@ -128,7 +128,7 @@ async fn exchange(node: &Arc<Node>, peer: &NodeName) -> Result<FollowUp, Refusal
     update_fenced_state(node, &format!("{peer} holds this node's signature over state that this node has lost"));
     if response.refusal.is_empty() {
         check_heartbeat(node, peer, response.greeting).await?;
-        key_ends::fetch_if_changed(node, peer, &response.key_ends).await;
+        retirements::fetch_if_changed(node, peer, &response.key_ends).await;
     } else if node.check_not_fenced().is_ok() {
         tracing::warn!(peer = %peer, reason = response.refusal, "the peer refuses this node, although this node has lost no signed state; the peer's operator can accept it");
     }
@@ -167,11 +167,11 @@ pub async fn handle_heartbeat(
 ) -> Result<v1::GreetResponse, Refusal> {
     let seen = request.signed.as_ref().map(|signed| signed.size);
     if let Some(signed) = request.signed {
-        given::check_own_signatures(node, peer, signed).await?;
+        rollback::check_own_signatures(node, peer, signed).await?;
         update_fenced_state(node, &format!("{peer} holds this node's signature over state that this node has lost"));
     }
-    given::fence_if_rolled_back(node, peer, &request.lacks).await?;
-    given::forget_acceptance(node, peer, &request.heard);
+    rollback::fence_if_rolled_back(node, peer, &request.lacks).await?;
+    rollback::forget_acceptance(node, peer, &request.heard);
     let checked = check_heartbeat(node, peer, request.greeting).await;
     let refusal = match checked {
         Ok(()) => String::new(),
@@ -185,8 +185,8 @@ pub async fn handle_heartbeat(
     };
     Ok(v1::GreetResponse {
         greeting: if refusal.is_empty() { Some(build_heartbeat(node, seen.unwrap_or_default()).await?) } else { None },
-        signed: seen.map(|_| given::signatures_for(node, peer)).transpose()?,
-        acceptance: given::acceptance(node, peer),
+        signed: seen.map(|_| rollback::signatures_for(node, peer)).transpose()?,
+        acceptance: rollback::acceptance(node, peer),
         refusal,
         shares: node.shares.list_version(),
         key_ends: node.retirements.digest().0.to_vec(),

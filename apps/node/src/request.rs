@@ -1,7 +1,7 @@
 //! Steps shared by all kinds of request: verifying a signed intent, logging the decision, and looking up or storing the
 //! result.
 
-mod aside;
+mod offload;
 pub mod auditors;
 mod clocks;
 pub mod content;
@@ -10,7 +10,7 @@ mod payload;
 mod results;
 pub mod tenants;
 
-pub use aside::{offload, offload_for_row, offload_if};
+pub use offload::{offload, offload_for_row, offload_if};
 pub use payload::full_result;
 pub use results::store_result;
 

@@ -5,14 +5,14 @@ pub mod call;
 pub mod domain;
 pub mod issue;
 mod maintain;
-mod make;
+mod create_keys;
 mod rows;
 pub mod stream;
 #[cfg(feature = "testing")]
 pub mod testing;
 
 pub use maintain::{destroy_marked_keys, retire_index, rewrap, rotations, run_maintenance};
-pub use make::{new_kek, first_keys, new_data_key, new_index_key};
+pub use create_keys::{new_kek, first_keys, new_data_key, new_index_key};
 pub use rows::{DecryptedRow, fingerprints, decrypt, encrypt};
 
 use crate::node::Node;

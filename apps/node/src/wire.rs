@@ -3,7 +3,7 @@
 mod fence;
 mod freeze;
 pub mod reply;
-pub mod step;
+pub mod write_batch;
 
 pub use fence::*;
 pub use freeze::*;

@@ -2,7 +2,7 @@
 //! holds two shares of a real key.
 
 use crate::custody::Custody;
-use crate::homes::HsmBackups;
+use crate::hsm_backups::HsmBackups;
 use crate::output::{CommandOutput, check_new, error_json, progress, error_text};
 use crate::{canary, check, now};
 use anyhow::{Context as _, anyhow};

@@ -12,7 +12,7 @@ mod drill;
 mod ed25519;
 mod export;
 mod grant;
-mod homes;
+mod hsm_backups;
 mod keygen;
 mod output;
 mod verify;

@@ -2,14 +2,14 @@
 
 use crate::custody::Custody;
 use crate::output::{CommandOutput, error_json, folder_of, error_text};
-use crate::{check, homes, wallet};
+use crate::{check, hsm_backups, wallet};
 use anyhow::{bail, ensure};
 use serde_json::json;
 use std::path::PathBuf;
 use tally_domain::DerivationPath;
 use tally_domain::key::KeyRecord;
 use tally_medium::BackupDir;
-use tally_recovery::{Kind, Label, RecoveryError, home, share};
+use tally_recovery::{Kind, Label, RecoveryError, hsm_backup, share};
 
 /// `tally-recover verify`
 #[derive(Debug, clap::Args)]
@@ -34,8 +34,8 @@ impl Verify {
         let record = (*kind == Kind::Share).then(|| share::record(&backup)).transpose()?;
         let certified = record.as_ref().map(|record| is_certified(record, &backup_dir)).transpose()?;
         let decryptor = self.custody.unlock_key(node, &self.custody.key(backup.recovery_key, &backup_dir)?)?;
-        let summary = if home::is_hsm_backup(*kind) {
-            homes::verify(&backup, &backup_dir, &*decryptor)?
+        let summary = if hsm_backup::is_hsm_backup(*kind) {
+            hsm_backups::verify(&backup, &backup_dir, &*decryptor)?
         } else {
             check::file(&backup, &*decryptor)?
         };

@@ -1,10 +1,10 @@
 //! Searches, exports and reports, and reporting the outcome of a signed payment.
 
-use crate::answer::{self, BadField, RequestInfo};
+use crate::response::{self, BadField, RequestInfo};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::pulse::ProbeTimeouts;
-use crate::times::{Timeouts, READ};
+use crate::liveness::ProbeTimeouts;
+use crate::timeouts::{Timeouts, READ};
 use tally_domain::outcome::{Outcome, Progress};
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -72,7 +72,7 @@ impl Client {
             ActivityServiceClient::new(c).max_decoding_message_size(RESPONSE_MAX_BYTES).search_requests(r).await
         };
         let read = |page: v1::SearchRequestsResponse| {
-            let found = page.requests.into_iter().map(|one| Ok((answer::request(one.request)?, one.details)));
+            let found = page.requests.into_iter().map(|one| Ok((response::request(one.request)?, one.details)));
             indexed(found.collect::<Result<_, BadField>>()?, page.next_page_token, page.behind_leaves)
         };
         self.call(QUERY, request, send, read).await
@@ -150,7 +150,7 @@ impl Client {
             at,
         };
         let request =
-            v1::ReportOutcomeRequest { outcome: Some(crate::order::to_wire(&outcome.sign(profile.intent_key()?))) };
+            v1::ReportOutcomeRequest { outcome: Some(crate::params::to_wire(&outcome.sign(profile.intent_key()?))) };
         let send =
             |c, r: v1::ReportOutcomeRequest| async move { ActivityServiceClient::new(c).report_outcome(r).await };
         let mut failures = Vec::new();

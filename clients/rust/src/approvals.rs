@@ -1,10 +1,10 @@
 //! Requests that are pending approval, and submitting approvals and rejections.
 
-use crate::answer::{self, PendingInfo};
+use crate::response::{self, PendingInfo};
 use crate::client::Client;
 use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use tally_domain::RequestId;
 use tally_domain::dsse::Envelope;
 use tally_proto::v1;
@@ -30,7 +30,7 @@ impl Client {
     async fn list(&self, ended: bool) -> Result<Vec<PendingInfo>, ClientError> {
         let request = v1::ListPendingRequest { tenant: self.profile().tenant.to_string(), ended };
         let send = |c, r: v1::ListPendingRequest| async move { ApprovalServiceClient::new(c).list_pending(r).await };
-        self.call(READ, request, send, |r| r.requests.into_iter().map(|p| answer::pending(Some(p))).collect()).await
+        self.call(READ, request, send, |r| r.requests.into_iter().map(|p| response::pending(Some(p))).collect()).await
     }
 
     /// Returns a request as decoded by the first node that responds. Before you show it to an approver, query every
@@ -44,7 +44,7 @@ impl Client {
         let send = |c, r: v1::GetSummaryRequest| async move {
             ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_summary(r).await
         };
-        self.call(READ, request, send, |r| answer::pending(r.request)).await
+        self.call(READ, request, send, |r| response::pending(r.request)).await
     }
 
     /// Sends a signed approval or rejection to the first node that responds, which forwards it to the others. The call
@@ -53,10 +53,10 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn submit_approval(&self, approval: &Envelope) -> Result<PendingInfo, ClientError> {
-        let request = v1::SubmitApprovalRequest { approval: Some(crate::order::to_wire(approval)) };
+        let request = v1::SubmitApprovalRequest { approval: Some(crate::params::to_wire(approval)) };
         let send = |c, r: v1::SubmitApprovalRequest| async move {
             ApprovalServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).submit_approval(r).await
         };
-        self.call(READ, request, send, |r| answer::pending(r.request)).await
+        self.call(READ, request, send, |r| response::pending(r.request)).await
     }
 }

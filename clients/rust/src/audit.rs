@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use std::time::Duration;
 use tally_proto::v1;
 use tally_proto::v1::audit_service_client::AuditServiceClient;

@@ -1,9 +1,9 @@
 //! The backup status that a node reports.
 
-use crate::answer::BadField;
+use crate::response::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use tally_domain::{Digest, NodeName, UnixMillis};
 use tally_proto::v1;
 use tally_proto::v1::node_service_client::NodeServiceClient;

@@ -1,11 +1,11 @@
 //! Many signatures over one stream.
 
-use crate::answer::{self, BadField, Signed};
+use crate::response::{self, BadField, Signed};
 use crate::channel::Link;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SignedIntent;
-use crate::pulse::ProbeTimeouts;
+use crate::params::SignedIntent;
+use crate::liveness::ProbeTimeouts;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tally_domain::Reason;
@@ -83,7 +83,7 @@ impl Client {
             let at = usize::try_from(response.index).ok().and_then(|index| sent.get(index));
             let at = *at.ok_or_else(|| link.invalid_field("index"))?;
             let outcome = match response.outcome {
-                Some(Outcome::Signed(signed)) => answer::signed(signed).map_err(|BadField(field)| link.invalid_field(field)),
+                Some(Outcome::Signed(signed)) => response::signed(signed).map_err(|BadField(field)| link.invalid_field(field)),
                 Some(Outcome::Failure(failure)) => Err(failed(link, failure)),
                 None => Err(link.invalid_field("outcome")),
             };

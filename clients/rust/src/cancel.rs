@@ -1,9 +1,9 @@
 //! Cancelling a request.
 
-use crate::answer::{self, RequestInfo};
+use crate::response::{self, RequestInfo};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use tally_domain::cancel::Cancellation;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Action, RequestId};
@@ -47,8 +47,8 @@ impl Client {
     /// # Errors
     /// [`ClientError`].
     pub async fn send_cancellation(&self, cancellation: &Envelope) -> Result<RequestInfo, ClientError> {
-        let request = v1::CancelRequestRequest { cancellation: Some(crate::order::to_wire(cancellation)) };
+        let request = v1::CancelRequestRequest { cancellation: Some(crate::params::to_wire(cancellation)) };
         let send = |c, r: v1::CancelRequestRequest| async move { SigningServiceClient::new(c).cancel_request(r).await };
-        self.call(READ, request, send, |r| answer::request(r.request)).await
+        self.call(READ, request, send, |r| response::request(r.request)).await
     }
 }

@@ -1,17 +1,17 @@
 //! The client: one method for each call, all with the same failover rules.
 
-use crate::answer::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
+use crate::response::{self, BadField, Child, CreatedKey, KeyInfo, NodeInfo, RequestInfo, RequestPage, Signed};
 use crate::channel::{self, Link, TimedChannel};
 use crate::clock;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
 use crate::expiry;
 use crate::homes::HomeCache;
-use crate::order::{RequestParams, SignedIntent};
+use crate::params::{RequestParams, SignedIntent};
 use crate::profile::Profile;
-use crate::pulse::{HungNodes, ProbeTimeouts, detect_hang};
+use crate::liveness::{HungNodes, ProbeTimeouts, detect_hang};
 use crate::retry::{ATTEMPTS_MAX, RetryPlan};
-use crate::times::{CREATE_KEY, Timeouts, READ, SIGN};
+use crate::timeouts::{CREATE_KEY, Timeouts, READ, SIGN};
 use crate::witnesses::Witnesses;
 use std::sync::Arc;
 use tally_domain::{DerivationPath, KeyName, Reason, RequestId};
@@ -128,7 +128,7 @@ impl Client {
         };
         let key = &intent.intent().key;
         let signers = self.signers();
-        let (signed, by) = signers.call_from(signers.home_of(key), SIGN, request, send, answer::signed).await?;
+        let (signed, by) = signers.call_from(signers.home_of(key), SIGN, request, send, response::signed).await?;
         if signed.home.is_some() {
             self.homes.insert(key, &by);
         }
@@ -142,7 +142,7 @@ impl Client {
     pub async fn create_key(&self, intent: &SignedIntent) -> Result<CreatedKey, ClientError> {
         let request = v1::CreateKeyRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::CreateKeyRequest| async move { KeyServiceClient::new(c).create_key(r).await };
-        let read = |r: v1::CreateKeyResponse| Ok(CreatedKey { key: answer::key(r.key)?, rule: r.rule });
+        let read = |r: v1::CreateKeyResponse| Ok(CreatedKey { key: response::key(r.key)?, rule: r.rule });
         self.signers().call(CREATE_KEY, request, send, read).await
     }
 
@@ -155,7 +155,7 @@ impl Client {
         let send = |c, r: v1::GetRequestRequest| async move {
             SigningServiceClient::new(c).max_decoding_message_size(SUMMARY_MAX_BYTES).get_request(r).await
         };
-        self.call(READ, request, send, |r| answer::request(r.request)).await
+        self.call(READ, request, send, |r| response::request(r.request)).await
     }
 
     /// Returns the most informative report of a request among the endpoints.
@@ -194,7 +194,7 @@ impl Client {
         let page_token = page.unwrap_or_default().to_owned();
         let request = v1::ListRequestsRequest { tenant: self.tenant(), page_size: limit, page_token };
         let send = |c, r: v1::ListRequestsRequest| async move { SigningServiceClient::new(c).list_requests(r).await };
-        self.call(READ, request, send, answer::page).await
+        self.call(READ, request, send, response::page).await
     }
 
     /// One key.
@@ -204,7 +204,7 @@ impl Client {
     pub async fn key(&self, name: &KeyName) -> Result<KeyInfo, ClientError> {
         let request = v1::GetKeyRequest { name: name.to_string() };
         let send = |c, r: v1::GetKeyRequest| async move { KeyServiceClient::new(c).get_key(r).await };
-        self.signers().call(READ, request, send, |r| answer::key(r.key)).await
+        self.signers().call(READ, request, send, |r| response::key(r.key)).await
     }
 
     /// All keys.
@@ -213,7 +213,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn keys(&self) -> Result<Vec<KeyInfo>, ClientError> {
         let send = |c, r: v1::ListKeysRequest| async move { KeyServiceClient::new(c).list_keys(r).await };
-        let read = |r: v1::ListKeysResponse| r.keys.into_iter().map(|k| answer::key(Some(k))).collect();
+        let read = |r: v1::ListKeysResponse| r.keys.into_iter().map(|k| response::key(Some(k))).collect();
         self.signers().call(READ, v1::ListKeysRequest {}, send, read).await
     }
 
@@ -224,7 +224,7 @@ impl Client {
     pub async fn derive(&self, name: &KeyName, path: &DerivationPath) -> Result<Child, ClientError> {
         let request = v1::DeriveKeyRequest { name: name.to_string(), path: path.steps().to_vec() };
         let send = |c, r: v1::DeriveKeyRequest| async move { KeyServiceClient::new(c).derive_key(r).await };
-        self.signers().call(READ, request, send, |r| Ok(answer::child(r))).await
+        self.signers().call(READ, request, send, |r| Ok(response::child(r))).await
     }
 
     /// Returns the status of the first node that responds. Use [`Client::only`] to select a node.
@@ -233,7 +233,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn node(&self) -> Result<NodeInfo, ClientError> {
         let send = |c, r: v1::GetStatusRequest| async move { NodeServiceClient::new(c).get_status(r).await };
-        self.call(READ, v1::GetStatusRequest {}, send, answer::node).await
+        self.call(READ, v1::GetStatusRequest {}, send, response::node).await
     }
 
     /// Returns whether the first node that responds is serving (`grpc.health.v1`).

@@ -2,9 +2,9 @@
 //! local clock.
 
 use crate::error::ClientError;
-use crate::order::now;
+use crate::params::now;
 use tally_domain::UnixMillis;
-use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
+use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::describe_offset;
 
 /// Adds the offset between the local clock and the node's clock to an error about the intent's validity period.

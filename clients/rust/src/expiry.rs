@@ -2,7 +2,7 @@
 //! before any call, and the transport error mentions neither the certificate nor a possibly wrong clock.
 
 use crate::error::ClientError;
-use crate::order::now;
+use crate::params::now;
 use crate::profile::Profile;
 use tally_domain::UnixMillis;
 use x509_parser::pem::parse_x509_pem;

@@ -1,10 +1,10 @@
 //! Imposes, lifts and lists freezes.
 
-use crate::answer::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
+use crate::response::{self, FreezeInfo, Frozen, KeyBacking, KeyInfo, Unfrozen};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SignedIntent;
-use crate::times::{FREEZE, QUORUM_CALL, READ};
+use crate::params::SignedIntent;
+use crate::timeouts::{FREEZE, QUORUM_CALL, READ};
 use std::collections::BTreeSet;
 use tally_domain::{FreezeName, KeyName, NodeName};
 use tally_proto::v1;
@@ -19,7 +19,7 @@ impl Client {
     pub async fn freeze(&self, intent: &SignedIntent) -> Result<Frozen, ClientError> {
         let request = v1::FreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::FreezeRequest| async move { FreezeServiceClient::new(c).freeze(r).await };
-        self.call(FREEZE, request, send, answer::frozen).await
+        self.call(FREEZE, request, send, response::frozen).await
     }
 
     /// Returns the keys that a new freeze does not stop yet, because the nodes that have not received it are enough to
@@ -63,7 +63,7 @@ impl Client {
     pub async fn unfreeze(&self, intent: &SignedIntent) -> Result<Unfrozen, ClientError> {
         let request = v1::UnfreezeRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::UnfreezeRequest| async move { FreezeServiceClient::new(c).unfreeze(r).await };
-        self.call(QUORUM_CALL, request, send, answer::unfrozen).await
+        self.call(QUORUM_CALL, request, send, response::unfrozen).await
     }
 
     /// The freezes in force at the first node that answers.
@@ -72,6 +72,6 @@ impl Client {
     /// [`ClientError`].
     pub async fn freezes(&self) -> Result<Vec<FreezeInfo>, ClientError> {
         let send = |c, r: v1::ListFreezesRequest| async move { FreezeServiceClient::new(c).list_freezes(r).await };
-        self.call(READ, v1::ListFreezesRequest {}, send, |r| answer::freezes(r.freezes)).await
+        self.call(READ, v1::ListFreezesRequest {}, send, |r| response::freezes(r.freezes)).await
     }
 }

@@ -1,9 +1,9 @@
 //! A key with the facts that [`KeyInfo`] has no field for.
 
-use crate::answer::{self, BadField, KeyInfo};
+use crate::response::{self, BadField, KeyInfo};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use tally_domain::KeyName;
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;
@@ -33,5 +33,5 @@ impl Client {
 fn details(key: Option<v1::Key>) -> Result<KeyDetails, BadField> {
     let key = key.ok_or(BadField("key"))?;
     let exact_purpose = if key.exact_purpose.is_empty() { &key.purpose } else { &key.exact_purpose }.clone();
-    Ok(KeyDetails { key: answer::key(Some(key))?, exact_purpose })
+    Ok(KeyDetails { key: response::key(Some(key))?, exact_purpose })
 }

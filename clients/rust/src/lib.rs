@@ -11,7 +11,7 @@
 //! intent. Sending it twice, to any nodes, produces at most one signature.
 
 mod activity;
-mod answer;
+mod response;
 mod approvals;
 mod audit;
 mod backups;
@@ -28,25 +28,25 @@ mod expiry;
 mod freezes;
 mod homes;
 mod key_details;
-mod key_ends;
+mod key_retirement;
 mod limits;
-mod order;
+mod params;
 mod policy;
 mod profile;
-mod pulse;
+mod liveness;
 mod retry;
 mod shares;
 mod streams;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod times;
+mod timeouts;
 mod tokens;
 mod watch;
 mod witnesses;
 mod wrap;
 
 pub use activity::{Indexed, Report, ReportTable, RequestDetails, RequestFilter, RequestPayment, Tenants};
-pub use answer::{
+pub use response::{
     ActiveRule, BanInfo, CertificateInfo, ChangeInfo, ChangedKek, Child, CreatedKek, CreatedKey, DataKey, DecisionInfo,
     Deleted, DomainInfo, DomainKeyInfo, DoneBy, ExplanationInfo, FollowerInfo, FoundTokens, FreezeInfo, Frozen, ReportedBan,
     LoggedApproval, HsmInfo, InterruptedCheckInfo, EvaluationInfo, KekInfo, KekVersionInfo, KeyBacking, KeyInfo, KeySigner,
@@ -62,8 +62,8 @@ pub use client::Client;
 pub use error::{ClientError, Exit, Refused};
 pub use events::{EventPage, EventQuery};
 pub use key_details::KeyDetails;
-pub use key_ends::{RetiredKey, RetirementAtNode};
-pub use order::{APPROVAL_TIME_MAX_MS, Draft, RequestParams, SignedIntent, VALIDITY_MS};
+pub use key_retirement::{RetiredKey, RetirementAtNode};
+pub use params::{APPROVAL_TIME_MAX_MS, Draft, RequestParams, SignedIntent, VALIDITY_MS};
 pub use profile::{ENDPOINTS_MAX, Profile, ProfileError, signing_key};
 pub use retry::ATTEMPTS_MAX;
 pub use shares::NewShares;

@@ -1,9 +1,9 @@
 //! Reports the usage of velocity limits.
 
-use crate::answer::{self, LimitsInfo};
+use crate::response::{self, LimitsInfo};
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::times::READ;
+use crate::timeouts::READ;
 use tally_proto::v1;
 use tally_proto::v1::limit_service_client::LimitServiceClient;
 
@@ -15,6 +15,6 @@ impl Client {
     /// [`ClientError`].
     pub async fn limits(&self) -> Result<LimitsInfo, ClientError> {
         let send = |c, r: v1::GetLimitsRequest| async move { LimitServiceClient::new(c).get_limits(r).await };
-        self.call(READ, v1::GetLimitsRequest {}, send, answer::limits).await
+        self.call(READ, v1::GetLimitsRequest {}, send, response::limits).await
     }
 }

@@ -1,6 +1,6 @@
 //! Proposes, activates and vetoes policy bundles, and queries their decisions on requests.
 
-use crate::answer::{
+use crate::response::{
     self, BadField, ExplanationInfo, EvaluationInfo, PolicyInfo, ProposalInfo, Proposed, ReplayCounts, ReplayedChange,
     VetoedBundle,
 };
@@ -8,8 +8,8 @@ use crate::channel::TimedChannel;
 use crate::client::Client;
 use crate::content::{SUMMARY_MAX_BYTES, upload};
 use crate::error::ClientError;
-use crate::order::SignedIntent;
-use crate::times::{QUORUM_CALL, READ, SIGN};
+use crate::params::SignedIntent;
+use crate::timeouts::{QUORUM_CALL, READ, SIGN};
 use std::time::Duration;
 use tally_domain::{RequestId, UnixMillis};
 use tally_proto::v1;
@@ -35,7 +35,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn policy(&self) -> Result<PolicyInfo, ClientError> {
         let send = |c, r: v1::GetActiveRequest| async move { service(c).get_active(r).await };
-        self.call(READ, v1::GetActiveRequest { whole: false }, send, answer::policy).await
+        self.call(READ, v1::GetActiveRequest { whole: false }, send, response::policy).await
     }
 
     /// Returns the complete active signed bundle, or `None` if the node's policy is an unsigned directory.
@@ -54,7 +54,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn propose(&self, bundle: Vec<u8>) -> Result<Proposed, ClientError> {
         let send = |c, r: v1::ProposeRequest| async move { service(c).propose(r).await };
-        self.call(QUORUM_CALL, v1::ProposeRequest { bundle }, send, answer::proposed).await
+        self.call(QUORUM_CALL, v1::ProposeRequest { bundle }, send, response::proposed).await
     }
 
     /// Asks the nodes to vote for a bundle whose time lock has expired.
@@ -63,7 +63,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn activate(&self, version: u64) -> Result<ProposalInfo, ClientError> {
         let send = |c, r: v1::ActivateRequest| async move { service(c).activate(r).await };
-        let read = |r: v1::ActivateResponse| answer::proposal(r.proposal);
+        let read = |r: v1::ActivateResponse| response::proposal(r.proposal);
         self.call(QUORUM_CALL, v1::ActivateRequest { version }, send, read).await
     }
 
@@ -74,7 +74,7 @@ impl Client {
     pub async fn veto(&self, intent: &SignedIntent) -> Result<VetoedBundle, ClientError> {
         let request = v1::VetoRequest { intent: Some(intent.to_wire()) };
         let send = |c, r: v1::VetoRequest| async move { service(c).veto(r).await };
-        self.call(QUORUM_CALL, request, send, answer::vetoed).await
+        self.call(QUORUM_CALL, request, send, response::vetoed).await
     }
 
     /// Returns all bundles known to the first node that responds, ordered by version.
@@ -83,7 +83,7 @@ impl Client {
     /// [`ClientError`].
     pub async fn policy_history(&self) -> Result<Vec<ProposalInfo>, ClientError> {
         let send = |c, r: v1::HistoryRequest| async move { service(c).history(r).await };
-        self.call(READ, v1::HistoryRequest {}, send, answer::history).await
+        self.call(READ, v1::HistoryRequest {}, send, response::history).await
     }
 
     /// Simulates the decision of a draft, or of the active bundle, on an intent. The intent's signature is not sent.
@@ -97,7 +97,7 @@ impl Client {
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).simulate(r).await
         };
         let timeouts = if intent.intent().detached.is_some() { SIGN } else { READ };
-        self.call(timeouts, request, send, |r: v1::SimulateResponse| answer::evaluation(r.judgement)).await
+        self.call(timeouts, request, send, |r: v1::SimulateResponse| response::evaluation(r.judgement)).await
     }
 
     /// Explains the decision on a request, as made by the first node that responds.
@@ -110,7 +110,7 @@ impl Client {
         let send = |c, r: v1::ExplainRequest| async move {
             service(c).max_decoding_message_size(SUMMARY_MAX_BYTES).explain(r).await
         };
-        self.call(READ, request, send, answer::explanation).await
+        self.call(READ, request, send, response::explanation).await
     }
 
     /// Replays the requests in the first endpoint's audit log against a draft. Passes each request whose decision would
@@ -134,9 +134,9 @@ impl Client {
             let part = timeout(MESSAGE_TIMEOUT, parts.message()).await.map_err(|_| link.deadline_error())?.map_err(status)?;
             match part.and_then(|part| part.part) {
                 Some(Part::Change(change)) => {
-                    on_change(answer::replayed(change).map_err(|BadField(field)| link.invalid_field(field))?);
+                    on_change(response::replayed(change).map_err(|BadField(field)| link.invalid_field(field))?);
                 }
-                Some(Part::Counts(counts)) => return Ok(answer::counts(counts)),
+                Some(Part::Counts(counts)) => return Ok(response::counts(counts)),
                 None => return Err(link.invalid_field("part")),
             }
         }

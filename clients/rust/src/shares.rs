@@ -1,10 +1,10 @@
 //! Refreshing, repairing and resharing threshold keys.
 
-use crate::answer::BadField;
+use crate::response::BadField;
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::SignedIntent;
-use crate::times::CREATE_KEY;
+use crate::params::SignedIntent;
+use crate::timeouts::CREATE_KEY;
 use tally_domain::{Epoch, NodeName};
 use tally_proto::v1;
 use tally_proto::v1::key_service_client::KeyServiceClient;

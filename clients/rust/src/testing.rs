@@ -1,7 +1,7 @@
 //! Exposes this crate's decoders so that tests can feed them malformed input.
 
 use crate::ClientError;
-use crate::answer::{self, BadField};
+use crate::response::{self, BadField};
 use crate::profile::{self, ProfileError};
 use prost::Message;
 use std::fmt::Debug;
@@ -22,30 +22,30 @@ type Reader = fn(&[u8]) -> DecodedResponse;
 
 /// The decoders of node responses, by name.
 pub const DECODERS: [(&str, Reader); 24] = [
-    ("signed", |b| decode(b, answer::signed)),
-    ("key", |b| decode(b, |k: v1::Key| answer::key(Some(k)))),
-    ("request", |b| decode(b, |r: v1::Request| answer::request(Some(r)))),
-    ("page", |b| decode(b, answer::page)),
-    ("pending", |b| decode(b, |p: v1::PendingRequest| answer::pending(Some(p)))),
-    ("proposed", |b| decode(b, answer::proposed)),
-    ("vetoed", |b| decode(b, answer::vetoed)),
-    ("history", |b| decode(b, answer::history)),
-    ("frozen", |b| decode(b, answer::frozen)),
-    ("unfrozen", |b| decode(b, answer::unfrozen)),
-    ("judgement", |b| decode(b, |j: v1::Judgement| answer::evaluation(Some(j)))),
-    ("explained", |b| decode(b, answer::explanation)),
-    ("replayed", |b| decode(b, answer::replayed)),
-    ("limits", |b| decode(b, |r| answer::limits(r).map(|info| (answer::together(std::slice::from_ref(&info)), info)))),
-    ("node", |b| decode(b, answer::node)),
-    ("policy", |b| decode(b, answer::policy)),
-    ("domain", |b| decode(b, |d: v1::TokenDomain| answer::domain(Some(d)))),
-    ("token", |b| decode(b, answer::token_info)),
-    ("tokenized", |b| decode(b, answer::tokenized)),
-    ("found", |b| decode(b, answer::found)),
-    ("data key", |b| decode(b, |r| answer::data_key(r).map(|key| key.wrapped))),
-    ("unwrapped", |b| decode(b, |r| answer::unwrapped(r).map(|opened| opened.by))),
-    ("kek", |b| decode(b, |k: v1::Kek| answer::kek(Some(k)))),
-    ("ended", |b| decode(b, |end: v1::KeyEnd| crate::key_ends::retired_key(Some(end)))),
+    ("signed", |b| decode(b, response::signed)),
+    ("key", |b| decode(b, |k: v1::Key| response::key(Some(k)))),
+    ("request", |b| decode(b, |r: v1::Request| response::request(Some(r)))),
+    ("page", |b| decode(b, response::page)),
+    ("pending", |b| decode(b, |p: v1::PendingRequest| response::pending(Some(p)))),
+    ("proposed", |b| decode(b, response::proposed)),
+    ("vetoed", |b| decode(b, response::vetoed)),
+    ("history", |b| decode(b, response::history)),
+    ("frozen", |b| decode(b, response::frozen)),
+    ("unfrozen", |b| decode(b, response::unfrozen)),
+    ("judgement", |b| decode(b, |j: v1::Judgement| response::evaluation(Some(j)))),
+    ("explained", |b| decode(b, response::explanation)),
+    ("replayed", |b| decode(b, response::replayed)),
+    ("limits", |b| decode(b, |r| response::limits(r).map(|info| (response::together(std::slice::from_ref(&info)), info)))),
+    ("node", |b| decode(b, response::node)),
+    ("policy", |b| decode(b, response::policy)),
+    ("domain", |b| decode(b, |d: v1::TokenDomain| response::domain(Some(d)))),
+    ("token", |b| decode(b, response::token_info)),
+    ("tokenized", |b| decode(b, response::tokenized)),
+    ("found", |b| decode(b, response::found)),
+    ("data key", |b| decode(b, |r| response::data_key(r).map(|key| key.wrapped))),
+    ("unwrapped", |b| decode(b, |r| response::unwrapped(r).map(|opened| opened.by))),
+    ("kek", |b| decode(b, |k: v1::Kek| response::kek(Some(k)))),
+    ("ended", |b| decode(b, |end: v1::KeyEnd| crate::key_retirement::retired_key(Some(end)))),
 ];
 
 fn decode<M: Message + Default, T: Debug>(bytes: &[u8], read: impl FnOnce(M) -> Result<T, BadField>) -> DecodedResponse {

@@ -1,21 +1,21 @@
 //! Calls on token domains, and the commitment that binds a card number to a request.
 
-use crate::answer::{
+use crate::response::{
     Deleted, DomainInfo, DoneBy, FoundTokens, Revealed, TokenInfo, Tokenized, deleted, domain, done_by, found, revealed,
     token_info, tokenized,
 };
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::{CARD_NUMBER_HINT, SignedIntent};
+use crate::params::{CARD_NUMBER_HINT, SignedIntent};
 use crate::profile::Profile;
-use crate::pulse::ProbeTimeouts;
-use crate::times::{CREATE_KEY, Timeouts, READ};
+use crate::liveness::ProbeTimeouts;
+use crate::timeouts::{CREATE_KEY, Timeouts, READ};
 use tally_domain::digest::TaggedHash;
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes, Subject};
 use tally_proto::v1;
 use tally_proto::v1::token_service_client::TokenServiceClient;
 use tally_tokenization::call::{SALT_BYTES, commitment};
-use tally_tokenization::plain::contains_pan;
+use tally_tokenization::plaintext::contains_pan;
 
 /// A call normally takes a millisecond, but a hung HSM delays it until the HSM call's deadline.
 const CALL: Timeouts = Timeouts::new(12, 30, ProbeTimeouts::DEFAULT);

@@ -1,6 +1,6 @@
 //! Streams changes to a tenant's requests.
 
-use crate::answer::{self, BadField, RequestInfo};
+use crate::response::{self, BadField, RequestInfo};
 use crate::client::Client;
 use crate::content::SUMMARY_MAX_BYTES;
 use crate::error::ClientError;
@@ -42,7 +42,7 @@ impl Client {
         let opened = timeout(OPEN_TIMEOUT, service.watch_requests(request)).await.map_err(|_| link.deadline_error())?;
         let mut updates = opened.map_err(to_error)?.into_inner();
         while let Some(update) = updates.message().await.map_err(to_error)? {
-            let request = update.request.map(|r| answer::request(Some(r))).transpose();
+            let request = update.request.map(|r| response::request(Some(r))).transpose();
             let request = request.map_err(|BadField(field)| link.invalid_field(field))?;
             if on_update(RequestUpdate { request, cursor: update.cursor }).is_break() {
                 return Ok(());

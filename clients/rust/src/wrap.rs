@@ -1,15 +1,15 @@
 //! Calls on key-encryption keys (KEKs), and the commitment that binds a plaintext to a request.
 
-use crate::answer::{
+use crate::response::{
     self, ChangedKek, CreatedKek, DataKey, KekInfo, Unwrapped, Wrapped, changed_kek, created_kek, data_key, kek,
     unwrapped,
 };
 use crate::client::Client;
 use crate::error::ClientError;
-use crate::order::{SignedIntent, random_request_id};
+use crate::params::{SignedIntent, random_request_id};
 use crate::profile::Profile;
-use crate::pulse::ProbeTimeouts;
-use crate::times::{CREATE_KEY, Timeouts, READ};
+use crate::liveness::ProbeTimeouts;
+use crate::timeouts::{CREATE_KEY, Timeouts, READ};
 use tally_domain::digest::TaggedHash;
 use tally_domain::wrap::{SALT_BYTES, commitment};
 use tally_domain::{Digest, KeyName, RequestId, SecretBytes};
@@ -77,7 +77,7 @@ impl Client {
             plaintext: plain.plaintext.expose().to_vec(),
         };
         let send = |c, r: v1::WrapRequest| async move { KeyWrapServiceClient::new(c).wrap(r).await };
-        self.call_home(&intent.intent().key, WRAP, request, send, answer::wrapped).await
+        self.call_home(&intent.intent().key, WRAP, request, send, response::wrapped).await
     }
 
     /// Unwraps a blob that the KEK wrapped.
@@ -97,7 +97,7 @@ impl Client {
     pub async fn rewrap(&self, intent: &SignedIntent, wrapped: &[u8]) -> Result<Wrapped, ClientError> {
         let request = v1::RewrapRequest { intent: Some(intent.to_wire()), wrapped: wrapped.to_vec() };
         let send = |c, r: v1::RewrapRequest| async move { KeyWrapServiceClient::new(c).rewrap(r).await };
-        self.call_home(&intent.intent().key, WRAP, request, send, answer::rewrapped).await
+        self.call_home(&intent.intent().key, WRAP, request, send, response::rewrapped).await
     }
 
     /// Creates a KEK in the HSM of a node.

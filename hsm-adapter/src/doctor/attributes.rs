@@ -1,6 +1,6 @@
 //! Checks that the HSM enforces the attributes of its keys.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::keys::Key;

@@ -2,7 +2,7 @@
 //! hangs, a new one continues with the next check.
 
 use super::capability;
-use super::patient::Target;
+use super::target::Target;
 use super::{CHECKS, Check, Finding, DoctorParams, Report, Verdict, stored};
 use crate::config::{Config, Mode, Role};
 use crate::fault::Fault;
@@ -10,7 +10,7 @@ use crate::hsm::CONNECT_TIMEOUT;
 use crate::module::Module;
 use crate::pin::read_pin_file;
 use crate::token::Pkcs11Token;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use cryptoki::slot::TokenInfo;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

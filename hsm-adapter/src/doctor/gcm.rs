@@ -1,6 +1,6 @@
 //! AES-GCM checks: which side generates the IV, known-answer tests, and the error for a wrong tag.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::{Class, Fault};
 use crate::probe;

@@ -1,6 +1,6 @@
 //! Checks HMAC-SHA-256.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::mechanism::Mechanism;

@@ -1,12 +1,12 @@
 //! Measures how many sessions the HSM allows, whether they share handles, and how fast it is.
 
-use super::patient::Target;
+use super::target::Target;
 use super::signing::pair;
 use super::{Finding, Verdict, new_finding};
 use crate::config::WORKERS_MAX;
 use crate::fault::Fault;
 use crate::probe;
-use crate::resident;
+use crate::signing_keys;
 use crate::seal::encrypt;
 use cryptoki::object::{Attribute, ObjectClass};
 use tally_domain::HsmScheme;
@@ -66,7 +66,7 @@ pub fn timing(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
         encrypt(s, key, iv_mode, &mut [3; 12], b"aad", &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
     })?;
     let sign = target.time("C_Sign", |s| {
-        resident::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
+        signing_keys::sign(s, signing, HsmScheme::EcdsaP256, &[7; 32]).map_err(|_| cryptoki::error::Error::InvalidValue)
     })?;
     let [find, seal, sign] = [find, seal, sign].map(|took| took.as_micros());
     let what = format!("find {find} us, AES-GCM of 32 bytes {seal} us, ECDSA P-256 {sign} us (medians)");

@@ -1,6 +1,6 @@
 //! Checks the HSM's random numbers for gross faults. No test can show that they are good.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 

@@ -1,10 +1,10 @@
 //! Key pair checks. They generate session keys from the adapter's templates, and verify signatures with the node's
 //! code.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
-use crate::resident;
+use crate::signing_keys;
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use tally_domain::ports::hsm::ObjectId;
@@ -28,7 +28,7 @@ pub fn identity(target: &Target<'_>) -> Result<Vec<Finding>, Fault> {
     });
     if let [only] = public_keys.as_slice() {
         let point = target.call("C_GetAttributeValue", |s| s.get_attributes(*only, &[AttributeType::EcPoint]))?;
-        let raw = point.iter().any(|a| matches!(a, Attribute::EcPoint(point) if resident::raw_point(point) == *point));
+        let raw = point.iter().any(|a| matches!(a, Attribute::EcPoint(point) if signing_keys::raw_point(point) == *point));
         target.record_capability("ec_point", if raw { "raw" } else { "der" });
         findings.push(match raw {
             false => new_finding(Verdict::Ok, "CKA_EC_POINT is an octet string in DER"),
@@ -69,7 +69,7 @@ pub fn pair(target: &Target<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, Obj
         });
         changed.collect()
     };
-    let (mechanism, public, private) = resident::templates(id, scheme, target.templates());
+    let (mechanism, public, private) = signing_keys::templates(id, scheme, target.templates());
     let (public, private) = (to_session_template(public), to_session_template(private));
     let (public, private) =
         target.call("C_GenerateKeyPair", |s| s.generate_key_pair(&mechanism, &public, &private))?;
@@ -79,11 +79,11 @@ pub fn pair(target: &Target<'_>, scheme: HsmScheme) -> Result<(ObjectHandle, Obj
 
 fn check_signatures(target: &Target<'_>, key: ObjectHandle, id: ObjectId, scheme: HsmScheme) -> Result<Vec<Finding>, Fault> {
     let public: PublicKey =
-        target.call("C_FindObjects or C_GetAttributeValue", |s| resident::read_public_key(s, id, scheme))?;
+        target.call("C_FindObjects or C_GetAttributeValue", |s| signing_keys::read_public_key(s, id, scheme))?;
     let mut high = 0;
     for n in 0..SIGNATURES {
         let digest = Digest::of(&[n]).0;
-        let signature = target.call("C_Sign", |s| resident::sign(s, key, scheme, &digest))?;
+        let signature = target.call("C_Sign", |s| signing_keys::sign(s, key, scheme, &digest))?;
         let low = match scheme {
             HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => spki::low_s(scheme, &signature).ok(),
             HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Some(signature.clone()),

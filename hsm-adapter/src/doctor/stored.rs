@@ -1,7 +1,7 @@
 //! Checks persistent keys in the HSM, if the operator requested that.
 
 use super::attributes::{mismatched_attributes, sealing};
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use cryptoki::object::{Attribute, ObjectHandle};

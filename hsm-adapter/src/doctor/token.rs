@@ -1,6 +1,6 @@
 //! Checks what the HSM and its module report about themselves.
 
-use super::patient::Target;
+use super::target::Target;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;
 use crate::profile::Profile;

@@ -1,6 +1,6 @@
 //! Wrapping keys under keys: AES-KW (RFC 3394) and AES-KWP (RFC 5649).
 
-use super::patient::Target;
+use super::target::Target;
 use super::unlisted::standard_kwp;
 use super::{Finding, Verdict, new_finding};
 use crate::fault::Fault;

@@ -7,7 +7,7 @@ use crate::hsm::{FIRST_WORKER, log_in};
 use crate::keys::Key;
 use crate::probe::capabilities;
 use crate::token::LoginGuard;
-use crate::turn::OpDeadline;
+use crate::deadline::OpDeadline;
 use crate::worker_session::{Proof, SharedState, TransportKey, Attempt, WorkerSession};
 use std::sync::Arc;
 use tally_domain::ports::hsm::HsmError;

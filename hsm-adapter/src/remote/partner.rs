@@ -1,7 +1,7 @@
 //! One HSM of a pair, with its module in a separate process.
 
 use super::child::Process;
-use super::keeper::{await_response, stop_and_explain};
+use super::supervisor::{await_response, stop_and_explain};
 use super::link::Link;
 use super::{GRACE, RemoteConfig};
 use crate::config::Role;

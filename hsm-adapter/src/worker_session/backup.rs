@@ -9,7 +9,7 @@ use crate::doctor::unlisted::without_parameters;
 use crate::fault::{Class, Fault};
 use crate::keys::{Key, SECRET_KEY_BYTES, verify_or_destroy};
 use crate::profile::UnwrapValueLen;
-use crate::{resident, seal};
+use crate::{signing_keys, seal};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::object::{Attribute, KeyType, ObjectClass, ObjectHandle};
 use std::cell::RefCell;
@@ -111,7 +111,7 @@ impl WorkerSession {
         let Key::Signing(_, scheme) = key else {
             return Ok((session.wrap_key(&wrapping, carrier, self.generate_temporary(temporaries, false)?)?, None));
         };
-        let (mechanism, mut public, mut private) = resident::templates(TEMPORARY_ID, scheme, self.templates());
+        let (mechanism, mut public, mut private) = signing_keys::templates(TEMPORARY_ID, scheme, self.templates());
         for attribute in public.iter_mut().chain(&mut private) {
             match attribute {
                 Attribute::Token(stored) => *stored = false,
@@ -126,7 +126,7 @@ impl WorkerSession {
         let (public, private) = session.generate_key_pair(&mechanism, &public, &private).map_err(refused)?;
         temporaries.extend([private, public]);
         let wrapped = session.wrap_key(&wrapping, carrier, private).map_err(refused)?;
-        Ok((wrapped, Some(resident::read_public_key(session, TEMPORARY_ID, scheme)?)))
+        Ok((wrapped, Some(signing_keys::read_public_key(session, TEMPORARY_ID, scheme)?)))
     }
 
     /// Chooses the wrapping mechanism. A PKCS #8 key can have any length, so it needs the padding of RFC 5649. An HSM

@@ -1,7 +1,7 @@
 //! Tests of the HSM doctor: its findings, that it leaves the HSM unchanged, and modules that crash, hang or return
 //! wrong results.
 
-use crate::world::{Fixture, wait};
+use crate::fixture::{Fixture, wait};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tally_domain::SecretBytes;

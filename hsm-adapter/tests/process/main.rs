@@ -12,4 +12,4 @@ mod doctor;
 mod pair;
 mod remote;
 mod shared_token;
-mod world;
+mod fixture;

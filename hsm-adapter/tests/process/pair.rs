@@ -1,6 +1,6 @@
 //! A node's primary and standby HSMs, each in its own process.
 
-use crate::world::{Fixture, wait_until, wait};
+use crate::fixture::{Fixture, wait_until, wait};
 use rustix::process::{Pid, Signal, kill_process};
 use tally_domain::SecretBytes;
 use tally_domain::ports::hsm::{Hsm as _, HsmError, HsmStatus, KekId, SealParams};

@@ -1,7 +1,7 @@
 //! Tests the HSM port with the module in a separate process. It must behave as it does in-process. If the process
 //! fails, callers get a typed error in time, and a new process replaces it.
 
-use crate::world::{Fixture, wait_until, wait};
+use crate::fixture::{Fixture, wait_until, wait};
 use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;

@@ -254,7 +254,7 @@ pub enum EventBody {
     Bundle(BundleEvent),
     /// The operator of another node accepts this node as it is, after it was restored from an older copy.
     RestoreAccepted {
-        /// The [`tally_domain::restored::Acceptance`] signed by that operator's node.
+        /// The [`tally_domain::restores::Acceptance`] signed by that operator's node.
         message: SignedMessage,
     },
     /// A peer failed a check that a correct peer cannot fail, and is banned for this key.

@@ -13,20 +13,20 @@
 //! limit applied if the node asked for no votes. Once a node has rewritten its log, events that involved no peer, such
 //! as denials, cannot be recovered.
 
-mod absence;
-mod basis;
+mod omissions;
+mod trusted;
 mod bundles;
 mod finding;
 mod ledger;
-mod lines;
+mod reservations;
 mod machines;
 mod signature;
 mod walk;
 mod warning;
-mod words;
+mod peer_messages;
 
-pub use absence::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
-pub use basis::{BundleRules, TrustedInputs};
+pub use omissions::{CLOCK_SLACK_MS, EXPORT_SLACK_MS};
+pub use trusted::{BundleRules, TrustedInputs};
 pub use bundles::{BundleFacts, Bundles, envelopes};
 pub use finding::{
     ApprovalProblem, BundleProblem, Finding, FreezeProblem, HomeProblem, KekProblem, RetirementProblem, Problem,
@@ -230,9 +230,9 @@ fn conclude<'a>(trusted: TrustedInputs<'a>, mut walks: Vec<Walk<'a>>, scope: Sco
         }
     }
     let (cross_log, mut warnings) = ledger.finish();
-    let (absent, not_yet) = absence::check(&walks, scope);
+    let (absent, not_yet) = omissions::check(&walks, scope);
     warnings.extend(not_yet);
-    let (unlogged, not_yet_logged) = words::check(&walks);
+    let (unlogged, not_yet_logged) = peer_messages::check(&walks);
     warnings.extend(not_yet_logged);
     warnings.extend(walk::signed_after_retirement(&walks));
     let bundle_findings = bundles::check(&walks);

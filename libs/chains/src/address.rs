@@ -1,7 +1,7 @@
 //! EVM addresses, to and from text.
 
 use crate::ChainError;
-use crate::shown::excerpt;
+use crate::excerpt::excerpt;
 use alloy_primitives::Address;
 use k256::elliptic_curve::sec1::ToSec1Point;
 

@@ -5,7 +5,7 @@
 //! signatures.
 
 mod account;
-mod answer;
+mod assemble;
 mod change;
 mod coin;
 mod fault;
@@ -18,11 +18,11 @@ mod psbt;
 mod spend;
 
 pub use account::{Account, AddressType, address, output_address};
-pub use answer::replacing;
+pub use assemble::replacing;
 pub use fault::{BadPsbt, PsbtPart, PsbtFault};
 pub use psbt::PSBT_MAX_BYTES;
 
-pub(crate) use answer::assemble;
+pub(crate) use assemble::assemble;
 pub(crate) use keys::child;
 pub(crate) use proof::{assemble as assemble_proof, decode as decode_proof};
 pub(crate) use spend::decode;

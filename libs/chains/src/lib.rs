@@ -29,7 +29,7 @@ mod json;
 mod message;
 mod raw;
 mod sender;
-mod shown;
+mod excerpt;
 pub mod solana;
 mod typed_data;
 mod wallet;

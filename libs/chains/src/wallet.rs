@@ -1,7 +1,7 @@
 //! Content that can only be decoded together with the key. Ownership of coins and accounts is derived from the public
 //! root alone, so every node reaches the same result.
 
-use crate::shown::excerpt;
+use crate::excerpt::excerpt;
 use crate::{ChainError, Decoded, bitcoin, solana};
 use std::fmt::Write as _;
 use tally_domain::{DerivationPath, Digest, Edition, HsmScheme, Network, PublicKey, Scheme, WalletKind};

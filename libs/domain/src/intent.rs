@@ -6,11 +6,11 @@
 
 mod content;
 mod exact;
-mod words;
+mod kinds;
 
 pub use content::{PayloadKind, WalletKind};
 pub use exact::ExactAction;
-pub use words::{Action, ContentKind};
+pub use kinds::{Action, ContentKind};
 
 use crate::detached::{ContentId, ContentRef};
 use crate::digest::Digest;

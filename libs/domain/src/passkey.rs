@@ -5,10 +5,10 @@
 //! counter is ignored, because synced passkeys have none.
 
 mod key;
-mod words;
+mod mnemonic;
 
 pub use key::CredentialKey;
-pub use words::mnemonic;
+pub use mnemonic::mnemonic;
 
 use crate::approval::APPROVAL_TYPE;
 use crate::digest::{Digest, TaggedHash};

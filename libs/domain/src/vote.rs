@@ -6,7 +6,7 @@ mod home;
 pub use home::HomeTask;
 
 use crate::boot::{BadSignedMessage, BootCert, SignedMessage};
-use crate::claim::{Claimant, Reservations};
+use crate::reservation::{Claimant, Reservations};
 use crate::digest::Digest;
 use crate::dsse::{Envelope, SigningKey};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};

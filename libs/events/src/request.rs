@@ -1,15 +1,15 @@
 //! Events about a request's lifecycle.
 
-mod about;
+mod context;
 mod limits;
 
-pub(crate) use about::ContextCache;
-pub use about::RequestDetails;
+pub(crate) use context::ContextCache;
+pub use context::RequestDetails;
 
 use crate::event::{Audience, CloudEvent, EventDraft};
 use crate::kind::Kind;
 use crate::reader::{Log, Reader, parse_entry};
-use about::{EntryPosition, Request};
+use context::{EntryPosition, Request};
 use serde_json::{Value, json};
 use tally_audit::event::{Event, BucketSnapshot, Verdict, ApprovalPending, EventBody};
 use tally_domain::cancel::Cancellation;

@@ -1,7 +1,7 @@
 //! Opens the index file and keeps it up to date with the audit log.
 
 use crate::error::ActivityError;
-use crate::take::{IndexEvent, apply};
+use crate::apply::{IndexEvent, apply};
 use rusqlite::{Connection, ErrorCode, OptionalExtension as _, params};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;

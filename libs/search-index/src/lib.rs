@@ -12,7 +12,7 @@ mod index;
 mod language;
 mod report;
 mod search;
-mod take;
+mod apply;
 
 pub use advice::PayeeWarnings;
 pub use error::ActivityError;
@@ -20,4 +20,4 @@ pub use index::Index;
 pub use language::Language;
 pub use report::{Period, Report, LogRoot, Table};
 pub use search::{Entry, Filter, HistoryEvent, Payment, STATES, Scope};
-pub use take::IndexEvent;
+pub use apply::IndexEvent;

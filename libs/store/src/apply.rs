@@ -4,14 +4,14 @@
 use crate::approvals;
 use crate::bundle;
 use crate::checks;
-use crate::claims;
+use crate::reservations;
 use crate::epoch;
 use crate::freeze;
-use crate::hand_over;
-use crate::home_backup::track;
+use crate::state_sync;
+use crate::hsm_backup::track;
 use crate::kek;
-use crate::key_end;
-use crate::lines;
+use crate::retirement;
+use crate::bucket_names;
 use crate::outbox;
 use crate::read::log_size;
 use crate::sql::run;
@@ -46,7 +46,7 @@ fn apply_edit(c: &Connection, write: &Write, edit: Edit<'_>) -> Result<(), Store
             run(c, sql, params![tenant.as_str(), request.0, reason, at.0.cast_signed()]).map(|_| ())
         }
         Edit::ClearPending((tenant, request)) => approvals::delete_pending(c, tenant, request),
-        Edit::PutInherited(bound) => hand_over::bind(c, &bound),
+        Edit::PutInherited(bound) => state_sync::bind(c, &bound),
         Edit::CountInterrupted(row) => checks::put_interrupted(c, &row),
         Edit::ResetInterrupted(key) => checks::reset_interrupted(c, key),
         Edit::PutKey(name, row) => epoch::put_key(c, name, &row),
@@ -63,7 +63,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::Refuse { .. } | Write::CheckInterrupted { .. } | Write::PutKey { .. } | Write::Epoch(..) => Ok(()),
         Write::Vote { attempt, message: statement, body } => vote(c, attempt, statement, body),
         Write::ReserveBudget { tenant, claimant: by, reservations } => {
-            claims::reserve(c, by, reservations)?;
+            reservations::reserve(c, by, reservations)?;
             // A vote outside an attempt has no row, and its reservations are eventually pruned, so record it on the
             // request.
             let sql = "UPDATE request SET voted = 1 WHERE tenant = ?1 AND request = ?2 AND voted IS NOT 1";
@@ -72,7 +72,7 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::SpendPresignature(presignature) => {
             run(c, "INSERT INTO spent (presignature) VALUES (?1)", params![presignature.0]).map(|_| ())
         }
-        Write::NameBucket(named) => lines::put_name(c, named),
+        Write::NameBucket(named) => bucket_names::put_name(c, named),
         Write::IndexContent(id) => {
             let sql = "INSERT INTO content (id, first_leaf) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
             run(c, sql, params![id.0.0, log_size(c)?.cast_signed()]).map(|_| ())
@@ -86,11 +86,11 @@ fn store(c: &Connection, write: &Write) -> Result<(), StoreError> {
         Write::ActivateKey { name, certificate, at, .. } => activate_key(c, name, certificate, *at),
         Write::PutHsmKey { name, record, intent, at } => put_hsm_key(c, name, record, intent, *at),
         Write::ActivateHsmKey { name, certificate, at, .. } => activate_hsm_key(c, name, certificate, *at),
-        Write::Retirement(key, write) => key_end::store(c, key, write),
+        Write::Retirement(key, write) => retirement::store(c, key, write),
         Write::Kek(write) => kek::store(c, write),
         Write::Vault(write) => vault::apply(c, write),
         Write::Freeze(write) => freeze::store(c, write),
-        Write::StateSync(write) => hand_over::store(c, write),
+        Write::StateSync(write) => state_sync::store(c, write),
         Write::Approval(write) => approvals::store(c, write),
         Write::Bundle(write) => bundle::store(c, write),
         Write::Ban { key, epoch, peer, check: what } => checks::ban(c, key, *epoch, peer, what),

@@ -16,14 +16,14 @@ mod approvals;
 mod bundle;
 mod checkpointer;
 mod checks;
-mod claims;
+mod reservations;
 mod epoch;
 mod freeze;
-mod hand_over;
-mod home_backup;
+mod state_sync;
+mod hsm_backup;
 mod kek;
-mod key_end;
-mod lines;
+mod retirement;
+mod bucket_names;
 mod migrate;
 mod open;
 mod outbox;
@@ -43,7 +43,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::BucketLedger;
+use tally_domain::reservation::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::{
@@ -137,11 +137,11 @@ impl Store for SqliteStore {
     }
 
     fn bucket(&self, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
-        claims::bucket(&self.reader(), bucket)
+        reservations::bucket(&self.reader(), bucket)
     }
 
     fn named_buckets(&self, limit: u32) -> Result<Vec<NamedBucket>, StoreError> {
-        lines::named(&self.reader(), limit)
+        bucket_names::named(&self.reader(), limit)
     }
 
     fn key(&self, name: &KeyName) -> Result<Option<KeyRow>, StoreError> {
@@ -165,7 +165,7 @@ impl Store for SqliteStore {
     }
 
     fn key_retirements(&self) -> Result<Vec<RetirementRow>, StoreError> {
-        key_end::rows(&self.reader())
+        retirement::rows(&self.reader())
     }
 
     fn kek_versions(&self, kek: Option<&KeyName>) -> Result<Vec<KekVersionRow>, StoreError> {

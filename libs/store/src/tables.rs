@@ -2,10 +2,10 @@
 
 use crate::read::{self, number};
 use crate::sql::{column, first};
-use crate::{approvals, bundle, checks, freeze, hand_over, kek, key_end};
+use crate::{approvals, bundle, checks, freeze, state_sync, kek, retirement};
 use rusqlite::{Connection, Params, params};
 use tally_domain::activation::BundleName;
-use tally_domain::bound::InheritedRequest;
+use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::end::RetirementState;
 use tally_domain::ports::hsm::KekId;
 use tally_domain::ports::store::rules::{
@@ -88,7 +88,7 @@ impl Tables for SqlTables<'_> {
     }
 
     fn retirement_state(&self, name: &KeyName) -> Read<Option<RetirementState>> {
-        key_end::state(self.0, name)
+        retirement::state(self.0, name)
     }
 
     fn kek_state(&self, kek: &KeyName, number: KekNumber) -> Read<Option<KekState>> {
@@ -114,19 +114,19 @@ impl Tables for SqlTables<'_> {
     }
 
     fn state_sync(&self) -> Read<Option<StateSyncRow>> {
-        hand_over::state(self.0)
+        state_sync::state(self.0)
     }
 
     fn sync_sources(&self) -> Read<Vec<SyncSourceRow>> {
-        hand_over::sync_sources(self.0)
+        state_sync::sync_sources(self.0)
     }
 
     fn inherited_request(&self, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
-        hand_over::bound_request(self.0, request)
+        state_sync::bound_request(self.0, request)
     }
 
     fn synced_name(&self, name: &KeyName) -> Read<Vec<SyncedKeyName>> {
-        hand_over::synced_name(self.0, name)
+        state_sync::synced_name(self.0, name)
     }
 
     fn active_bundle(&self) -> Read<Option<ActiveBundle>> {

@@ -6,7 +6,7 @@ use crate::migrate::{MIGRATIONS, migrate};
 use crate::replica::{Journal, Term, history};
 use crate::sql::{all, column, sqlite_error, first, run};
 use crate::vault::{keks, read as vault};
-use crate::{approvals, bundle, checks, claims, freeze, kek, key_end, lines, read};
+use crate::{approvals, bundle, checks, reservations, freeze, kek, retirement, bucket_names, read};
 use rusqlite::types::Value;
 use rusqlite::{Connection, params};
 use std::fmt::Write as _;
@@ -200,9 +200,9 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
         add!(approvals::cancellation(c, tenant, request), approvals::objections(c, tenant, request));
     }
     for bucket in &names.buckets {
-        add!(claims::bucket(c, bucket));
+        add!(reservations::bucket(c, bucket));
     }
-    add!(lines::named(c, 100), read::keys(c), read::hsm_keys(c), kek::versions(c, None), checks::bans(c));
+    add!(bucket_names::named(c, 100), read::keys(c), read::hsm_keys(c), kek::versions(c, None), checks::bans(c));
     add!(
         checks::pending_checks(c),
         checks::all_interrupted(c),
@@ -212,7 +212,7 @@ fn read_all(c: &Connection, names: &RowIds) -> Result<String, StoreError> {
     add!(read::peer_record(c, &names.peer), read::old_frontier(c, u64::MAX));
     add!(read::peer_head(c, &names.peer), read::log_size(c), read::log_entries(c, 0, 100), read::checkpoint(c));
     add!(freeze::freezes(c), freeze::unfreezes(c), bundle::active(c), bundle::bundles(c), bundle::vetoes(c));
-    add!(bundle::envelope(c, &names.bundle), key_end::rows(c));
+    add!(bundle::envelope(c, &names.bundle), retirement::rows(c));
     add!(vault::domain(c, domain), vault::domains(c), vault::data_keys(c, domain), vault::index_keys(c, domain));
     add!(keks::all_of(c, domain), keks::pending_destruction(c), vault::has_rows(c, domain));
     for token in vault::tokens(c, domain, None, 100)? {

@@ -36,7 +36,7 @@ pub fn apply(c: &Connection, write: &VaultWrite) -> Result<(), StoreError> {
         VaultWrite::KeyDestroyed(key) => keks::mark_destroyed(c, *key),
         VaultWrite::Key(write) => keys::apply(c, write),
         VaultWrite::Cursor(write) => cursors::apply(c, write),
-        VaultWrite::Backup(write) => crate::home_backup::apply(c, write),
+        VaultWrite::Backup(write) => crate::hsm_backup::apply(c, write),
     }
 }
 

@@ -1,10 +1,10 @@
 //! Card token formats, their capacities, and the check that a format has enough possible values.
 
 mod capacity;
-mod draw;
+mod generate;
 
 pub use capacity::{Bucket, CAPACITY_MIN, Capacity, Load};
-pub use draw::GenerateError;
+pub use generate::GenerateError;
 
 /// Format of a domain's tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

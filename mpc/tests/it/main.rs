@@ -13,7 +13,7 @@ mod base_ot;
 mod batches;
 mod derivation;
 mod harness;
-mod hostile;
+mod malicious;
 mod keys;
 mod presigned;
 mod reshare;

@@ -10,7 +10,7 @@ mod signatures;
 
 pub(crate) use kind::{Kind, Value, record_schema};
 
-use super::reading::{self, valid_name};
+use super::parse::{self, valid_name};
 use crate::error::{BundleError, Problem, SourceLocation};
 use alloy_dyn_abi::JsonAbiExt as _;
 use alloy_json_abi::{JsonAbi, StateMutability};
@@ -57,7 +57,7 @@ pub(crate) fn name_of(path: &str) -> Option<String> {
 /// All ABIs of a bundle.
 pub(super) fn load_all(files: &BTreeMap<String, Vec<u8>>) -> Result<Abis, BundleError> {
     let named = files.keys().filter_map(|path| Some((path, name_of(path)?)));
-    named.map(|(path, name)| Ok((name, Abi::load(path, reading::text(files, path)?)?))).collect()
+    named.map(|(path, name)| Ok((name, Abi::load(path, parse::text(files, path)?)?))).collect()
 }
 
 impl Abi {

@@ -1,8 +1,8 @@
 //! Parses addresses as users type them. Facts use lower case for EVM and Bitcoin Bech32 addresses. Base58 is
 //! case-sensitive.
 
-use super::doubts::Warnings;
-use super::reading::{Source, confusable_character};
+use super::warnings::Warnings;
+use super::parse::{Source, confusable_character};
 use crate::error::{BundleError, Problem};
 use alloy_primitives::Address;
 use bitcoin::address::NetworkUnchecked;

@@ -1,6 +1,6 @@
 //! Policy admins: who signs the bundle after this one. Part of `roster.toml`.
 
-use super::reading::{NAME_FORM, Source, valid_name};
+use super::parse::{NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;

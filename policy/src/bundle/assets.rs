@@ -1,11 +1,11 @@
 //! `assets.toml`: what an asset is called and how many decimals it has.
 
 use super::address;
-use super::doubts::Warnings;
-use super::reading::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
+use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::amount::DECIMALS_MAX;
 use crate::error::{BundleError, Problem};
-use crate::rules::spelling;
+use crate::rules::canonical;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::facts::{Allowance, Amount, AssetRef, AllowanceCap};
 use tally_domain::{Edition, Network};
@@ -57,7 +57,7 @@ struct AssetToml {
 impl Assets {
     pub(crate) fn load(file: &str, text: &str, warnings: &Warnings) -> Result<Self, BundleError> {
         let source = Source { file, text };
-        let rows: AssetsToml = reading::toml(file, text)?;
+        let rows: AssetsToml = parse::toml(file, text)?;
         let mut assets = BTreeMap::new();
         let mut symbols = BTreeSet::new();
         for row in &rows.asset {
@@ -70,7 +70,7 @@ impl Assets {
             }
             let chain = source.value(&row.chain, "chain", "a CAIP-2 chain such as `eip155:1`", caip2)?;
             // Transactions carry the chain ID in decimal, without leading zeros.
-            if let Some(canonical) = spelling::chain(&chain).filter(|canonical| *canonical != chain) {
+            if let Some(canonical) = canonical::chain(&chain).filter(|canonical| *canonical != chain) {
                 let problem = Problem::NonCanonical { what: "chain", given: chain.clone(), written: canonical };
                 warnings.error_or_warn(source.error(&row.chain, problem))?;
             }

@@ -4,9 +4,9 @@ mod views;
 
 pub use views::{Screen, UserAccess, View};
 
-use super::doubts::Warnings;
+use super::warnings::Warnings;
 use super::groups::Groups;
-use super::reading::{self, Source};
+use super::parse::{self, Source};
 use super::{Admins, Bundle, CONSOLE};
 use crate::error::{BundleError, Problem};
 use base64::Engine as _;
@@ -96,7 +96,7 @@ impl Console {
         if warnings.edition() < Edition::Two {
             return Err(BundleError::in_file(CONSOLE, Problem::NeedsEditionTwo { what: "this file" }));
         }
-        let (rows, source) = (reading::toml::<ConsoleToml>(CONSOLE, text)?, Source { file: CONSOLE, text });
+        let (rows, source) = (parse::toml::<ConsoleToml>(CONSOLE, text)?, Source { file: CONSOLE, text });
         let id = source.value(&rows.rp_id, "rp_id", "a domain in lower case, such as tally.example", domain)?;
         let declared_urls = pages(&source, &rows, &id, holders.roster, warnings)?;
         let pages_needed = rows.pages_needed.as_ref().map_or(1, |needed| *needed.get_ref());
@@ -173,7 +173,7 @@ fn pages(
 ) -> Result<BTreeMap<NodeName, String>, BundleError> {
     let mut pages = BTreeMap::new();
     for (name, given) in &rows.pages {
-        let node = source.value(name, "node name", reading::NAME_FORM, |name| NodeName::parse(name).ok())?;
+        let node = source.value(name, "node name", parse::NAME_FORM, |name| NodeName::parse(name).ok())?;
         if roster.node(&node).is_none() {
             let known = "nodes are defined in roster.toml, so passkey signatures from this console URL are not accepted";
             warnings.warn(source.error(name, Problem::UnknownName { what: "node", name: node.to_string(), known }));
@@ -212,7 +212,7 @@ fn is_origin(text: &str, rp_id: &str) -> bool {
 }
 
 fn label(text: &str) -> Option<String> {
-    let is_plain = !text.chars().any(|c| c.is_control() || reading::is_invisible(c));
+    let is_plain = !text.chars().any(|c| c.is_control() || parse::is_invisible(c));
     (is_plain && text.chars().count() <= LABEL_MAX_CHARS).then(|| text.to_owned())
 }
 

@@ -1,13 +1,13 @@
 //! Loads a bundle from its files.
 
 use super::console::{Console, PasskeyHolders};
-use super::doubts::Warnings;
+use super::warnings::Warnings;
 use super::header::{Header, BundleSettings};
 use super::keys::KeyNames;
 use super::limits::{self, Limit};
 use super::{ASSETS, BUNDLE, BUNDLE_MAX_BYTES, Bundle, CONTRACTS, FILES_MAX, Files, GROUPS, LIMITS, POLICY, ROSTER};
-use super::{CONSOLE, NETWORKS, Networks, SOURCES, RiskProviders, sources};
-use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, reading, roster};
+use super::{CONSOLE, NETWORKS, Networks, SOURCES, RiskProviders, risk_providers};
+use super::{abi, assets::Assets, contracts::Contracts, groups::Groups, lists, parse, roster};
 use crate::accounts::AccountIndex;
 use crate::cases;
 use crate::error::{BundleError, Problem};
@@ -17,29 +17,29 @@ use crate::vocabulary::Vocabulary;
 /// Loads the files under the header that admins signed, or under none.
 pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, BundleError> {
     check_files(files)?;
-    let settings = BundleSettings::load(reading::text(files, BUNDLE)?)?;
+    let settings = BundleSettings::load(parse::text(files, BUNDLE)?)?;
     let edition = settings.edition;
     let warnings = Warnings::new(edition);
     let (lists, names) = lists::load_all(files, &warnings)?;
-    let assets = Assets::load(ASSETS, reading::text(files, ASSETS)?, &warnings)?;
+    let assets = Assets::load(ASSETS, parse::text(files, ASSETS)?, &warnings)?;
     let abis = abi::load_all(files)?;
     let contracts = match files.contains_key(CONTRACTS) {
-        true => Contracts::load(CONTRACTS, reading::text(files, CONTRACTS)?, &abis, &assets, &warnings)?,
+        true => Contracts::load(CONTRACTS, parse::text(files, CONTRACTS)?, &abis, &assets, &warnings)?,
         false => Contracts::default(),
     };
     let roster::RosterFile { mut roster, groups: client_groups, mut admins, keys } =
-        roster::load(ROSTER, reading::text(files, ROSTER)?)?;
+        roster::load(ROSTER, parse::text(files, ROSTER)?)?;
     let header = header(settings, &roster.cluster, signed)?;
     let sources = match files.contains_key(SOURCES) {
-        true => sources::load(SOURCES, reading::text(files, SOURCES)?, &keys, &warnings)?,
+        true => risk_providers::load(SOURCES, parse::text(files, SOURCES)?, &keys, &warnings)?,
         false => RiskProviders::new(),
     };
     let mut groups = match files.contains_key(GROUPS) {
-        true => Groups::load(GROUPS, reading::text(files, GROUPS)?, &roster, keys.clone(), edition)?,
+        true => Groups::load(GROUPS, parse::text(files, GROUPS)?, &roster, keys.clone(), edition)?,
         false => Groups::default(),
     };
     let holders = PasskeyHolders { roster: &mut roster, groups: &mut groups, admins: &mut admins, used_keys: keys };
-    let console = files.contains_key(CONSOLE).then(|| Console::load(reading::text(files, CONSOLE)?, holders, &warnings));
+    let console = files.contains_key(CONSOLE).then(|| Console::load(parse::text(files, CONSOLE)?, holders, &warnings));
     let console = console.transpose()?;
     admins.check_keys().and(groups.check_keys())?;
     let vocabulary = Vocabulary::new(&contracts, &sources).map_err(|p| BundleError::in_file(CONTRACTS, p))?;
@@ -52,11 +52,11 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
                 vocabulary: &vocabulary,
                 warnings: &warnings,
             };
-            limits::load(LIMITS, reading::text(files, LIMITS)?, &definitions)?
+            limits::load(LIMITS, parse::text(files, LIMITS)?, &definitions)?
         }
         false => Vec::new(),
     };
-    let policy = reading::text(files, POLICY)?;
+    let policy = parse::text(files, POLICY)?;
     let definitions = Definitions {
         roster: &roster,
         groups: &client_groups,
@@ -71,10 +71,10 @@ pub(super) fn load(files: &Files, signed: Option<Header>) -> Result<Bundle, Bund
     let rules = Rules::load(POLICY, policy, &vocabulary.schema, &definitions)?;
     let keys = definitions.keys.with(rules.keys());
     if files.contains_key(LIMITS) {
-        limits::check_keys(LIMITS, reading::text(files, LIMITS)?, &keys, &rules, &warnings)?;
+        limits::check_keys(LIMITS, parse::text(files, LIMITS)?, &keys, &rules, &warnings)?;
     }
     let networks = match files.contains_key(NETWORKS) {
-        true => Networks::load(NETWORKS, reading::text(files, NETWORKS)?, &keys, &assets, &warnings)?,
+        true => Networks::load(NETWORKS, parse::text(files, NETWORKS)?, &keys, &assets, &warnings)?,
         false => Networks::default(),
     };
     let entities = vocabulary

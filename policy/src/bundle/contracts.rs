@@ -3,8 +3,8 @@
 use super::abi::{Abi, Abis, Function, Kind, Value, record_schema};
 use super::address;
 use super::assets::Assets;
-use super::doubts::Warnings;
-use super::reading::{self, NAME_FORM, Source, valid_name};
+use super::warnings::Warnings;
+use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -89,7 +89,7 @@ impl Contracts {
         warnings: &Warnings,
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
-        let rows: ContractsToml = reading::toml(file, text)?;
+        let rows: ContractsToml = parse::toml(file, text)?;
         if let Some(first_excess) = rows.contract.get(CONTRACTS_MAX) {
             let problem = Problem::TooLarge { what: "the number of contracts", limit: CONTRACTS_MAX };
             return Err(source.error(&first_excess.name, problem));

@@ -1,6 +1,6 @@
 //! `groups.toml`: the approvers, and the groups whose approval rules can require.
 
-use super::reading::{self, NAME_FORM, Source, valid_name};
+use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::dsse::VerifyingKey;
@@ -79,7 +79,7 @@ impl Groups {
         edition: Edition,
     ) -> Result<Self, BundleError> {
         let source = Source { file, text };
-        let rows: GroupsToml = reading::toml(file, text)?;
+        let rows: GroupsToml = parse::toml(file, text)?;
         if rows.person.len() + rows.group.len() > ROWS_MAX {
             let problem = Problem::TooLarge { what: "the number of approvers and groups", limit: ROWS_MAX };
             return Err(BundleError::in_file(file, problem));

@@ -1,7 +1,7 @@
 //! The bundle header, the canonical encoding of a whole bundle, and the digest that identifies it.
 
-use super::reading::{self, Source};
-use super::spans::{self, DAY_MS, HOUR_MS};
+use super::parse::{self, Source};
+use super::durations::{self, DAY_MS, HOUR_MS};
 use super::{BUNDLE, Files};
 use crate::error::{BundleError, Problem};
 use prost::Message as _;
@@ -98,7 +98,7 @@ struct BundleToml {
 
 impl BundleSettings {
     pub(super) fn load(text: &str) -> Result<Self, BundleError> {
-        let file: BundleToml = reading::toml(BUNDLE, text)?;
+        let file: BundleToml = parse::toml(BUNDLE, text)?;
         let source = Source { file: BUNDLE, text };
         let version = *file.version.get_ref();
         if version == 0 {
@@ -108,7 +108,7 @@ impl BundleSettings {
         let edition = file.edition.map_or(Ok(Edition::One), |number| edition(&source, &number))?;
         let range = TIME_LOCK_MIN_MS..=VALIDITY_MAX_MS;
         let time_lock_ms = match &file.loosening_delay {
-            Some(delay) => spans::read(&source, delay, "time lock", range, "1h to 30d")?,
+            Some(delay) => durations::read(&source, delay, "time lock", range, "1h to 30d")?,
             None => TIME_LOCK_DEFAULT_MS,
         };
         Ok(Self { version, edition, time_lock_ms })

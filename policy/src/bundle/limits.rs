@@ -9,10 +9,10 @@ use super::LIMITS;
 use super::address;
 use super::assets::Assets;
 use super::contracts::CALLS;
-use super::doubts::Warnings;
+use super::warnings::Warnings;
 use super::lists::{ACCOUNT_FORM, Lists, iban, is_meant_as_address};
-use super::reading::{self, NAME_FORM, Source, valid_name};
-use super::spans::{self, DAY_MS};
+use super::parse::{self, NAME_FORM, Source, valid_name};
+use super::durations::{self, DAY_MS};
 use crate::error::{BundleError, Problem};
 use crate::vocabulary::Vocabulary;
 use std::collections::BTreeSet;
@@ -180,7 +180,7 @@ struct LimitToml {
 /// Reads the file.
 pub(super) fn load(file: &str, text: &str, definitions: &Definitions<'_>) -> Result<Vec<Limit>, BundleError> {
     let source = Source { file, text };
-    let rows: LimitsToml = reading::toml(file, text)?;
+    let rows: LimitsToml = parse::toml(file, text)?;
     if let Some(first_excess) = rows.limit.get(LIMITS_MAX) {
         let problem = Problem::TooLarge { what: "the number of limits", limit: LIMITS_MAX };
         return Err(source.error(&first_excess.id, problem));
@@ -200,7 +200,7 @@ pub(super) fn load(file: &str, text: &str, definitions: &Definitions<'_>) -> Res
 
 /// Returns the byte ranges of the `max` and `count` values in the file, without quotes.
 pub(crate) fn numbers(text: &str) -> Result<Vec<Range<usize>>, BundleError> {
-    let rows: LimitsToml = reading::toml(LIMITS, text)?;
+    let rows: LimitsToml = parse::toml(LIMITS, text)?;
     let number = |row: &LimitToml| match (&row.max, &row.count) {
         (Some(max), _) => Some(max.span().start + 1..max.span().end - 1),
         (None, count) => count.as_ref().map(Spanned::span),
@@ -231,7 +231,7 @@ impl Reader<'_> {
         }
         let cap = self.cap(row)?;
         let windows = WINDOW_MIN_MS..=WINDOW_MAX_MS;
-        let window_ms = spans::read(&self.source, &row.per, "limit window", windows, "1m to 366d")?;
+        let window_ms = durations::read(&self.source, &row.per, "limit window", windows, "1m to 366d")?;
         let by = row.by.iter().map(|b| self.source.value(b, "field to count by", BY_FORM, GroupBy::parse));
         let by: Vec<GroupBy> = by.collect::<Result<_, _>>()?;
         let distinct: BTreeSet<GroupBy> = by.iter().copied().collect();

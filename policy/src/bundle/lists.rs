@@ -1,14 +1,14 @@
 //! `lists/*.txt`: one address or bank account per line, with an optional payee name to display to approvers. A `#`
 //! starts a comment.
 
-mod alike;
+mod detect;
 mod lines;
 
-pub(super) use alike::is_base58_or_bech32 as is_meant_as_address;
+pub(super) use detect::is_base58_or_bech32 as is_meant_as_address;
 
 use super::address::{address_in, any_address, has_bad_checksum, address_problem};
-use super::doubts::Warnings;
-use super::reading::{self, is_invisible, confusable_character, valid_name};
+use super::warnings::Warnings;
+use super::parse::{self, is_invisible, confusable_character, valid_name};
 use crate::error::{BundleError, Problem};
 use lines::{Field, after_headings, fields, single_field};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub(crate) fn name_of(path: &str) -> Option<String> {
 pub(crate) fn load_all(files: &BTreeMap<String, Vec<u8>>, warnings: &Warnings) -> Result<(Lists, PayeeNames), BundleError> {
     let (mut lists, mut names) = (Lists::new(), PayeeNames::new());
     for (path, name) in files.keys().filter_map(|path| Some((path, name_of(path)?))) {
-        let file = File { path, text: reading::text(files, path)?, warnings };
+        let file = File { path, text: parse::text(files, path)?, warnings };
         lists.insert(name, file.load(&mut names)?);
     }
     Ok((lists, names))
@@ -113,7 +113,7 @@ impl File<'_> {
         let others = fields.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, field)| *field);
         let mut others: Vec<Field<'_>> = others.collect();
         // A second payee on the line must not be taken for a name, or it would be missing from the list.
-        if let Some((byte, _)) = others.iter().find(|(_, text)| alike::count_payees(text) > 0) {
+        if let Some((byte, _)) = others.iter().find(|(_, text)| detect::count_payees(text) > 0) {
             return Err(self.error(*byte, Problem::TwoEntries));
         }
         // An IBAN already identifies its bank, so an accompanying BIC is ignored.
@@ -129,19 +129,19 @@ impl File<'_> {
 
     /// The error for a line without an entry. It points at the field that was meant as one, if there is such a field.
     fn invalid_entry_error(&self, fields: &[Field<'_>]) -> BundleError {
-        let candidate = fields.iter().find(|(_, text)| alike::count_payees(text) > 0);
+        let candidate = fields.iter().find(|(_, text)| detect::count_payees(text) > 0);
         let (byte, text) = candidate.or(fields.first()).copied().unwrap_or_default();
         let given = text.to_owned();
         let entry = |given| Problem::Value { what: "address or bank account", given, want: ENTRY_FORM };
-        let problem = match (confusable_character(text), alike::count_payees(text)) {
+        let problem = match (confusable_character(text), detect::count_payees(text)) {
             (Some((_, character)), _) => Problem::ConfusableCharacter { character },
             _ if any_address(text).is_some() => address_problem(self.warnings.edition(), "address", text),
             _ if self.warnings.edition() < Edition::Two => entry(given),
             (None, 2..) => Problem::TwoEntries,
-            (None, 1) if text.starts_with("0x") || alike::is_base58_or_bech32(text) => {
+            (None, 1) if text.starts_with("0x") || detect::is_base58_or_bech32(text) => {
                 address_problem(Edition::Two, "address", text)
             }
-            _ => match alike::bad_iban(text) {
+            _ => match detect::bad_iban(text) {
                 Some(why) => Problem::Iban { given, why: Box::new(why) },
                 None => entry(given),
             },

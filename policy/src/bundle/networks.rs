@@ -3,11 +3,11 @@
 
 use super::address::solana_address;
 use super::assets::Assets;
-use super::doubts::Warnings;
+use super::warnings::Warnings;
 use super::keys::KeyNames;
-use super::reading::{self, NAME_FORM, Source, valid_name};
+use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
-use crate::rules::spelling;
+use crate::rules::canonical;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tally_domain::facts::AssetRef;
@@ -69,7 +69,7 @@ impl Networks {
         if warnings.edition() < Edition::Two {
             return Err(BundleError::in_file(file, Problem::NeedsEditionTwo { what: "this file" }));
         }
-        let (source, rows) = (Source { file, text }, reading::toml::<NetworksToml>(file, text)?.key);
+        let (source, rows) = (Source { file, text }, parse::toml::<NetworksToml>(file, text)?.key);
         let key_names = key_names.with(rows.iter().map(|row| row.name.get_ref().as_str()));
         let mut keys = BTreeMap::new();
         for row in &rows {
@@ -114,7 +114,7 @@ impl fmt::Display for KeyNetwork {
 }
 
 fn key(source: &Source<'_>, row: &KeyToml) -> Result<KeyNetwork, BundleError> {
-    let evm = |text: &str| spelling::chain(text).filter(|chain| chain == text && !chain.is_empty());
+    let evm = |text: &str| canonical::chain(text).filter(|chain| chain == text && !chain.is_empty());
     let read = |text: &str| Network::parse(text).map(|network| network.chain().to_owned()).or_else(|| evm(text));
     let chain = source.value(&row.network, "network", NETWORK_FORM, read)?;
     let main = Network::of_chain(&chain).map(Network::main);

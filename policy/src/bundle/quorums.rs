@@ -1,7 +1,7 @@
 //! `@approvals("2 of treasury, 1 of risk")`: the number of approvers required from each group.
 
 use super::groups::Groups;
-use super::reading::valid_name;
+use super::parse::valid_name;
 use crate::error::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::ApproverName;

@@ -5,7 +5,7 @@ mod edit;
 pub use edit::{earlier_entry, with_nodes, with_nodes_and_voting};
 
 use super::admins::{AdminToml, Admins};
-use super::reading::{self, NAME_FORM, Source, valid_name};
+use super::parse::{self, NAME_FORM, Source, valid_name};
 use crate::error::{BundleError, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::boot::BootCertCache;
@@ -108,7 +108,7 @@ pub fn read_roster(text: &str) -> Result<Roster, BundleError> {
 
 /// Reads the file.
 pub(crate) fn load(file: &str, text: &str) -> Result<RosterFile, BundleError> {
-    let rows: RosterToml = reading::toml(file, text)?;
+    let rows: RosterToml = parse::toml(file, text)?;
     let mut reader = Reader { source: Source { file, text }, seen: BTreeSet::new() };
     let cluster = reader.name(&rows.cluster, "cluster", |s| ClusterId::parse(s).ok())?;
     let nodes = rows.node.iter().map(|n| reader.node(n.get_ref())).collect::<Result<Vec<_>, _>>()?;

@@ -3,7 +3,7 @@
 mod evm;
 mod shares;
 mod spend;
-mod statements;
+mod attestations;
 
 use super::{CaseAction, Case, DENY, Expected, NEEDS_APPROVAL, PERMIT};
 use crate::approvals::Approvals;
@@ -68,7 +68,7 @@ struct CaseToml {
     #[serde(default)]
     rejected: Vec<Spanned<String>>,
     #[serde(default)]
-    statements: BTreeMap<Spanned<String>, statements::AttestationToml>,
+    statements: BTreeMap<Spanned<String>, attestations::AttestationToml>,
     expect: Spanned<String>,
     rule: Option<Spanned<String>>,
     reason: Option<Spanned<String>>,

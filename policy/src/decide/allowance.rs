@@ -1,7 +1,7 @@
 //! Decides about allowances, which let others move value, and about typed data.
 
 use super::exact::ExactFields;
-use super::{Evaluator, Decision, Denial, Fields, in_units, deny_with_error, text, unknown_asset, waiting};
+use super::{Evaluator, Decision, Denial, Fields, in_units, deny_with_error, text, unknown_asset, pending};
 use crate::amount::DECIMAL_MAX;
 use cedar_policy::RestrictedExpression;
 use tally_domain::facts::{
@@ -53,7 +53,7 @@ impl Evaluator<'_> {
             };
             self.allowance(grant, allowance)
         });
-        waiting::combine(decisions).unwrap_or_else(|| self.unknown_typed_data(typed))
+        pending::combine(decisions).unwrap_or_else(|| self.unknown_typed_data(typed))
     }
 
     fn unknown_typed_data(&self, typed: &TypedDataFacts) -> Decision {

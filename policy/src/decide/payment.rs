@@ -2,7 +2,7 @@
 
 mod record;
 
-use super::{Evaluator, Decision, deny_with_error, waiting};
+use super::{Evaluator, Decision, deny_with_error, pending};
 use crate::bundle::{GroupBy, Limit};
 use crate::charges::is_payee_of;
 use record::{Record, Terms};
@@ -29,7 +29,7 @@ impl Evaluator<'_> {
         };
         let transfers = payment.blocks.iter().flat_map(|block| block.transfers.iter().map(move |t| (block, t)));
         let decisions = transfers.map(|(block, transfer)| self.transfer(payment, block, transfer, &mut decide));
-        waiting::combine(decisions).unwrap_or_else(|| deny_with_error("the file has no transfers".into()))
+        pending::combine(decisions).unwrap_or_else(|| deny_with_error("the file has no transfers".into()))
     }
 
     /// Decides one transfer. The rules are evaluated for every possible alias of its accounts in the bundle, and for
@@ -74,7 +74,7 @@ impl Evaluator<'_> {
         if records.len() > COMBINATIONS_MAX {
             return deny_with_error(format!("the policy has too many names for the account `{}`", transfer.creditor));
         }
-        let decision = waiting::combine(records.into_iter().map(decide));
+        let decision = pending::combine(records.into_iter().map(decide));
         match decision.unwrap_or_else(|| deny_with_error("the transfer has no accounts".into())) {
             Decision::Deny(mut denied) => {
                 denied.errors.extend([&debtors, &creditors].into_iter().filter_map(|names| alias_advice(names)));

@@ -1,7 +1,7 @@
 //! Decides Bitcoin and Solana transactions: first the built-in checks that no rule can override, then the rules.
 
 use super::exact::ExactFields;
-use super::{Evaluator, Decision, Denial, in_units, deny_with_error, unknown_asset, waiting};
+use super::{Evaluator, Decision, Denial, in_units, deny_with_error, unknown_asset, pending};
 use crate::bundle::{KeyNetwork, ListEntry};
 use tally_domain::facts::{Amount, AssetRef, Facts, Movement, Payee, Payout, SpendFacts, SpendTerms};
 use tally_domain::{Network, Reason};
@@ -59,7 +59,7 @@ impl Evaluator<'_> {
             }
             decision => decision,
         };
-        match waiting::combine(payouts.iter().zip(1..).map(decide)) {
+        match pending::combine(payouts.iter().zip(1..).map(decide)) {
             Some(Decision::NeedsApproval(_)) if spend.expires() => {
                 let why = "persons must approve it, and its blockhash will not last until they have: build it with a durable nonce";
                 Decision::Deny(*builtin_denial(Reason::BlockhashExpired, why.into()))

@@ -1,7 +1,7 @@
 //! Changes of clients.
 
 use super::name_use::{NameUse, SetName};
-use super::powers::ProtectiveRights;
+use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction};
 use crate::bundle::{Bundle, ROSTER};
 use std::collections::BTreeSet;

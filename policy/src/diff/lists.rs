@@ -1,7 +1,7 @@
 //! Changes of lists.
 
 use super::name_use::{NameUse, SetName};
-use super::powers::ProtectiveRights;
+use super::protective_rights::ProtectiveRights;
 use super::{Change, Direction, join_first};
 use crate::bundle::{Bundle, ListEntry, Lists};
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Analyses how rules use a list or a client group, from their Cedar JSON. This shows whether adding or removing an
 //! entry can only deny more.
 
-use super::reach::can_fail;
+use super::static_match::can_fail;
 use crate::rules::{Effect, Rule};
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Changes of rules.
 
-use super::powers::ProtectiveRights;
-use super::reach::can_fail;
+use super::protective_rights::ProtectiveRights;
+use super::static_match::can_fail;
 use super::{Change, Direction};
 use crate::bundle::{Bundle, POLICY, Quorum};
 use crate::rules::{Effect, Rule};

@@ -2,7 +2,7 @@
 
 use super::ranges::{range, canonical_operator};
 use super::references::{Definitions, Finding, entity_ids};
-use super::spelling;
+use super::canonical;
 use crate::bundle::{Kind, ListEntry, is_invisible, has_bad_checksum};
 use crate::error::Problem;
 use crate::vocabulary::{Form, ALLOWANCE_METHODS, METHODS, TRANSFER_METHODS, SERVICES, SPEND_METHODS, TYPES, form_of};
@@ -132,20 +132,20 @@ impl Definitions<'_> {
             Form::Chain => {
                 let want = "a CAIP-2 chain such as `eip155:1`, or an empty string";
                 let by_network = Network::parse(text).map(|network| network.chain().to_owned());
-                check_canonical(text, "chain", by_network.or_else(|| spelling::chain(text)), want).or_else(|| {
+                check_canonical(text, "chain", by_network.or_else(|| canonical::chain(text)), want).or_else(|| {
                     let known = text.is_empty() || self.assets.has_chain(text);
                     (!known).then(|| unlikely("assets.toml does not name this chain"))
                 })
             }
-            Form::Digits => check_canonical(text, "number", spelling::digits(text), "decimal digits"),
+            Form::Digits => check_canonical(text, "number", canonical::digits(text), "decimal digits"),
             Form::Salt | Form::Hex => {
-                check_canonical(text, "byte string", spelling::hex(text), "0x and two hex digits for each byte")
+                check_canonical(text, "byte string", canonical::hex(text), "0x and two hex digits for each byte")
             }
             Form::Bank => check_bank(text),
             Form::Banks => check_canonical(
                 text,
                 "bank identifier",
-                spelling::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
+                canonical::bank(text).filter(|name| !name.is_empty() && !name.contains('+')),
                 "a single identifier: a BIC such as `DEUTDEFF`, or its number in a clearing system such as `USABA:021000021`",
             ),
             Form::Type => self.check_known_type(text).or_else(|| why_unlikely(form, text).map(unlikely)),
@@ -213,7 +213,7 @@ fn check_canonical(text: &str, what: &'static str, canonical: Option<String>, wa
 fn check_bank(text: &str) -> Option<Finding> {
     let want = "a BIC such as `DEUTDEFF`, its number in a clearing system such as `USABA:021000021`, or both joined \
                 by `+`";
-    check_canonical(text, "bank", spelling::bank(text), want).or_else(|| {
+    check_canonical(text, "bank", canonical::bank(text), want).or_else(|| {
         let by_one_name = Problem::SingleBankIdentifier { given: text.into() };
         (!text.is_empty()).then(|| Finding::warning(text, by_one_name))
     })
@@ -263,7 +263,7 @@ fn check_typed_value(text: &str, alternatives: &[&str]) -> Option<Finding> {
     if has_bad_checksum(value) {
         return Some(Finding::new(text, Problem::Checksum { given: value.into() }, Edition::Two));
     }
-    let written = format!("{path}={}", spelling::typed_data_value(value)?);
+    let written = format!("{path}={}", canonical::typed_data_value(value)?);
     let both = alternatives.contains(&written.as_str());
     (!both).then(|| Finding::new(text, Problem::NonCanonicalTypedValue { given: text.into(), written }, Edition::Two))
 }
@@ -327,5 +327,5 @@ fn literal(expression: &Value) -> Option<Literal<'_>> {
         return Some(Literal::Number(negative.get("arg")?.get("Value")?.as_i64()?.checked_neg()?));
     }
     let text = expression.get("decimal")?.get(0)?.get("Value")?.as_str()?;
-    Some(Literal::Decimal(text, spelling::ten_thousandths(text)?))
+    Some(Literal::Decimal(text, canonical::ten_thousandths(text)?))
 }

@@ -40,7 +40,7 @@ pub(super) struct Finding {
 pub(super) fn findings(rule: &Value, definitions: &Definitions<'_>) -> Vec<Finding> {
     let mut found = contradictions(rule);
     collect(rule, definitions, &mut found);
-    found.extend(super::sources::findings(rule, definitions.risk_providers));
+    found.extend(super::risk_providers::findings(rule, definitions.risk_providers));
     found
 }
 
@@ -91,7 +91,7 @@ impl Definitions<'_> {
             "Account" => return account(id),
             // Nodes of the first release cannot load such a rule. Requiring edition 2 stops the bundle from locking
             // them out.
-            "Action" if super::key_ends::ACTIONS.contains(&id) && self.warnings.edition() < Edition::Two => {
+            "Action" if super::key_lifecycle::ACTIONS.contains(&id) && self.warnings.edition() < Edition::Two => {
                 let problem = Problem::NeedsEditionTwo { what: "a rule for `retire_key`, `destroy_key` or new shares" };
                 return Some(Finding::new(id, problem, Edition::One));
             }

@@ -1,6 +1,6 @@
 //! Who may freeze, and who may lift freezes.
 
-mod key_ends;
+mod retirement;
 
 use crate::common::bundle::*;
 use tally_domain::{ClientId, KeyName, Scope};

@@ -1,10 +1,10 @@
 //! Limits: which match, what is charged, and what is refused when they are loaded.
 
-mod meant;
+mod validation;
 
 use crate::common::bundle::*;
 use crate::common::treasury::*;
-use tally_domain::claim::BUCKETS_MAX;
+use tally_domain::reservation::BUCKETS_MAX;
 use tally_domain::facts::{
     Amount, AssetRef, CreditTransfer, Facts, MessageFacts, Movement, OpaqueFacts, PaymentBlock, PaymentFacts,
     PaymentTerms, RawFacts,

@@ -30,7 +30,7 @@ mod nodes;
 mod payments;
 mod reference;
 mod rights;
-mod sources;
+mod risk_providers;
 mod spends;
 mod tokens;
 mod wrap;

@@ -4,7 +4,7 @@ use super::LeaderHost;
 use super::attempt::AttemptError;
 use crate::admit::Permit;
 use crate::checks;
-use crate::claims::BudgetSearch;
+use crate::reservations::BudgetSearch;
 use crate::host::SessionKey;
 use crate::member::{ProposedPresignature, Proposal, ProposalResponse};
 use crate::presign::{self, PoolScope};

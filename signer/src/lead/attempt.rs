@@ -4,8 +4,8 @@ use super::assemble::{AssembledSigners, Exclusions, AttemptParams, assemble};
 use super::{LeaderHost, voters};
 use crate::admit::Permit;
 use crate::checks;
-use crate::claims::lines::{self, ReserveOutcome};
-use crate::claims::{BudgetExhausted, BudgetSearch, attach_reservations};
+use crate::reservations::buckets::{self, ReserveOutcome};
+use crate::reservations::{BudgetExhausted, BudgetSearch, attach_reservations};
 use crate::result::SignResult;
 use crate::session::FailedSession;
 use crate::sign_session::SignInputs;
@@ -51,7 +51,7 @@ pub(super) async fn attempt_once(
     let share = host.share(record).await?;
     voters::check_quorum_reachable(host, permit).await.map_err(AttemptError::VotersUnreachable)?;
     let by = permit.claimant();
-    let outcome = lines::reserve(host.buckets(), &host.holds(), &by, budget_search, || host.now(), &mut host.rng())?;
+    let outcome = buckets::reserve(host.buckets(), &host.holds(), &by, budget_search, || host.now(), &mut host.rng())?;
     let (reservations, _hold) = match outcome {
         ReserveOutcome::Reserved(reservations, hold) => (reservations, hold),
         ReserveOutcome::Exhausted(exhausted) => return Err(AttemptError::BudgetExhausted(exhausted)),

@@ -8,7 +8,7 @@ use super::recover::{self, RecoveryState};
 use super::voters;
 use super::{Audience, LeaderHost};
 use crate::admit::Permit;
-use crate::claims::{BudgetSearch, lines};
+use crate::reservations::{BudgetSearch, buckets};
 use crate::direct::concerns_only_signers;
 use crate::member::{check_still_active, check_inherited_attempts};
 use crate::recovery::RecoveryAction;
@@ -178,7 +178,7 @@ impl<H: LeaderHost> Attempts<'_, H> {
             AttemptError::NeedsRecovery => Ok(State::Recover),
             AttemptError::VotersUnreachable(refusal) => Err(refusal),
             AttemptError::BudgetExhausted(full) => {
-                Err(lines::exhausted_refusal(host.buckets(), &permit.claimant(), permit.charges(), full, host.now())?)
+                Err(buckets::exhausted_refusal(host.buckets(), &permit.claimant(), permit.charges(), full, host.now())?)
             }
             AttemptError::Conflict => {
                 self.last_failure = Some(Reason::Contention.into());

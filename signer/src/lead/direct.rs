@@ -3,7 +3,7 @@
 use super::attempt::AttemptError;
 use super::{LeaderHost, signer_set};
 use crate::admit::Permit;
-use crate::claims::attach_reservations;
+use crate::reservations::attach_reservations;
 use crate::direct::{Reply, STAGE, DirectVote, record_failure, concat_batches};
 use crate::freeze::unless_frozen;
 use crate::member::{ProposedPresignature, Proposal, ProposalResponse};

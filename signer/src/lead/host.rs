@@ -1,7 +1,7 @@
 //! The effects that only a leader needs: waiting, calling peers, and running its session.
 
 use crate::admit::{VerifiedIntent, Permit, SignRequest};
-use crate::claims::BudgetSearch;
+use crate::reservations::BudgetSearch;
 use crate::host::{Host, SessionKey};
 use crate::member::{Proposal, ProposalResponse, Reports};
 use crate::result::SignResult;

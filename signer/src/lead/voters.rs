@@ -3,7 +3,7 @@
 
 use super::LeaderHost;
 use crate::admit::Permit;
-use crate::claims::BucketConflict;
+use crate::reservations::BucketConflict;
 use crate::member::VoteOutcome;
 use std::collections::BTreeSet;
 use tally_domain::boot::SignedMessage;

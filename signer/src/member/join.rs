@@ -3,8 +3,8 @@
 use super::{admit_locally, check_still_active, check_inherited_attempts, direct};
 use crate::admit::{VerifiedIntent, SignRequest};
 use crate::checks;
-use crate::claims::holds::Hold;
-use crate::claims::{BucketConflict, attach_reservations, lines};
+use crate::reservations::holds::Hold;
+use crate::reservations::{BucketConflict, attach_reservations, buckets};
 use crate::direct::{Offer, Reply};
 use crate::host::{Host, SessionKey};
 use crate::presign::PoolScope;
@@ -105,7 +105,7 @@ pub async fn join<H: Host>(
     };
     let permit = reserved.permit();
     check_attempt(host, permit.subject(), proposal)?;
-    let found = lines::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
+    let found = buckets::find_conflicts(host.buckets(), &permit.claimant(), reserved.reservations())?;
     if !found.is_empty() {
         return Ok(ProposalResponse::Conflict(found));
     }

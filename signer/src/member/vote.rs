@@ -3,7 +3,7 @@
 use super::{admit_locally, check_attempt_number};
 use crate::admit::VerifiedIntent;
 use crate::approval::unless_rejected;
-use crate::claims::{BucketConflict, check_vote_request, lines};
+use crate::reservations::{BucketConflict, check_vote_request, buckets};
 use crate::freeze::unless_frozen;
 use crate::host::{Host, KeyWithState};
 use tally_audit::event::Origin;
@@ -60,7 +60,7 @@ pub async fn vote<H: Host>(
         Err(refusal) => return Err(host.log_refusal(verified, &origin, refusal).await),
     };
     let permit = checked.permit();
-    let found = lines::find_conflicts(host.buckets(), &permit.claimant(), checked.body().reservations.as_ref())?;
+    let found = buckets::find_conflicts(host.buckets(), &permit.claimant(), checked.body().reservations.as_ref())?;
     if !found.is_empty() {
         return Ok(VoteOutcome::Conflict(found));
     }

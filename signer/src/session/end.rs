@@ -1,7 +1,7 @@
 //! Ends a failed session in a fixed order: enforce the ban, write to disk, then notify the other members.
 
 use super::Failure;
-use crate::claims::BucketConflict;
+use crate::reservations::BucketConflict;
 use tally_domain::ports::store::{BanRow, WriteBatch};
 use tally_domain::{NodeName, Reason, Refusal};
 

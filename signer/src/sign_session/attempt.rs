@@ -2,7 +2,7 @@
 //! one call](crate::direct) share these.
 
 use crate::boot::BootIdentity;
-use crate::claims::{self, SessionBinding, ReservedPermit};
+use crate::reservations::{self, SessionBinding, ReservedPermit};
 use crate::direct::concat_batches;
 use crate::freeze::unless_frozen;
 use crate::session::{Failure, Members, SessionError, failed_check_batch};
@@ -51,8 +51,8 @@ impl OwnVote {
     /// it as spent.
     pub(crate) fn new(start: &SignInputs, nonce: Digest, session: Digest, from_pool: bool, now: UnixMillis) -> Self {
         let binding = SessionBinding { attempt: start.attempt, signers: start.members.names(), nonce, session };
-        let body = claims::vote_body(&start.reserved, &binding);
-        let (signed_vote, mut batch) = claims::vote(&body, &start.boot, now);
+        let body = reservations::vote_body(&start.reserved, &binding);
+        let (signed_vote, mut batch) = reservations::vote(&body, &start.boot, now);
         batch.writes.extend(from_pool.then_some(Write::SpendPresignature(nonce)));
         let batch = while_bundle_active(unless_frozen(batch, &start.reserved.permit().subject().intent().key), body.bundle);
         Self { body, signed_vote, batch }

@@ -1,6 +1,6 @@
 //! The stages of a signing session, and the messages that it keeps for later ones.
 
-use crate::claims::Ballot;
+use crate::reservations::Ballot;
 use crate::release::UnreleasedPartial;
 use crate::result::SignResult;
 use crate::session::PersistId;

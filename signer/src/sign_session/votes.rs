@@ -1,7 +1,7 @@
 //! The voting stage. If a limit applies, the leader also asks voters outside the signer set S.
 
 use super::{SignSession, Stage};
-use crate::claims::{self, BadVote, Ballot, BallotError};
+use crate::reservations::{self, BadVote, Ballot, BallotError};
 use crate::freeze::unless_frozen;
 use crate::release;
 use crate::result::SignResult;
@@ -55,7 +55,7 @@ impl SignSession {
 
     /// Asks voters outside S, if this node leads and a limit applies.
     pub(super) fn request_votes(&self, body: &VoteBody) -> Option<Action<SignResult>> {
-        let voters = claims::missing_voters(body, &self.quorum(), &BTreeSet::new());
+        let voters = reservations::missing_voters(body, &self.quorum(), &BTreeSet::new());
         if !self.leads() || voters.is_empty() {
             return None;
         }

@@ -3,7 +3,7 @@
 
 use super::{facts, spec_of};
 use crate::admit::VerifiedIntent;
-use crate::claims::{HomeWork, decide_home};
+use crate::reservations::{HomeWork, decide_home};
 use crate::freeze::Freezes;
 use crate::kek::KekView;
 use tally_domain::key::KeyState;

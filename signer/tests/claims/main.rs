@@ -8,16 +8,16 @@
     reason = "tests fail loudly"
 )]
 
-mod memory;
+mod ledger;
 mod model;
 mod placement;
-mod room;
+mod budget;
 mod roster_change;
 mod time;
 mod voter;
-mod walk;
+mod reference;
 
-use tally_domain::claim::{Claimant, Reservations};
+use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::*;
 
 /// Late enough that nothing can be forgotten at the start.

@@ -14,7 +14,7 @@
 
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
-use tally_domain::claim::{CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS, BucketLedger, horizon_ms};
+use tally_domain::reservation::{CERTIFICATE_TTL_MS, ISSUED_AT_TOLERANCE_MS, BucketLedger, horizon_ms};
 use tally_domain::quorum::Tolerance;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
 

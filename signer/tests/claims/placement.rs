@@ -6,9 +6,9 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use tally_domain::claim::{INTERVALS_MAX, BucketLedger, VotedReservation};
-use tally_signer::claims::placement::{HINTS_MAX, find_ranges};
-use tally_signer::claims::{Partition, BucketSearch, BudgetExhausted, FreeBudget, BudgetSearch};
+use tally_domain::reservation::{INTERVALS_MAX, BucketLedger, VotedReservation};
+use tally_signer::reservations::placement::{HINTS_MAX, find_ranges};
+use tally_signer::reservations::{Partition, BucketSearch, BudgetExhausted, FreeBudget, BudgetSearch};
 
 /// Returns, for each unit of a small bucket, whether it is reserved.
 fn taken(max: u128, occupied: &[Interval]) -> Vec<bool> {

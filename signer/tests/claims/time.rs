@@ -6,10 +6,10 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use std::collections::BTreeSet;
-use tally_domain::claim::{ISSUED_AT_TOLERANCE_MS, BucketLedger};
+use tally_domain::reservation::{ISSUED_AT_TOLERANCE_MS, BucketLedger};
 use tally_domain::quorum::Tolerance;
 use tally_domain::time::CLOCK_TOLERANCE_MS;
-use tally_signer::claims::voter::check;
+use tally_signer::reservations::voter::check;
 
 const MAX: u128 = 4;
 /// No longer than a certificate's life, so that late releases weigh heavily.

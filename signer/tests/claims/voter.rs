@@ -1,9 +1,9 @@
 //! Tests the checks that a voter applies to reservations before it consults its stored ones.
 
 use super::*;
-use tally_domain::claim::{BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, BUCKETS_MAX};
-use tally_signer::claims::ReservationError;
-use tally_signer::claims::voter::check;
+use tally_domain::reservation::{BadReservation, INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS, BUCKETS_MAX};
+use tally_signer::reservations::ReservationError;
+use tally_signer::reservations::voter::check;
 
 fn two_charges() -> Vec<Charge> {
     vec![

@@ -9,9 +9,9 @@ use tally_domain::time::{APPROVED_INTENT_VALIDITY_MAX_MS, CLOCK_TOLERANCE_MS};
 use tally_domain::*;
 use tally_signer::admit::{self, VerifiedIntent, Permit, verify_intent};
 use tally_signer::approval::{ApprovalState, ApprovalQuery, verdict_batch};
-use tally_signer::claims::{SessionBinding, attach_reservations, vote_body};
+use tally_signer::reservations::{SessionBinding, attach_reservations, vote_body};
 use tally_signer::freeze::Freezes;
-use tally_signer::judge::{ApprovalInput, KeyView, evaluate};
+use tally_signer::evaluate::{ApprovalInput, KeyView, evaluate};
 
 const HOUR: u64 = 60 * MINUTE;
 

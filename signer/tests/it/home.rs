@@ -5,7 +5,7 @@ use crate::keks::{verified, vault, wrap_intent};
 use crate::world::*;
 use tally_audit::event::{Event, EventBody};
 use tally_domain::boot::SignedMessage;
-use tally_domain::claim::CERTIFICATE_TTL_MS;
+use tally_domain::reservation::CERTIFICATE_TTL_MS;
 use tally_domain::evidence::{Contradiction, prove};
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::Write;
@@ -13,7 +13,7 @@ use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
 use tally_policy::PolicyAction;
 use tally_signer::admit::verify_intent;
-use tally_signer::claims::{
+use tally_signer::reservations::{
     Ballot, SessionBinding, HomeBallot, HomeReservation, HomeWork, ReservationError, BallotError, check_vote_request, decide_home, vote_body,
 };
 use tally_signer::freeze::Freezes;
@@ -179,7 +179,7 @@ fn voter_recomputes_the_vote_and_grants_it_only_to_the_home_node() {
 fn session_vote(w: &World, signers: &[usize]) -> VoteBody {
     let home = permit(w, 1);
     let permit = w.admit_charged(&w.note(), home.work().charges()).unwrap();
-    let reserved = tally_signer::claims::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
+    let reserved = tally_signer::reservations::attach_reservations(permit, Some(reservations(home.work(), 0, NOW)), NOW).unwrap();
     let (nonce, session) = (Digest([1; 32]), Digest([2; 32]));
     let signers = signers.iter().map(|i| name(*i)).collect();
     vote_body(&reserved, &SessionBinding { attempt: Attempt(1), signers, nonce, session })

@@ -3,14 +3,14 @@
 
 use crate::world::*;
 use tally_domain::boot::SignedMessage;
-use tally_domain::claim::{CERTIFICATE_TTL_MS, Claimant, BucketLedger};
+use tally_domain::reservation::{CERTIFICATE_TTL_MS, Claimant, BucketLedger};
 use tally_domain::dsse::Envelope;
 use tally_domain::evidence::{Contradiction, NoProof, prove};
 use tally_domain::ports::store::Write;
 use tally_domain::vote::{BadCertificate, QuorumCertificate, VoteBody};
 use tally_domain::*;
 use tally_signer::admit::Permit;
-use tally_signer::claims::{
+use tally_signer::reservations::{
     Ballot, SessionBinding, NonSignerVote, ReservationError, BallotError, attach_reservations, check_vote_request, find_conflict, vote, vote_body,
 };
 

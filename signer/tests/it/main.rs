@@ -18,7 +18,7 @@ mod home;
 mod keks;
 mod limited;
 mod recovery;
-mod resident;
+mod hsm_keys;
 mod results;
 mod session_end;
 mod types;

@@ -6,7 +6,7 @@ use tally_domain::ports::store::Write;
 use tally_domain::vote::VoteBody;
 use tally_domain::*;
 use tally_signer::admit::Permit;
-use tally_signer::claims::{SessionBinding, vote_body};
+use tally_signer::reservations::{SessionBinding, vote_body};
 use tally_signer::result::{SignResult, build, check, complete_batch};
 
 fn permit(w: &World) -> Permit {

@@ -1,7 +1,7 @@
 //! Types enforce the order of the steps of signing: no intermediate state can be forged, copied or skipped. The
 //! compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
-use tally_signer::claims::CertifiedVote;
+use tally_signer::reservations::CertifiedVote;
 use tally_signer::hsm_sign::{HsmSignResult, HsmSignRequest};
 use tally_signer::release::{ReleasedPartial, UnreleasedPartial};
 use tally_signer::request::{Permit, ClearedPermit};

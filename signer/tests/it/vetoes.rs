@@ -5,7 +5,7 @@ use tally_domain::activation::{BundleName, BundleVeto, VetoSpec};
 use tally_domain::ports::store::{BundleWrite, WriteBatch, Write};
 use tally_domain::*;
 use tally_signer::admit::verify_intent;
-use tally_signer::judge::{ApprovalInput, KeyView, evaluate};
+use tally_signer::evaluate::{ApprovalInput, KeyView, evaluate};
 use tally_signer::request::Permit;
 use tally_signer::veto::{admit_veto, while_bundle_active};
 

@@ -11,7 +11,7 @@ use tally_mpc::Signature;
 use tally_policy::Bundle;
 use tally_signer::admit::{self, Permit, SignRequest};
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::claims::{ReservedPermit, attach_reservations};
+use tally_signer::reservations::{ReservedPermit, attach_reservations};
 use tally_signer::freeze::Freezes;
 
 /// 2026-11-21T22:01:00Z.

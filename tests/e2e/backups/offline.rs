@@ -3,7 +3,7 @@
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::recovery_share_args;
 use crate::harness::released::current_program;
-use crate::harness::watch::metric_value;
+use crate::harness::telemetry::metric_value;
 use std::os::unix::fs::PermissionsExt as _;
 use tally_client::BackupsInfo;
 use tally_domain::{Digest, SecretBytes};

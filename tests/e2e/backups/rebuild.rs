@@ -1,11 +1,11 @@
 //! All machines are lost: t restored shares sign under the old address, and t - 1 do not.
 
-use super::{homes, is_prunable, start, is_complete};
+use super::{hsm_backups, is_prunable, start, is_complete};
 use crate::harness::admins;
 use crate::harness::cluster::Cluster;
 use crate::harness::custody::{backup_dir, recovery_share_args};
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
 use crate::harness::states::wait_all_connected;
 use crate::harness::vault::home;
 use tally_client::RequestParams;
@@ -79,7 +79,7 @@ async fn keys_are_restored_after_the_loss_of_all_machines() {
 /// Loses all machines again, now with a KEK and cards, and then a single machine. Every lost node restores its shares,
 /// so a refresh is enough.
 async fn restore_and_refresh(cluster: &mut Cluster, refreshed_keys_sign: impl AsyncFn(&Cluster, usize)) {
-    let mut client_data = homes::fill_through_crashes(cluster).await;
+    let mut client_data = hsm_backups::fill_through_crashes(cluster).await;
     let second = new_machines(cluster);
     cluster.copy_backups(0, "offsite", "share.");
     for i in 0..3 {
@@ -89,12 +89,12 @@ async fn restore_and_refresh(cluster: &mut Cluster, refreshed_keys_sign: impl As
     serve(cluster, &[0, 1, 2]).await;
     refreshed_keys_sign(cluster, 1).await;
     client_data.assert_readable(cluster).await;
-    homes::pruning_a_copy_keeps_unreplaced_files(cluster).await;
-    homes::the_recovery_key_is_lost(cluster, &mut client_data).await;
+    hsm_backups::pruning_a_copy_keeps_unreplaced_files(cluster).await;
+    hsm_backups::the_recovery_key_is_lost(cluster, &mut client_data).await;
 
     // One node is lost. The surviving copy of its backup directory lacks the last change.
     cluster.copy_backups(0, "older", "drill.json");
-    homes::rotate(cluster).await;
+    hsm_backups::rotate(cluster).await;
     cluster.enrol_machine(0, "signer", &second).await;
     cluster.enable_backups(0);
     grant(cluster, 0, "older");

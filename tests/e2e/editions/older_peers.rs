@@ -7,10 +7,10 @@
 use super::TO_EDITION_2;
 use crate::harness::admins::{self, ALICE, BOB, TestBundle, RESTRICTIVE, wait_active};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
-use crate::key_ends::{wait_for_key_state, destroy, permit_retirement, retire};
-use crate::stolen::entry_of;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
+use crate::key_retirement::{wait_for_key_state, destroy, permit_retirement, retire};
+use crate::stolen_keys::entry_of;
 use tally_client::Client;
 use tally_domain::Reason;
 

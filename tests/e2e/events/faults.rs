@@ -2,11 +2,11 @@
 
 use crate::harness::certs::write_secret;
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::sinks::{self, ScriptedResponse, Nats, Receiver, SECRET, from_the_beginning};
 use crate::harness::wait::wait_for;
-use crate::harness::watch;
-use crate::key_ends::tally;
+use crate::harness::telemetry;
+use crate::key_retirement::tally;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tally_client::{RequestParams, SinkInfo};
@@ -84,8 +84,8 @@ async fn faulty_sink_is_reported_blocks_nothing_and_loses_no_events() {
         "nothing overtakes, and each is signed anew"
     );
     assert_ne!(tries[0].header("webhook-timestamp"), tries[2].header("webhook-timestamp"));
-    assert_eq!(watch::metric_value(&cluster, 0, "tally_sink_paused{sink=\"gone\"}"), 1.0);
-    assert!(watch::metric_value(&cluster, 0, "tally_sink_lag_seconds{sink=\"away\"}") > 0.0);
+    assert_eq!(telemetry::metric_value(&cluster, 0, "tally_sink_paused{sink=\"gone\"}"), 1.0);
+    assert!(telemetry::metric_value(&cluster, 0, "tally_sink_lag_seconds{sink=\"away\"}") > 0.0);
     assert!(tally(&cluster, "node status").1["not_well"].to_string().contains("sink gone of node-1 is paused"));
     assert!(!cluster.log_of(0).contains("keeps to itself") && !cluster.log_of(0).contains("/moved"));
 

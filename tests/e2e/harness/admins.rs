@@ -1,8 +1,8 @@
 //! Clusters whose policy is signed: two of three admins, and a first bundle that every node pins.
 
 use super::cluster::Cluster;
-use super::people::poll_request;
-use crate::main_job::export_logs;
+use super::approvers::poll_request;
+use crate::signing::export_logs;
 use std::path::Path;
 use tally_audit::verify::{TrustedInputs, BundleFacts, Bundles, Report, verify_together};
 use tally_client::{Client, ClientError, Proposed};

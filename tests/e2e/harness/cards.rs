@@ -1,6 +1,6 @@
 //! Card numbers and token domains as tests use them.
 
-use super::orders::key;
+use super::requests::key;
 use super::vault::home;
 use std::collections::BTreeSet;
 use tally_client::{

@@ -3,7 +3,7 @@
 use super::certs::{Authority, IssuedCert, write_secret};
 use super::programs;
 use super::wait::{wait_blocking, wait_until};
-use super::{people, ports};
+use super::{approvers, ports};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -161,7 +161,7 @@ impl Cluster {
         let identities: Vec<String> = self.nodes.iter().map(NodeProcess::init_identity).collect();
         std::fs::write(root.join("policy/bundle.toml"), "version = 1\n").unwrap();
         std::fs::write(root.join("policy/policy.cedar"), include_str!("policy.cedar")).unwrap();
-        std::fs::write(root.join("policy/groups.toml"), people::groups()).unwrap();
+        std::fs::write(root.join("policy/groups.toml"), approvers::groups()).unwrap();
         std::fs::write(root.join("policy/assets.toml"), include_str!("assets.toml")).unwrap();
         std::fs::write(root.join("policy/lists/vendors.txt"), format!("{VENDOR}\n")).unwrap();
         std::fs::write(root.join("policy/roster.toml"), self.roster(&identities)).unwrap();

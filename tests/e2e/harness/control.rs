@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, HOLD_FILE};
 use super::wait::wait_until;
-use super::watch;
+use super::telemetry;
 use std::path::PathBuf;
 use tally_node::timings::Task;
 
@@ -18,7 +18,7 @@ impl Cluster {
     pub async fn wait_rounds(&self, i: usize, task: Task, count: u32) {
         let series = format!("tally_background_rounds_total{{task=\"{}\"}} ", task.label());
         let completed = || -> u32 {
-            let metrics = watch::node_metrics(self, i);
+            let metrics = telemetry::node_metrics(self, i);
             metrics.lines().find_map(|line| line.strip_prefix(&series)).map_or(0, |value| value.parse().unwrap())
         };
         // The round that is running now may have started before this call.

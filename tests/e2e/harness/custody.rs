@@ -2,7 +2,7 @@
 //! directories.
 
 use super::cluster::Cluster;
-use super::people::poll_request;
+use super::approvers::poll_request;
 use super::released::current_program;
 use super::wait::wait_for;
 use serde_json::Value;

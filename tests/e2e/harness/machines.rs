@@ -2,7 +2,7 @@
 
 use super::admins::{self, ALICE, BOB, TestBundle};
 use super::cluster::{self, Cluster};
-use super::people::poll_request;
+use super::approvers::poll_request;
 use tally_domain::dsse::VerifyingKey;
 use tally_domain::quorum::consents;
 use tally_domain::roster::{NodeRole, RosterNode};

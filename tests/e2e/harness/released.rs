@@ -4,11 +4,11 @@
 use super::admins::{self, TestBundle};
 use super::cards::*;
 use super::cluster::{Cluster, ClusterSpec};
-use super::orders::*;
-use super::people::{submit_approval, submit_pending, create_board, wait_for_signature, wait_for_verdicts, board_message, poll_request};
+use super::requests::*;
+use super::approvers::{submit_approval, submit_pending, create_board, wait_for_signature, wait_for_verdicts, board_message, poll_request};
 use super::programs;
 use super::vault::{create_kek, unwrap_blob, wrap};
-use crate::children::{sign_and_verify, tagged_hash};
+use crate::child_keys::{sign_and_verify, tagged_hash};
 use crate::freezes::{freeze, key_scope, unfreeze};
 use secp256k1::XOnlyPublicKey;
 use std::path::{Path, PathBuf};

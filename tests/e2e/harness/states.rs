@@ -2,10 +2,10 @@
 
 use super::admins::now;
 use super::cluster::Cluster;
-use super::orders::key;
-use super::people::poll_request;
+use super::requests::key;
+use super::approvers::poll_request;
 use super::wait::wait_until;
-use super::watch;
+use super::telemetry;
 use tally_client::{Client, KeyInfo};
 use tally_domain::UnixMillis;
 
@@ -28,8 +28,8 @@ pub async fn wait_all_connected(cluster: &Cluster) {
 pub async fn wait_sessions_idle(cluster: &Cluster, nodes: impl IntoIterator<Item = usize>) {
     for i in nodes {
         wait_until(&format!("the sessions of node {i} end"), async || {
-            let metrics = watch::node_metrics(cluster, i);
-            ["tally_sessions", "tally_requests_inflight"].iter().all(|series| watch::value(&metrics, series) == 0.0)
+            let metrics = telemetry::node_metrics(cluster, i);
+            ["tally_sessions", "tally_requests_inflight"].iter().all(|series| telemetry::value(&metrics, series) == 0.0)
         })
         .await;
     }

@@ -1,8 +1,8 @@
 //! KEK helpers for tests, which use the KEK `vault` and a ledger application's encryption context.
 
 use super::cluster::Cluster;
-use super::orders::key;
-use crate::main_job::export_logs;
+use super::requests::key;
+use crate::signing::export_logs;
 use tally_audit::verify::{Report, verify_together};
 use tally_client::{ChangedKek, Client, ClientError, DataKey, KekInfo, RequestParams, BoundPlaintext, Unwrapped, Wrapped};
 use tally_domain::{EncryptionContext, KekChange, KekNumber, NodeName, RequestId, SecretBytes};

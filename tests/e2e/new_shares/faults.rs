@@ -2,11 +2,11 @@
 //! signature.
 
 use super::*;
-use crate::harness::{raw, watch};
+use crate::harness::{raw, telemetry};
 use prost::Message as _;
 use tally_domain::RequestId;
 use tally_domain::boot::SignedMessage;
-use tally_domain::bound::InheritedRequest;
+use tally_domain::inherited::InheritedRequest;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::epoch::EpochCertificate;
 use tally_proto::v1;
@@ -50,7 +50,7 @@ pub async fn a_wrong_term_names_its_dealer(cluster: &mut Cluster, fast: &[u8]) {
         assert_eq!((refused.reason, refused.metadata["node"].as_str()), (Reason::ProtocolViolation, "node-2"));
         0
     };
-    assert!(watch::metric_value(cluster, finder, "tally_blame_total{peer=\"node-2\"}") >= 1.0, "{refused:?}");
+    assert!(telemetry::metric_value(cluster, finder, "tally_blame_total{peer=\"node-2\"}") >= 1.0, "{refused:?}");
     std::fs::remove_file(lie).unwrap();
     assert_eq!(record(cluster, 0, "fast"), before);
     assert_fast_signs(cluster, 0, fast).await;

@@ -3,8 +3,8 @@
 use super::assert_signs;
 use crate::harness::admins::{self, TestBundle};
 use crate::harness::cluster::Cluster;
-use crate::harness::orders::*;
-use crate::harness::people::poll_request;
+use crate::harness::requests::*;
+use crate::harness::approvers::poll_request;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tally_client::{Client, RequestParams};
@@ -93,7 +93,7 @@ pub async fn unrecoverable_disks_are_reported(cluster: &mut Cluster) {
     cluster.launch(WITNESS, &[]);
     cluster.wait_serving(WITNESS).await;
     poll_request(cluster, WITNESS, "logs it", async |_| cluster.log_of(WITNESS).find("this machine cannot finish state sync")).await;
-    let (exit, status) = crate::key_ends::tally(cluster, "node status");
+    let (exit, status) = crate::key_retirement::tally(cluster, "node status");
     assert!(exit == 5 && status["not_well"].to_string().contains("cannot finish state sync and must be replaced"), "{status}");
 
     lose_disk(cluster, 0);

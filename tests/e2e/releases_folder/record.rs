@@ -1,13 +1,13 @@
 //! Writes the newest release's `folder.tar.gz`. Every node and command here runs a program of that release.
 
-use super::later::{self, RESHARED};
+use super::since_0_2::{self, RESHARED};
 use super::{PAID_USDC, PORT, host, substitute_paths, replace};
 use crate::freezes::{freeze, key_scope};
 use crate::harness::admins::{self, ALICE, BOB, NO_CHANGE, TestBundle, wait_active, now};
 use crate::harness::cluster::{CLUSTER, Cluster};
 use crate::harness::custody::backup_dir;
-use crate::harness::orders::*;
-use crate::harness::people::{submit_pending, board_message, poll_request};
+use crate::harness::requests::*;
+use crate::harness::approvers::{submit_pending, board_message, poll_request};
 use crate::harness::ports;
 use crate::harness::released::{self, program};
 use crate::harness::sinks::{self, Receiver};
@@ -43,9 +43,9 @@ pub async fn run() {
     let client = cluster.client("payouts-1");
     let fixtures = released::create_fixtures(&client).await;
     released::check_payment(&client, &fixtures, 0, PAID_USDC).await;
-    later::approve_with_passkey(&cluster, &fixtures, "approved with a passkey").await;
+    since_0_2::approve_with_passkey(&cluster, &fixtures, "approved with a passkey").await;
     let mut renewal = third.next_within(4, NO_CHANGE, &[BOB], VALID_MS).envelope;
-    renewal.attach(later::passkey_signature(renewal.digest()));
+    renewal.attach(since_0_2::passkey_signature(renewal.digest()));
     activate(&cluster, &TestBundle::of(renewal)).await;
     let waiting = submit_pending(&client, board_message("waits")).await.request_id();
     freeze(&cluster.at(0), &key_scope("tap")).await.unwrap();
@@ -53,7 +53,7 @@ pub async fn run() {
     cluster.wait_for_backups(0, |backups| backups.missing_count == 0).await;
     (0..3).for_each(|i| cluster.stop(i));
 
-    later::dump_journal(&cluster, &server);
+    since_0_2::dump_journal(&cluster, &server);
     let facts = json!({
         "time": now().0, "waiting": waiting.to_string(),
         "hot": hex::encode(fixtures.hot), "fast": hex::encode(fixtures.fast), "tap": hex::encode(fixtures.tap),
@@ -96,13 +96,13 @@ fn make_recovery_key(cluster: &Cluster, i: usize) {
 /// Starts the nodes, creates [`RESHARED`] and signs with it. Returns its public key and the event that the sink has received.
 async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
     let receiver = Receiver::start(None).await;
-    sinks::configure(cluster, 0, &later::sink(&receiver));
+    sinks::configure(cluster, 0, &since_0_2::sink(&receiver));
     (0..3).for_each(|i| cluster.launch(i, &[]));
     cluster.wait_all_serving().await;
     let client = cluster.at(0);
     let public_key = create(&client, RESHARED, Scheme::Ed25519, Purpose::Message).await;
     sign(&client, RequestParams::sign_message(key(RESHARED), b"delivered".to_vec())).await.unwrap();
-    let delivered = receiver.wait_for_count(later::SINK, 1).await.remove(0).body;
+    let delivered = receiver.wait_for_count(since_0_2::SINK, 1).await.remove(0).body;
     let is_level = async |c: Client| c.node().await.ok().filter(|node| node.sinks[0].behind_leaves == 0);
     poll_request(cluster, 0, "its sink is at the end of the log", is_level).await;
     (public_key, delivered)
@@ -113,7 +113,7 @@ async fn sign_with_a_sink(cluster: &mut Cluster) -> (Vec<u8>, String) {
 async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
     let server = Postgres::start(ports::free());
     cluster.stop(0);
-    sinks::configure(cluster, 0, &later::store_section(cluster, &server));
+    sinks::configure(cluster, 0, &since_0_2::store_section(cluster, &server));
     command(cluster, "tallyd --config node-1/node.toml --store-to postgres");
     cluster.launch(0, &[]);
     cluster.wait_serving(0).await;
@@ -121,7 +121,7 @@ async fn move_to_postgres(cluster: &mut Cluster) -> Postgres {
 }
 
 async fn enrol_passkey(cluster: &Cluster, mut first: TestBundle) -> TestBundle {
-    first.files.insert("console.toml".into(), later::console_toml().into());
+    first.files.insert("console.toml".into(), since_0_2::console_toml().into());
     let second = first.next(2, NO_CHANGE, &[ALICE, BOB]);
     activate(cluster, &second).await;
     second
@@ -142,7 +142,7 @@ fn save_bundle(cluster: &Cluster, bundle: &TestBundle) {
 /// Replaces the third node's machine. The former machine's log stays in the archive, as an auditor would keep it.
 async fn replace_third_node(cluster: &mut Cluster, active: &TestBundle) -> TestBundle {
     command(cluster, "tally audit export --out exported");
-    std::fs::rename(cluster.file("exported/node-3"), cluster.file(later::FORMER_LOG)).unwrap();
+    std::fs::rename(cluster.file("exported/node-3"), cluster.file(since_0_2::FORMER_LOG)).unwrap();
     std::fs::remove_dir_all(cluster.file("exported")).unwrap();
     let machine = RosterNode { address: format!("{}:{PORT}", host(2)), ..cluster.new_machine(2, "signer") };
     fix_address(cluster, 2);

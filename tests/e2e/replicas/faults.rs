@@ -3,7 +3,7 @@
 use super::{DB, make_cards};
 use crate::harness::cards::{self, nth_card};
 use crate::harness::cluster::{Cluster, ClusterSpec};
-use crate::harness::orders::*;
+use crate::harness::requests::*;
 use crate::harness::replicas::{self, Replica, client_at, owner};
 use crate::harness::sinks::{self, Receiver, from_the_beginning};
 use crate::harness::wait::{wait_for, wait_until};

@@ -12,12 +12,12 @@ use std::sync::LazyLock;
 use tally_domain::boot::SignedMessage;
 use tally_domain::key::KeyCertificate;
 use tally_domain::key::end::RetirementCertificate;
-use tally_domain::ports::store::home_backup::{
+use tally_domain::ports::store::hsm_backup::{
     CardImage, DomainImage, DomainKeyImage, KeyCopy, KeyImage, PageImage, PageRef, VersionImage,
 };
 use tally_domain::{Digest, KekState, SecretBytes};
 use tally_recovery::drill::Receipt;
-use tally_recovery::home::{self, KeyFile, Machine, Manifest, Reader};
+use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
 use tally_recovery::{Backup, Draft, Grant, Kind, Label, Decryptor, RecoveryShare, RecoveryError, RecoveryKey, share};
 
 pub const DICTIONARY: &[&str] = &[
@@ -79,7 +79,7 @@ pub fn file(bytes: &[u8]) -> Verdict {
             share::certificate::<KeyCertificate>(backup).is_ok(),
             share::certificate::<RetirementCertificate>(backup).is_ok(),
         );
-        let complete = home::is_complete(backup, &BTreeSet::from([Digest([1; 32])]));
+        let complete = hsm_backup::is_complete(backup, &BTreeSet::from([Digest([1; 32])]));
         format!("{:?} {} {} {certificates:?} {complete}", backup.label.kind, record.is_ok(), opened.is_ok())
     })
 }
@@ -186,9 +186,9 @@ fn key_image(bytes: &[u8]) -> Result<String, RecoveryError> {
     let file = sealed(Kind::Kek, bytes)?;
     let key = Reader { find: &|_| Some(file.clone()), decryptor: &FixedKeyOpener }.key(&world::key_name(), file.digest())?;
     let (lacking, copies) =
-        (home::keys_without_backup(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
+        (hsm_backup::keys_without_backup(&key.image), key.live.iter().filter_map(|live| key.image.copy_of(*live)));
     assert_eq!(lacking.len() + copies.count(), key.live.len(), "a key is neither copied nor named as lacking");
-    Ok(format!("{} {} {}", key.live.len(), lacking.len(), home::check_recovery_key(&key.image, KEY.id()).is_ok()))
+    Ok(format!("{} {} {}", key.live.len(), lacking.len(), hsm_backup::check_recovery_key(&key.image, KEY.id()).is_ok()))
 }
 
 fn page_image(bytes: &[u8]) -> Result<String, RecoveryError> {

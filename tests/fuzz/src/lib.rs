@@ -15,25 +15,25 @@
     reason = "a fuzz target is a test: a violated property must panic"
 )]
 
-mod answers;
+mod responses;
 mod backups;
 mod bodies;
 mod bundle;
 mod callers;
 mod cards;
-mod cast;
+mod fixture;
 mod certificates;
 mod config;
 mod corpus;
-mod dice;
+mod mutator;
 mod edits;
 mod evm;
 mod frames;
 mod intent;
-mod late;
+mod late_rounds;
 mod log;
 mod payment;
-mod play;
+mod driver;
 mod rounds;
 mod rows;
 mod rpc;
@@ -44,9 +44,9 @@ mod state;
 mod target;
 mod typed_data;
 mod wallets;
-mod words;
+mod strings;
 mod world;
 
 pub use corpus::{examples, write_examples};
-pub use play::{Budget, Failure, RunStats, run_target, shrink};
+pub use driver::{Budget, Failure, RunStats, run_target, shrink};
 pub use target::{TARGETS, Target, Verdict, find_target};

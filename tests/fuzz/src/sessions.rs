@@ -1,7 +1,7 @@
 //! Fuzzes node sessions: the messages that an honest participant receives, from the handshake to the result. Also
 //! fuzzes the results and audit logs that nodes report afterwards.
 
-use crate::cast::{Fixture, Kind, Output, SESSIONS, Session};
+use crate::fixture::{Fixture, Kind, Output, SESSIONS, Session};
 use crate::target::Verdict;
 use prost::Message as _;
 use std::collections::VecDeque;

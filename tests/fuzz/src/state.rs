@@ -4,7 +4,7 @@ use crate::world::{self, NOW};
 use std::collections::BTreeSet;
 use tally_domain::activation::BundleName;
 use tally_domain::approval;
-use tally_domain::claim::Claimant;
+use tally_domain::reservation::Claimant;
 use tally_domain::freeze::FreezeName;
 use tally_domain::limit::{Charge, BucketId};
 use tally_domain::ports::hsm::{KekId, KeyCheckValue};

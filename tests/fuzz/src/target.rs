@@ -1,8 +1,8 @@
 //! The targets by name.
 
 use crate::{
-    answers, backups, bodies, bundle, callers, cards, certificates, config, evm, frames, intent, late, log, payment,
-    rounds, rows, rpc, sealed, sessions, signed, typed_data, wallets, words,
+    responses, backups, bodies, bundle, callers, cards, certificates, config, evm, frames, intent, late_rounds, log, payment,
+    rounds, rows, rpc, sealed, sessions, signed, typed_data, wallets, strings,
 };
 use std::fmt::Debug;
 
@@ -81,7 +81,7 @@ pub const TARGETS: [Target; 38] = [
     Target { name: "backup", run: backups::file, examples: backups::files, dictionary: backups::DICTIONARY },
     Target { name: "recovery", run: backups::recovery_input, examples: backups::recovery_inputs, dictionary: backups::DICTIONARY },
     Target { name: "round", run: rounds::round, examples: rounds::messages, dictionary: &[] },
-    Target { name: "late-round", run: late::round, examples: late::runs, dictionary: &[] },
+    Target { name: "late-round", run: late_rounds::round, examples: late_rounds::runs, dictionary: &[] },
     Target { name: "session", run: sessions::session, examples: sessions::sessions, dictionary: &[] },
     Target { name: "result", run: sessions::result, examples: sessions::results, dictionary: &[] },
     Target {
@@ -93,10 +93,10 @@ pub const TARGETS: [Target; 38] = [
     Target { name: "row", run: rows::rows, examples: rows::examples, dictionary: rows::DICTIONARY },
     Target { name: "vault-row", run: rows::stored_card, examples: rows::stored_cards, dictionary: &[] },
     Target { name: "audit", run: sessions::audited, examples: sessions::logs, dictionary: signed::DICTIONARY },
-    Target { name: "answer", run: answers::response, examples: answers::responses, dictionary: answers::DICTIONARY },
-    Target { name: "refusal", run: answers::refusal, examples: answers::refusals, dictionary: answers::DICTIONARY },
+    Target { name: "answer", run: responses::response, examples: responses::responses, dictionary: responses::DICTIONARY },
+    Target { name: "refusal", run: responses::refusal, examples: responses::refusals, dictionary: responses::DICTIONARY },
     Target { name: "caller", run: callers::certificate, examples: callers::certificates, dictionary: callers::DICTIONARY },
-    Target { name: "word", run: words::parse, examples: words::examples, dictionary: words::DICTIONARY },
+    Target { name: "word", run: strings::parse, examples: strings::examples, dictionary: strings::DICTIONARY },
     Target { name: "leaf", run: log::entry, examples: log::entries, dictionary: signed::DICTIONARY },
     Target { name: "export", run: log::export, examples: log::exports, dictionary: &[] },
     Target { name: "checkpoint", run: log::checkpoint, examples: log::checkpoints, dictionary: &["\n\n", "— ", "+", "0"] },

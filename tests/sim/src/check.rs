@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
-use crate::greet::checkpoint;
+use crate::heartbeat::checkpoint;
 use crate::journal::RequestKey;
-use crate::persons::BundleApprovers;
+use crate::approvers::BundleApprovers;
 use prost::Message as _;
 use secp256k1::{XOnlyPublicKey, schnorr};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,11 +3,11 @@
 use crate::approve::PendingVerdict;
 use crate::byzantine::{MaliciousMember, Message, read};
 use crate::drive::Inbound;
-use crate::evil::MaliciousLeader;
+use crate::malicious_leader::MaliciousLeader;
 use crate::faults::Faults;
 use crate::genesis::Genesis;
 use crate::guards::Guard;
-use crate::hand_over::PageTamper;
+use crate::state_sync::PageTamper;
 use crate::history::History;
 use crate::journal::Journal;
 use crate::node::{Call, Node};

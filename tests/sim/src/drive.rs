@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tally_domain::ports::store::{BanRow, WriteBatch, Write};
 use tally_domain::{Digest, KeyName, NodeName, Refusal, UnixMillis};
 use tally_mpc::Presigned;
-use tally_signer::claims::BucketConflict;
+use tally_signer::reservations::BucketConflict;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{NoVote, read_vote};
 use tally_signer::member::VoteOutcome;

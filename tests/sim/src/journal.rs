@@ -2,19 +2,19 @@
 //! write batch, while a committed one survives to the next start.
 
 mod apply;
-mod hand_over;
+mod state_sync;
 mod port;
 mod rows;
 
 pub use port::JournalStore;
 
-use crate::greet::PeerState;
+use crate::heartbeat::PeerState;
 use prost::Message as _;
 use rows::Rows;
 use std::collections::BTreeMap;
 use tally_domain::boot::SignedMessage;
-use tally_domain::bound::InheritedRequest;
-use tally_domain::claim::BucketLedger;
+use tally_domain::inherited::InheritedRequest;
+use tally_domain::reservation::BucketLedger;
 use tally_domain::key::KeyState;
 use tally_domain::ports::store::{
     ApprovalRow, AttemptId, AttemptRow, AttemptState, Conflict, FreezeState, FreezeWrite, RequestRow, RequestState,

@@ -37,12 +37,12 @@
 pub mod byzantine;
 pub mod check;
 pub mod cluster;
-pub mod evil;
+pub mod malicious_leader;
 pub mod faults;
 pub mod genesis;
 pub mod history;
 pub mod journal;
-pub mod persons;
+pub mod approvers;
 pub mod shares;
 pub mod world;
 
@@ -50,9 +50,9 @@ mod approve;
 mod decisions;
 mod drive;
 mod freeze;
-mod greet;
+mod heartbeat;
 mod guards;
-mod hand_over;
+mod state_sync;
 mod host;
 mod node;
 mod packet;
@@ -63,7 +63,7 @@ mod tasks;
 
 pub use byzantine::Behaviour;
 pub use cluster::Cluster;
-pub use evil::Attack;
+pub use malicious_leader::Attack;
 pub use faults::Faults;
 pub use genesis::{Genesis, Silence};
 pub use guards::Guard;

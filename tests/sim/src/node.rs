@@ -14,8 +14,8 @@ use tally_domain::ports::store::{WriteBatch, Write};
 use tally_domain::{ClusterId, Incarnation, KeyName, NodeName, SecretBytes, UnixMillis};
 use tally_mpc::KeyShare;
 use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
-use tally_signer::claims::holds::Holds;
-use tally_signer::hand_over;
+use tally_signer::reservations::holds::Holds;
+use tally_signer::state_sync;
 pub(crate) use tally_signer::host::SessionKey;
 use tally_signer::presign::Pool;
 
@@ -146,7 +146,7 @@ pub(crate) fn next_incarnation(
     let signature = identity.sign(&uncertified.to_sign());
     let boot = uncertified.certify(identity.verifying_key().to_string(), signature);
     let event = EventBody::Boot { boot_cert: boot.cert().clone(), bundle: bundle.digest(), version: "sim".into() };
-    let writes = [Write::Incarnation(incarnation)].into_iter().chain(hand_over::begin(bundle.roster(), name)).collect();
+    let writes = [Write::Incarnation(incarnation)].into_iter().chain(state_sync::begin(bundle.roster(), name)).collect();
     let batch = WriteBatch { writes, log_entries: vec![boot.log_entry(now, event)] };
     journal.commit(batch).expect("the next start follows the last");
     boot

@@ -23,7 +23,7 @@ use tally_mpc::BareShare;
 use tally_signer::admit;
 use tally_signer::boot::BootIdentity;
 use tally_signer::freeze::Freezes;
-use tally_signer::judge::KeyView;
+use tally_signer::evaluate::KeyView;
 use tally_signer::request::ClearedPermit;
 use tally_signer::session::Action;
 use tally_signer::shares::plan::{NextAction, Report, Reports};

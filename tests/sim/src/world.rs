@@ -1,7 +1,7 @@
 //! The fixed parts of a run: nodes with identities, clients with their keys, a bundle, and signed intents.
 
 use crate::journal::Journal;
-use crate::persons::{self, DESK};
+use crate::approvers::{self, DESK};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -139,7 +139,7 @@ impl World {
             file("policy.cedar", &[POLICY, if signs_lists { RULE_FOR_LISTS } else { "" }].concat()),
             file("assets.toml", ASSETS),
             file("roster.toml", &roster),
-            file("groups.toml", &persons::groups()),
+            file("groups.toml", &approvers::groups()),
             file("bundle.toml", if signs_lists { "version = 1\nedition = 2\n" } else { "version = 1\n" }),
         ]);
         let bundle = Arc::new(Bundle::load(&files).expect("the simulation's bundle loads"));

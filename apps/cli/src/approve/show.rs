@@ -2,7 +2,7 @@
 
 use crate::output::{Printer, CommandOutput, field};
 use crate::policy::now;
-use crate::words::{remaining_time, utc};
+use crate::formatting::{remaining_time, utc};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

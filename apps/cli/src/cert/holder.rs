@@ -2,9 +2,9 @@
 
 use super::authority::Subject;
 use super::pem::{self, Chain};
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::output::{CommandOutput, UsageError, field};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use crate::{disk, input};
 use rcgen::KeyPair;
 use serde::Deserialize;

@@ -3,10 +3,10 @@
 use super::authority::Subject;
 use super::holder::{ENROLMENT_FILE, TlsOwner};
 use super::pem;
-use crate::card::Entry;
+use crate::enrolment::Entry;
 use crate::disk;
 use crate::output::{CommandOutput, UsageError};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use std::path::PathBuf;
 
 /// `tally cert renew`

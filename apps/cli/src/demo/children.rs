@@ -1,7 +1,7 @@
 //! Demo step: derived keys, for Ed25519 and for Taproot outputs.
 
 use super::tour::{StepReport, Tour, create};
-use crate::foreign;
+use crate::crosscheck;
 use anyhow::{Context as _, ensure};
 use tally_chains::{BitcoinNetwork, taproot_address};
 use tally_client::{Client, KeyBacking, RequestParams};
@@ -14,12 +14,12 @@ pub async fn signed(tour: &Tour) -> StepReport {
     let fast = client.key(&KeyName::parse("fast")?).await?;
     let KeyBacking::Threshold { chain_code, .. } = &fast.backing else { anyhow::bail!("fast is not a threshold key") };
     let chain_code = chain_code.context("fast has no chain code")?;
-    let child = foreign::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
+    let child = crosscheck::ed25519_child(&fast.public_key, chain_code.0, path.steps())?;
     let by_fast = sign_with_child(client, &fast.name, &path, &child).await?;
 
     let (tap, tap_line) = create(client, "tap", Scheme::Taproot, Purpose::Message).await?;
     let xpub = tap.xpub().context("tap has no extended public key")?;
-    let output = foreign::taproot_child(xpub, path.steps())?;
+    let output = crosscheck::taproot_child(xpub, path.steps())?;
     let by_tap = sign_with_child(client, &tap.name, &path, &output).await?;
     Ok(vec![
         format!("fast {path}: {}, which curve25519-dalek computes too", hex::encode(&child)),
@@ -40,6 +40,6 @@ async fn sign_with_child(client: &Client, key: &KeyName, path: &DerivationPath, 
     let intent = client.seal(params)?;
     let signed = client.sign(&intent).await?;
     ensure!(signed.public_key == child, "the public key in the response is not the child key");
-    foreign::verify(intent.intent(), &signed)?;
+    crosscheck::verify(intent.intent(), &signed)?;
     Ok(signed.rule)
 }

@@ -4,7 +4,7 @@ use super::sign;
 use super::tour::{StepReport, Tour};
 use crate::dev::files::{SECOND_VENDOR, VENDOR_DAILY_LIMIT};
 use crate::dev::init::SIGNERS;
-use crate::{foreign, policy};
+use crate::{crosscheck, policy};
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use tally_client::{Client, ClientError, RequestParams};
@@ -56,7 +56,7 @@ async fn sign_or_hit_limit(client: &Client, params: RequestParams) -> anyhow::Re
     for _ in 0..TRIES_MAX {
         match client.sign(&intent).await {
             Ok(signed) => {
-                foreign::verify(intent.intent(), &signed)?;
+                crosscheck::verify(intent.intent(), &signed)?;
                 return Ok(None);
             }
             Err(ClientError::Refused(refused)) if refused.reason == Reason::VelocityLimit => {

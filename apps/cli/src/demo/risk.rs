@@ -6,7 +6,7 @@ use super::sign::usdc_transfer;
 use super::token::CARD;
 use super::tour::{StepReport, Tour, create};
 use crate::dev::files::{self, Mode, RISK, RISK_KEY, RISK_MODEL};
-use crate::foreign;
+use crate::crosscheck;
 use anyhow::{Context as _, ensure};
 use prost::Message as _;
 use serde_json::Value;
@@ -83,7 +83,7 @@ async fn pay(tour: &Tour) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         ));
     }
     let signed = client.sign(&harmless).await?;
-    foreign::verify(harmless.intent(), &signed)?;
+    crosscheck::verify(harmless.intent(), &signed)?;
     lines.push(format!("250 USDC with score 12: PERMITTED by rule {}", signed.rule));
     Ok((lines, [unscored, risky, harmless].map(|intent| intent.request_id().to_string()).into()))
 }

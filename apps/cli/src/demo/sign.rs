@@ -3,7 +3,7 @@
 use super::tour::{SignedTransfer, StepReport, Tour};
 use crate::dev::files::{USDC, USDC_UNIT, VENDOR};
 use crate::dev::init::SIGNERS;
-use crate::foreign;
+use crate::crosscheck;
 use anyhow::{bail, ensure};
 use tally_chains::{Eip1559, eip1559_unsigned, erc20_transfer_input, parse_evm_address};
 use tally_client::{Client, ClientError, RequestParams, Refused, SignedIntent, Signed};
@@ -35,7 +35,7 @@ pub async fn message(tour: &Tour) -> StepReport {
     let signed = client.sign(&intent).await?;
     let key = client.key(&KeyName::parse("fast")?).await?;
     ensure!(signed.public_key == key.public_key, "the response has the wrong public key");
-    foreign::verify(intent.intent(), &signed)?;
+    crosscheck::verify(intent.intent(), &signed)?;
     Ok(vec![
         format!("PERMITTED by rule {}, verified by AWS-LC", signed.rule),
         format!("signature {}", hex::encode(&signed.signature)),
@@ -97,7 +97,7 @@ pub async fn one_transfer(tour: &Tour, nonce: u64) -> anyhow::Result<Vec<String>
 
 /// Verifies a permitted transfer with libsecp256k1, and returns its report lines.
 pub fn verify_permitted(tour: &Tour, label: &str, intent: &SignedIntent, signed: &Signed) -> anyhow::Result<Vec<String>> {
-    let sender = foreign::verify(intent.intent(), signed)?.sender;
+    let sender = crosscheck::verify(intent.intent(), signed)?.sender;
     ensure!(sender == tour.hot()?.evm_address, "libsecp256k1 recovers {sender:?}, which is not the key's address");
     ensure!(signed.certificate.votes.len() == 2, "the quorum certificate has {} votes", signed.certificate.votes.len());
     Ok(vec![

@@ -4,12 +4,12 @@ use super::Store;
 use super::collector::Collector;
 use super::replicas::Replicas;
 use super::{
-    approve, children, console, freeze, jwt, limit, logs, lost, outage, policy, risk, search, sign, token, wallets,
+    approve, children, console, freeze, jwt, limit, logs, lost_node, outage, policy, risk, search, sign, token, wallets,
     wrap,
 };
 use crate::dev::cluster::Cluster;
 use crate::dev::init::{Init, SIGNERS, WITNESSES};
-use crate::{foreign, profile};
+use crate::{crosscheck, profile};
 use anyhow::{Context as _, bail, ensure};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -171,7 +171,7 @@ impl Tour {
             Step::Restart => outage::restart(self).await,
             Step::Logs => logs::run(self).await,
             Step::Search => search::everything(self).await,
-            Step::MachineLost => lost::replace_node(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
+            Step::MachineLost => lost_node::replace_node(&self.dir.join("three-signers"), self.tallyd.as_deref()).await,
             Step::Console => console::leave_pending(self).await,
         }
     }
@@ -277,7 +277,7 @@ async fn check_child_key(client: &Client, hot: &KeyInfo) -> anyhow::Result<Strin
     let path = DerivationPath::parse("m/0/7")?;
     let child = client.derive(&hot.name, &path).await?;
     let xpub = hot.xpub().context("the key has no extended public key")?;
-    let expected = foreign::bip32_child(xpub, path.steps())?;
+    let expected = crosscheck::bip32_child(xpub, path.steps())?;
     ensure!(child.public_key == expected, "the bip32 crate derives another key at {path}");
     let address = child.evm_address.context("the child has no address")?;
     ensure!(address == tally_chains::evm_address(&expected)?, "the address at {path} is another key's");

@@ -4,7 +4,7 @@ use super::approve::{VALID_MS, approver_key, expect_refusal, signed, expect_pend
 use super::tour::{StepReport, Tour, create};
 use crate::approve::decide;
 use crate::dev::samples::{self, Change};
-use crate::foreign;
+use crate::crosscheck;
 use crate::key::wallet;
 use anyhow::{Context as _, ensure};
 use tally_client::RequestParams;
@@ -26,7 +26,7 @@ pub async fn bitcoin(tour: &Tour) -> StepReport {
     let expected = ["2 payments", "from 2 coins", "0.029975 BTC stay with the key, at m/1/0"];
     ensure!(expected.iter().all(|part| facts.contains(part)), "the nodes read {facts:?}");
     let signed = client.sign(&honest).await?;
-    foreign::verify(honest.intent(), &signed)?;
+    crosscheck::verify(honest.intent(), &signed)?;
     let id = signed.transaction_id.context("the transaction is not complete")?;
     let refused = expect_refusal(client, &stolen).await?;
     ensure!(refused.reason == Reason::TxUnsafe, "refused for {}", refused.reason.as_str());
@@ -57,7 +57,7 @@ pub async fn solana(tour: &Tour) -> StepReport {
     expect_pending(client, &intent).await?;
     decide(client, id, &approver_key(tour, "bob"), Verdict::Approve).await?;
     let signed = signed(client, id).await?;
-    foreign::verify(intent.intent(), &signed)?;
+    crosscheck::verify(intent.intent(), &signed)?;
     let sent = signed.transaction_id.context("the transaction is not complete")?;
     Ok(vec![
         format!("2500 USDC: NEEDS APPROVAL, {missing}; alice and bob approve:"),

@@ -3,7 +3,7 @@
 use super::pids;
 use crate::output::UsageError;
 use crate::programs;
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;

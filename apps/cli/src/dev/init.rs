@@ -10,7 +10,7 @@ use crate::keyfile::{self, Scheme};
 use crate::output::{CommandOutput, UsageError, field};
 use crate::policy::now;
 use crate::setup::node::identity;
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::io::Write as _;

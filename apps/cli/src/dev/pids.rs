@@ -1,7 +1,7 @@
 //! Records the process ids of a directory's nodes, so that a later command can stop them.
 
 use crate::output::{CommandOutput, UsageError};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;

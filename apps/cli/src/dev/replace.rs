@@ -8,7 +8,7 @@ use crate::cert::authority::Authority;
 use crate::output::{Printer, CommandOutput, UsageError};
 use crate::policy::{self, LoadedBundle, nodes, now};
 use crate::setup::node::identity;
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use crate::{bundle, disk, profile};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;

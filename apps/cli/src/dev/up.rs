@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use super::{console, pids};
 use crate::output::{Printer, Progress, CommandOutput};
 use crate::profile;
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use anyhow::Context as _;
 use serde_json::json;
 use std::net::TcpListener;

@@ -1,6 +1,6 @@
 //! `tally key csr`: creates a certificate signing request (RFC 2986). The key signs it as an ordinary message.
 
-use crate::foreign;
+use crate::crosscheck;
 use crate::input;
 use crate::intents::IntentStore;
 use crate::output::{CommandOutput, UsageError};
@@ -69,7 +69,7 @@ impl Csr {
         let params = RequestParams::sign_message(self.name, info.to_der()?).note("certificate request");
         let prepared = store.prepare(client, params, self.request_id)?;
         let signed = store.finish(&prepared, client.sign(&prepared.intent).await)?;
-        foreign::verify(prepared.intent.intent(), &signed)?;
+        crosscheck::verify(prepared.intent.intent(), &signed)?;
         anyhow::ensure!(signed.public_key == public.to_spki(), "the signature was not made by key {}", key.name);
         let pem = request(info, &public, &signed.signature)?.to_pem(LineEnding::LF)?;
         let json = json!({

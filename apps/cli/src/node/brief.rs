@@ -1,6 +1,6 @@
 //! The short form of `tally node status`: one line per node, followed only by items that need attention.
 
-use super::{certificates, learning, replicas, sinks, suspicion};
+use super::{certificates, state_sync, replicas, sinks, suspicion};
 use crate::freeze;
 use crate::output::field;
 use tally_client::{ClientError, NodeInfo};
@@ -28,7 +28,7 @@ pub fn record(endpoint: &str, response: &Result<NodeInfo, ClientError>) -> Strin
     lines.extend(super::Validity::of(node).warning().map(|warning| field("bundle", warning)));
     lines.extend(certificates::lines(node));
     lines.extend(replicas::lines(node));
-    lines.extend(learning::lines(node));
+    lines.extend(state_sync::lines(node));
     lines.extend(node.peers.iter().filter(|peer| peer.fenced).map(|peer| field("FENCED", &peer.node)));
     lines.extend(node.freezes.iter().map(|f| field("FROZEN", freeze::line(f))));
     lines.extend(suspicion::lines(node));

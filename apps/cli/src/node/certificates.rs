@@ -2,7 +2,7 @@
 
 use super::health::NodeResponse;
 use crate::output::field;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tally_client::{CertificateInfo, NodeInfo};

@@ -4,7 +4,7 @@ use super::certificates::expired;
 use super::signers::{SignerHealth, signer_health};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_client::{ClientError, NodeInfo, QuorumInfo};
-use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
+use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::roster::NodeRole;
 use tally_domain::time::{median_offset, format_offset, format_duration};
 use tally_domain::{NodeName, UnixMillis};
@@ -71,7 +71,7 @@ pub fn problems(responses: &[NodeResponse<'_>]) -> Vec<String> {
             }
         };
         bundles.insert(node.bundle_digest);
-        found.extend(super::learning::problem(node));
+        found.extend(super::state_sync::problem(node));
         found.extend(super::sinks::problems(node));
         found.extend(super::replicas::problems(node));
         found.extend(super::suspicion::problems(node));

@@ -1,7 +1,7 @@
 //! A node's workload, the last signature time of each key, and the result of its last reload.
 
 use crate::output::field;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use tally_client::{KeyUse, NodeInfo, PresignatureStock, WorkInfo};
 use tally_domain::UnixMillis;

@@ -1,9 +1,9 @@
 //! `tally policy enrol`: adds enrolment files and admins to a bundle's roster, or creates a cluster's first bundle. The
 //! existing roster text is preserved, including comments.
 
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::output::{CommandOutput, UsageError, field};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use crate::{bundle, disk, input, keyfile};
 use serde::Deserialize;
 use serde_json::json;

@@ -1,11 +1,11 @@
 //! `tally policy explain`: shows the reasons for each node's decision on a request, its approvals and rejections, the
 //! limit usage at the time, and its current state.
 
-use super::judgement::{UsageTime, charge, charge_json, fact_lines, to_json as judgement_json, reason_lines};
+use super::evaluation::{UsageTime, charge, charge_json, fact_lines, to_json as judgement_json, reason_lines};
 use super::read;
 use crate::output::{CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::words::{remaining_time, utc};
+use crate::formatting::{remaining_time, utc};
 use serde_json::{Value, json};
 use tally_client::{DecisionInfo, ExplanationInfo, LoggedApproval, OutcomeInfo};
 use tally_domain::{Reason, RequestId, UnixMillis};

@@ -3,7 +3,7 @@
 use super::{read, show};
 use crate::disk::{self, Mode};
 use crate::output::{CommandOutput, UsageError, field, error_chain};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use futures_util::future::join_all;
 use serde_json::json;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use crate::output::{CommandOutput, field};
 use crate::policy::read::now;
-use crate::words::{self, remaining_time};
+use crate::formatting::{self, remaining_time};
 use anyhow::Context as _;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -85,7 +85,7 @@ fn bucket_usage(limit: &LimitInfo, bucket: &BucketInfo, now: UnixMillis) -> Stri
 }
 
 fn units(limit: &LimitInfo, units: u128) -> String {
-    words::units(limit.decimals, units)
+    formatting::units(limit.decimals, units)
 }
 
 fn to_json(limit: &LimitInfo) -> Value {

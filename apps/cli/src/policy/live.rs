@@ -5,7 +5,7 @@ use crate::freeze::{names, delivery_lines};
 use crate::intents::IntentStore;
 use crate::output::{Progress, CommandOutput, field};
 use crate::profile::ProfileArg;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::{Client, ClientError, Code, Exit, NodeInfo, NotActive, RequestParams, ProposalInfo, Proposed, Refused};

@@ -1,9 +1,9 @@
 //! `tally policy nodes`: writes a membership change into a bundle's directory, and lists the steps that it requires.
 
 use super::diff;
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::output::{CommandOutput, UsageError, field};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use crate::{bundle, disk};
 use anyhow::Context as _;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use super::{check, diff, read};
 use crate::output::{CommandOutput, field};
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_policy::{Admins, Header, SignedBundle, span_words};

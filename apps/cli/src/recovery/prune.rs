@@ -1,12 +1,12 @@
 //! `tally recovery prune`: the node lists its obsolete backups, and a user with write access to the backup directory
 //! destroys them. As a result, no network call can destroy a backup.
 
-mod homes;
+mod hsm_backups;
 
 use super::status;
 use crate::output::{CommandOutput, field};
 use anyhow::{Context as _, ensure};
-use homes::HsmBackups;
+use hsm_backups::HsmBackups;
 use serde_json::json;
 use std::path::PathBuf;
 use tally_client::{BackupsInfo, Client, KeyBacking};

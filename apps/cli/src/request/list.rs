@@ -3,7 +3,7 @@
 use super::{line, to_json_with};
 use crate::output::{Printer, CommandOutput, UsageError};
 use crate::policy::now;
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use tally_client::{Client, ClientError, Code, Indexed, RequestDetails, RequestFilter, RequestInfo, RequestPayment};
 use tally_domain::UnixMillis;

@@ -1,7 +1,7 @@
 //! `tally client init|card`
 
 use super::Address;
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::cert::holder::{PROFILE, ProfileToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};

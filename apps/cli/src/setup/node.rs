@@ -1,7 +1,7 @@
 //! `tally node init|card|pin`
 
 use super::Address;
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::cert::holder::{CONFIG, NodeToml, read_settings};
 use crate::cert::pem;
 use crate::disk::{self, Mode};

@@ -1,9 +1,9 @@
 //! `tally node pin`: sets a node's initial bundle, which is the trust anchor for all later ones (S-2.4).
 
-use crate::card::{Enrolment, Entry};
+use crate::enrolment::{Enrolment, Entry};
 use crate::cert::holder::{ENROLMENT_FILE, CONFIG, NodeToml, read_settings};
 use crate::output::{CommandOutput, UsageError};
-use crate::words::shell_quote;
+use crate::formatting::shell_quote;
 use crate::{disk, input, policy};
 use anyhow::Context as _;
 use serde_json::json;

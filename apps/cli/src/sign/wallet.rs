@@ -179,7 +179,7 @@ pub fn members(kind: WalletKind, signed: &Signed) -> impl Iterator<Item = (Strin
 /// Returns the address whose control a signed message proves.
 pub(super) fn proven_address(kind: WalletKind, intent: &Intent, signed: &Signed) -> anyhow::Result<Option<String>> {
     let network = Network::of_chain(&intent.chain).context("the request does not name a network")?;
-    let key = crate::foreign::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
+    let key = crate::crosscheck::all_signatures(signed).first().map(|made| made.bare_key()).unwrap_or_default();
     Ok(Some(match kind {
         WalletKind::Psbt | WalletKind::SolanaTransaction => return Ok(None),
         WalletKind::SolanaMessage => solana::address(&key),

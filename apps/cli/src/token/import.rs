@@ -5,7 +5,7 @@
 //! message, rejected lines are written first. Anything missing after a crash therefore comes after the output's last
 //! line, and is sent again.
 
-mod answers;
+mod result_files;
 mod cells;
 mod columns;
 mod domain;
@@ -18,7 +18,7 @@ mod survey;
 
 use crate::output::{Progress, CommandOutput, UsageError, field};
 use crate::profile::ProfileArg;
-use answers::{csv_cell, open_for_resume};
+use result_files::{csv_cell, open_for_resume};
 use anyhow::Context as _;
 use cells::PanCell;
 use columns::ColumnOptions;

@@ -97,7 +97,7 @@ pub struct Rewrap {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// The KEK version to wrap with. Defaults to the newest enabled version.
-    #[arg(long, value_name = "N", value_parser = super::life::number)]
+    #[arg(long, value_name = "N", value_parser = super::lifecycle::number)]
     version: Option<KekNumber>,
 }
 

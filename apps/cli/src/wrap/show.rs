@@ -2,7 +2,7 @@
 
 use super::text;
 use crate::output::{CommandOutput, field};
-use crate::words::utc;
+use crate::formatting::utc;
 use serde_json::{Value, json};
 use std::path::Path;
 use tally_client::{ChangedKek, CreatedKek, KekInfo, KekVersionInfo, SignedIntent, Unwrapped, Wrapped, WrappedBy};

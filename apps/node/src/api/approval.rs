@@ -5,7 +5,7 @@ use super::serve::{RunMode, serve, span};
 use super::service::service;
 use super::{client, check_same_tenant};
 use crate::approval;
-use crate::life::Call;
+use crate::pipeline::Call;
 use crate::node::Node;
 use crate::sign::approved;
 use crate::wire;

@@ -4,13 +4,13 @@ use super::serve::{RunMode, retrying, serve, span};
 use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{
-    FROZEN, certificates, client, is_frozen, load, refused, requests, check_same_tenant, signatures, suspicion, watch,
+    FROZEN, certificates, client, is_frozen, load, refused, requests, check_same_tenant, signatures, bans, watch,
 };
 use crate::approval;
 use crate::approval::cancel;
 use crate::backup;
 use crate::key;
-use crate::life::Call;
+use crate::pipeline::Call;
 use crate::net::caller::Caller;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
@@ -160,7 +160,7 @@ impl ClientApi {
         &self,
         request: Request<v1::RetireKeyRequest>,
     ) -> Result<Response<v1::RetireKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::end::retire_or_destroy(call, KeyRetirement::Retire));
+        let work = |call, _| retrying(call, |call| key::retirement::retire_or_destroy(call, KeyRetirement::Retire));
         let response = serve(&self.0, request, span!("retire_key"), RunMode::ToCompletion, work).await?;
         Ok(response.map(|retirement| v1::RetireKeyResponse { end: Some(retirement) }))
     }
@@ -169,7 +169,7 @@ impl ClientApi {
         &self,
         request: Request<v1::DestroyKeyRequest>,
     ) -> Result<Response<v1::DestroyKeyResponse>, Status> {
-        let work = |call, _| retrying(call, |call| key::end::retire_or_destroy(call, KeyRetirement::Destroy));
+        let work = |call, _| retrying(call, |call| key::retirement::retire_or_destroy(call, KeyRetirement::Destroy));
         let response = serve(&self.0, request, span!("destroy_key"), RunMode::ToCompletion, work).await?;
         Ok(response.map(|retirement| v1::DestroyKeyResponse { end: Some(retirement) }))
     }
@@ -181,7 +181,7 @@ impl ClientApi {
                 return Err(refused(Reason::KeyPurpose));
             }
             return Ok(Response::new(v1::GetKeyResponse {
-                key: Some(with_current_state(&self.0, key::shown::hsm_key_out(&held))),
+                key: Some(with_current_state(&self.0, key::encode::hsm_key_out(&held))),
             }));
         }
         let held = held(&self.0, &visibility, &request.get_ref().name)?;
@@ -192,7 +192,7 @@ impl ClientApi {
             .transpose()
             .map_err(|_| refused(Reason::Tampered))?;
         Ok(Response::new(v1::GetKeyResponse {
-            key: Some(with_current_state(&self.0, key::shown::key_out(&held, certificate.as_ref()))),
+            key: Some(with_current_state(&self.0, key::encode::key_out(&held, certificate.as_ref()))),
         }))
     }
 
@@ -202,9 +202,9 @@ impl ClientApi {
         let (threshold, mut hsm_keys) = (self.0.keys.all(), self.0.hsm_keys.all());
         hsm_keys.retain(|held| !held.is_domain() && visibility.owned_by(Some(&held.record.tenant)));
         let threshold = threshold.iter().filter(|held| visibility.owned_by(Some(&held.record.tenant)));
-        let threshold = threshold.map(|held| key::shown::key_out(held, None));
+        let threshold = threshold.map(|held| key::encode::key_out(held, None));
         let mut keys: Vec<v1::Key> = threshold
-            .chain(hsm_keys.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::shown::hsm_key_out(held) }))
+            .chain(hsm_keys.iter().map(|held| v1::Key { certificate: Vec::new(), ..key::encode::hsm_key_out(held) }))
             .map(|key| with_current_state(&self.0, key))
             .collect();
         keys.sort_by(|a, b| a.name.cmp(&b.name));
@@ -226,8 +226,8 @@ impl ClientApi {
             let wallet = Wallet::from_hsm_key(public_key);
             return Ok(Response::new(v1::DeriveKeyResponse {
                 public_key: public_key.to_spki(),
-                addresses: key::shown::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
-                evm_address: key::shown::evm_address(&record),
+                addresses: key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, wallet),
+                evm_address: key::encode::evm_address(&record),
             }));
         }
         let record = held(&self.0, &visibility, &params.name)?.record;
@@ -238,7 +238,7 @@ impl ClientApi {
         let evm_address = tally_chains::evm_address(&derived.public_key).unwrap_or_default();
         let (public_key, chain_code) = (record.public_key.clone(), Some(record.chain_code));
         let wallet = Wallet { scheme: record.scheme, public_key, chain_code, account: path };
-        let addresses = key::shown::addresses(&self.0.bundle(), &record.name, record.purpose, Some(wallet));
+        let addresses = key::encode::addresses(&self.0.bundle(), &record.name, record.purpose, Some(wallet));
         Ok(Response::new(v1::DeriveKeyResponse { public_key: derived.public_key, evm_address, addresses }))
     }
 }
@@ -305,9 +305,9 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         keys: u32::try_from(node.keys.all().len() + node.hsm_keys.all().len()).unwrap_or(u32::MAX),
         hsm: Some(hsm),
         peers: peers(node),
-        bans: suspicion::bans(node, visibility),
+        bans: bans::bans(node, visibility),
         recovering: node.check_not_fenced().is_err(),
-        learning: crate::peers::hand_over::status(node)?,
+        learning: crate::peers::state_sync::status(node)?,
         freezes: visibility.freezes(node),
         role: role(node, node.name()),
         quorum: Some(quorum(node)),
@@ -315,8 +315,8 @@ async fn node_status(node: &Arc<Node>, visibility: &Visibility) -> Result<v1::Ge
         load: Some(load::load(node)),
         reload: node.reload.get().map(|last| load::reload(last, visibility)),
         stages: load::stages(node),
-        heard_bans: suspicion::peer_bans(node, visibility),
-        interrupted_checks: suspicion::interrupted_checks(node, visibility),
+        heard_bans: bans::peer_bans(node, visibility),
+        interrupted_checks: bans::interrupted_checks(node, visibility),
         bundle_not_after_ms: node.bundle().header().validity.map_or(0, |v| v.not_after.0),
         key_signers: key_signers(node, |tenant| visibility.owned_by(Some(tenant))),
         certificates: certificates::expiries(node, visibility),

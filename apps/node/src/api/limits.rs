@@ -6,7 +6,7 @@ use super::visibility::{owner_of, visibility};
 use crate::node::{Node, now};
 use crate::wire::reply::status;
 use std::sync::Arc;
-use tally_domain::claim::{BucketLedger, VotedReservation, horizon_ms};
+use tally_domain::reservation::{BucketLedger, VotedReservation, horizon_ms};
 use tally_domain::ports::store::NamedBucket;
 use tally_domain::{Interval, UnixMillis};
 use tally_policy::LimitSummary;

@@ -3,7 +3,7 @@
 use super::visibility::Visibility;
 use crate::node::Node;
 use crate::node::reload::ReloadOutcome;
-use crate::watch::metrics::StageTotal;
+use crate::telemetry::metrics::StageTotal;
 use tally_domain::key::KeyState;
 use tally_domain::{KeyName, UnixMillis};
 use tally_proto::v1;

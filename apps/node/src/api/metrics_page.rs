@@ -7,7 +7,7 @@ use crate::backup;
 use crate::node::Node;
 use crate::peers::shares::{KeyHealth, count_by_health};
 use crate::sign;
-use crate::watch::metrics::names;
+use crate::telemetry::metrics::names;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};

@@ -204,7 +204,7 @@ impl PeerApi {
     // knows whether it was restored.
     async fn hand_over(&self, request: Request<v1::HandOverRequest>) -> Result<Response<v1::HandOverResponse>, Status> {
         let (from, node) = (unfenced_peer(&self.0, &request)?, self.0.clone());
-        await_response(tokio::task::spawn_blocking(move || peers::hand_over::serve_page(&node, &from, request.get_ref()))).await
+        await_response(tokio::task::spawn_blocking(move || peers::state_sync::serve_page(&node, &from, request.get_ref()))).await
     }
 
     async fn propose_unfreeze(
@@ -262,7 +262,7 @@ impl PeerApi {
     ) -> Result<Response<v1::FetchKeyIdsResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
         let node = self.0.clone();
-        await_response(tokio::task::spawn_blocking(move || key::shares::ids::page(&node, request.get_ref()))).await
+        await_response(tokio::task::spawn_blocking(move || key::shares::request_ids::page(&node, request.get_ref()))).await
     }
 
     async fn propose_key_end(
@@ -272,7 +272,7 @@ impl PeerApi {
         let from = leader(&self.0, &request)?;
         let span = tracing::info_span!("join_key_end", leader = %from, request = field::Empty);
         let node = self.0.clone();
-        let work = async move { key::end::on_proposal(&node, from, request.into_inner()).await };
+        let work = async move { key::retirement::on_proposal(&node, from, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -283,7 +283,7 @@ impl PeerApi {
         let from = unfenced_peer(&self.0, &request)?;
         let span = tracing::info_span!("announced_key_end", %from);
         let node = self.0.clone();
-        let work = async move { key::end::on_announcement(&node, request.into_inner()).await };
+        let work = async move { key::retirement::on_announcement(&node, request.into_inner()).await };
         await_response(tokio::spawn(work.instrument(span))).await
     }
 
@@ -292,7 +292,7 @@ impl PeerApi {
         request: Request<v1::FetchKeyEndsRequest>,
     ) -> Result<Response<v1::FetchKeyEndsResponse>, Status> {
         unfenced_peer(&self.0, &request)?;
-        Ok(Response::new(peers::key_ends::page(&self.0, &request.get_ref().after)))
+        Ok(Response::new(peers::retirements::page(&self.0, &request.get_ref().after)))
     }
 
     async fn announce_approval(

@@ -8,7 +8,7 @@ use super::{client, refused, check_same_tenant};
 use crate::approval;
 use crate::bundle;
 use crate::bundle::BUNDLE_MAX_BYTES;
-use crate::bundle::judge::DetailLevel;
+use crate::bundle::simulate::DetailLevel;
 use crate::log::explain;
 use crate::log::explain::{find_request, explain};
 use crate::log::replay::replay;
@@ -137,11 +137,11 @@ impl PolicyApi {
             let intent = content::attached(&node, &intent, &client.id)?.unwrap_or(intent);
             let bundle = match params.draft.as_slice() {
                 [] => node.bundle(),
-                draft => bundle::judge::load_draft(&node, draft)?,
+                draft => bundle::simulate::load_draft(&node, draft)?,
             };
             let visibility = Visibility::of(&client, node.bundle().roster());
             let is_visible = |bucket: &NamedBucket| visibility.sees_usage(&node, bucket);
-            let evaluation = bundle::judge::simulate(&node, &intent, &bundle, detail_level(&client), is_visible)?;
+            let evaluation = bundle::simulate::simulate(&node, &intent, &bundle, detail_level(&client), is_visible)?;
             Ok(v1::SimulateResponse { judgement: Some(evaluation) })
         };
         if is_large {
@@ -185,7 +185,7 @@ impl PolicyApi {
         let (node, params) = (self.node.clone(), request.into_inner());
         let (out, stream) = mpsc::channel(STREAMED_AHEAD);
         tokio::task::spawn_blocking(move || {
-            let replayed = bundle::judge::load_draft(&node, &params.draft)
+            let replayed = bundle::simulate::load_draft(&node, &params.draft)
                 .and_then(|draft| replay(&node, &draft, UnixMillis(params.since_ms), &caller, &out));
             // Release the permit before sending the final message, because the reader may then start another replay.
             drop(permit);

@@ -10,7 +10,7 @@ use crate::node::last_signed::SigningRole;
 use crate::node::replicas::Replication;
 use crate::node::{Node, now};
 use crate::wire::reply::status;
-use crate::wire::step::{BatchGroup, PreparedBatch};
+use crate::wire::write_batch::{BatchGroup, PreparedBatch};
 use futures_util::future::join_all;
 use prost::Message as _;
 use std::sync::Arc;

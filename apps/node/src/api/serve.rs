@@ -2,7 +2,7 @@
 
 use super::{client, refused};
 use crate::bundle::gossip::retry_on_new_bundle;
-use crate::life::{Call, Reply};
+use crate::pipeline::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
 use crate::wire;

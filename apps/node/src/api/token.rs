@@ -6,7 +6,7 @@ use super::service::service;
 use super::visibility::{Visibility, visibility};
 use super::{FROZEN, client, is_frozen, refused};
 use crate::key;
-use crate::life::{Call, Reply};
+use crate::pipeline::{Call, Reply};
 use crate::net::deadline;
 use crate::node::Node;
 use crate::node::hsm_keys::HsmKeyEntry;

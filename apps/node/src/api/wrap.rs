@@ -6,7 +6,7 @@ use super::visibility::visibility;
 use super::{FROZEN, is_frozen, refused};
 use crate::kek;
 use crate::key;
-use crate::life::{Call, Reply};
+use crate::pipeline::{Call, Reply};
 use crate::node::Node;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::wire::reply::status;
@@ -126,7 +126,7 @@ impl KeyWrapApi {
         } else {
             Vec::new()
         };
-        let mut kek = key::shown::kek_out(held, &versions);
+        let mut kek = key::encode::kek_out(held, &versions);
         if is_frozen(&self.0, &held.record.name, &kek.state) {
             kek.state = FROZEN.into();
         }

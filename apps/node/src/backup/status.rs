@@ -1,6 +1,6 @@
 //! Reports backup status to clients and metrics collectors.
 
-use super::{old, peers};
+use super::{obsolete, peers};
 use crate::node::backups::{BackupCoverage, BackupItem, ObsoleteBackup, BackupItemState};
 use crate::node::{Node, now};
 use tally_domain::KeyName;
@@ -29,7 +29,7 @@ pub fn set_backup_status(node: &Node, key: &mut v1::Key) {
 
 /// This node's backups, limited to the key names that `is_visible` accepts.
 pub fn report(node: &Node, is_visible: impl Fn(&str) -> bool) -> v1::GetBackupsResponse {
-    let (mut items, mut old) = (shares(node), old::shares(node));
+    let (mut items, mut old) = (shares(node), obsolete::shares(node));
     for (kind, (more, older)) in &node.backups.inventory().reported {
         items.extend(more.iter().map(|item| (*kind, item.clone())));
         old.extend(older.iter().cloned());

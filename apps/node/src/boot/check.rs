@@ -3,8 +3,8 @@
 //!
 //! The check does not log in to the HSM, which counts wrong PINs. `tally hsm doctor` tests the PIN.
 
-use crate::boot::first_bundle;
-use crate::boot::token;
+use crate::boot::startup_bundle;
+use crate::boot::hsm;
 use crate::config;
 use crate::config::{Config, Isolation};
 use crate::json_rpc;
@@ -25,13 +25,13 @@ pub fn check_config(file: &Path) -> Vec<String> {
         // Nothing else can be checked.
         Err(error) => return vec![format!("{error:#}")],
     };
-    let read = first_bundle::configured(&config);
+    let read = startup_bundle::configured(&config);
     let bundle = read.as_ref().ok();
     let mut outcomes = vec![config.log.filter().map(drop), check_data_dir(&config.data_dir)];
     outcomes.extend(check_listeners(&config));
     outcomes.push(read.as_ref().map(drop).map_err(|error| anyhow!("{error:#}")));
     outcomes.extend(bundle.into_iter().flat_map(|bundle| {
-        [first_bundle::check_cluster(&config, bundle), first_bundle::own_roster_node(&config, bundle).map(drop)]
+        [startup_bundle::check_cluster(&config, bundle), startup_bundle::own_roster_node(&config, bundle).map(drop)]
     }));
     outcomes.extend(check_certificates(&config, bundle));
     outcomes.extend(check_hsms(&config));
@@ -117,7 +117,7 @@ fn check_hsms(config: &Config) -> Vec<anyhow::Result<()>> {
         check_module("[hsm] `module`", &hsm.module),
         check_softhsm("[hsm]", &hsm.env),
         check_pin("[hsm]", &hsm.pin()),
-        token::profile(hsm.profile.as_deref()).map(drop),
+        hsm::profile(hsm.profile.as_deref()).map(drop),
     ];
     if hsm.isolation == Isolation::Process {
         outcomes.push(tally_hsm_adapter::hsmd_path().map_err(anyhow::Error::from).and_then(|program| {
@@ -129,7 +129,7 @@ fn check_hsms(config: &Config) -> Vec<anyhow::Result<()>> {
         outcomes.push(check_module("[hsm.standby] `module`", &standby.module));
         outcomes.extend(standby.env.as_ref().map(|env| check_softhsm("[hsm.standby]", env)));
         outcomes.push(check_pin("[hsm.standby]", &standby.pin()));
-        outcomes.push(token::profile(standby.profile.as_deref()).map(drop));
+        outcomes.push(hsm::profile(standby.profile.as_deref()).map(drop));
     }
     outcomes
 }
@@ -173,7 +173,7 @@ fn check_pin(section: &str, source: &anyhow::Result<PinSource>) -> anyhow::Resul
 /// in its store may have added the client, so the roster is not checked.
 fn check_rpc(config: &Config, rpc: &config::Rpc, bundle: Option<&Bundle>) -> anyhow::Result<()> {
     let key = json_rpc::intent_key(&rpc.intent_key).context("[rpc] `intent_key`")?;
-    let may_have_newer_bundle = config.policy.is_some() && first_bundle::has_run(config);
+    let may_have_newer_bundle = config.policy.is_some() && startup_bundle::has_run(config);
     let Some(bundle) = bundle.filter(|_| !may_have_newer_bundle) else { return Ok(()) };
     let (client, path_name) = (&rpc.client, rpc.intent_key.display());
     let roster_client = bundle.roster().client(client).with_context(|| {

@@ -2,16 +2,16 @@
 //! relays connections to the owner. At its direct address, it handles calls itself where it can.
 
 mod direct;
-mod rounds;
+mod poller;
 
 use super::store::{self, WritableStore};
-use super::token;
+use super::hsm;
 use crate::config::{self, Config};
 use crate::net::relay::relay;
 use crate::net::tls::Tls;
 use anyhow::Context as _;
 use futures_util::future::BoxFuture;
-use rounds::JournalPoller;
+use poller::JournalPoller;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub async fn until_owner(
     let mut hangups = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     // Reap exited HSM processes left from before this program re-executed itself.
     while let Ok(Some(_)) = rustix::process::wait(rustix::process::WaitOptions::NOHANG) {}
-    let (tls, hsm) = (Tls::load(&config.tls)?, token::connect(config).context("cannot use the HSM")?);
+    let (tls, hsm) = (Tls::load(&config.tls)?, hsm::connect(config).context("cannot use the HSM")?);
     let replica = tokio::select! {
         replica = open_replica(config, section, &*hsm) => replica?,
         () = &mut *stop => return Ok(None),
@@ -118,7 +118,7 @@ async fn open_replica(config: &Config, section: &config::Store, hsm: &dyn Hsm) -
 }
 
 fn reload(config: &mut Config, replica: &Replica, tls: &Tls) -> anyhow::Result<()> {
-    tls.reload(super::first_bundle::find(config, &*replica.store)?.bundle.roster(), &config.name)?;
+    tls.reload(super::startup_bundle::find(config, &*replica.store)?.bundle.roster(), &config.name)?;
     config.sinks = Config::load(&config.file)?.sinks;
     Ok(())
 }

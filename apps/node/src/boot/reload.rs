@@ -8,7 +8,7 @@ use crate::net::links::Peers;
 use crate::net::tls::Tls;
 use crate::node::reload::ReloadOutcome;
 use crate::node::{Node, now};
-use crate::watch::metrics::names::RELOAD_FAILED;
+use crate::telemetry::metrics::names::RELOAD_FAILED;
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;

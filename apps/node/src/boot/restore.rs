@@ -5,9 +5,9 @@ mod shares;
 
 use super::boot;
 use super::store::WritableStore;
-use super::token::create_sealing_key;
+use super::hsm::create_sealing_key;
 use crate::config::{Config, Mode};
-use crate::home_backup;
+use crate::hsm_backup;
 use crate::log::checkpoint;
 use crate::node::Node;
 use crate::node::backups::StoredBackup;
@@ -117,7 +117,7 @@ pub async fn restore(config: Config, grant: &Path, from: Option<&Path>, allow_ol
 
 async fn restore_hsm_keys(RestoreContext { node, backup_dir, files, grant }: &RestoreContext, allow_older: bool, report: &mut RestoreReport) {
     let own: Vec<_> = files.iter().filter(|stored| stored.label.node == *node.name()).cloned().collect();
-    let outcomes = match home_backup::restore::restore_all(node, backup_dir, &own, grant, allow_older).await {
+    let outcomes = match hsm_backup::restore::restore_all(node, backup_dir, &own, grant, allow_older).await {
         Ok(outcomes) => outcomes,
         Err(error) => return report.failed.push(format!("{error:#}")),
     };

@@ -17,12 +17,12 @@ use crate::console;
 use crate::disk;
 use crate::events;
 use crate::freeze;
-use crate::home_backup;
+use crate::hsm_backup;
 use crate::json_rpc::Endpoint;
 use crate::kek::maintain::KekMaintenance;
 use crate::key;
 use crate::log::checkpoint;
-use crate::net::calls::CallMetricsLayer;
+use crate::net::call_metrics::CallMetricsLayer;
 use crate::net::connections::accept;
 use crate::net::expiry::CertExpiryLayer;
 use crate::net::gate::StartupGateLayer;
@@ -30,14 +30,14 @@ use crate::net::links::PEER_MESSAGE_MAX_BYTES;
 use crate::net::load::LoadShedLayer;
 use crate::net::stop_signal;
 use crate::net::typed_errors::TypedErrorsLayer;
-use crate::net::vouched;
+use crate::net::forwarded_caller;
 use crate::node::Node;
 use crate::peers;
 use crate::peers::shares;
 use crate::sign::{approved, pending_checks, presign};
 use crate::timings::{Task, timings};
 use crate::vault;
-use crate::watch::traces::TraceLayer;
+use crate::telemetry::traces::TraceLayer;
 use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -114,7 +114,7 @@ async fn renew_lease(node: Arc<Node>) {
 
 async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'static, ()>) -> anyhow::Result<()> {
     let (node, tls, unverified) = boot(config, owned).await?;
-    home_backup::restore::check_finished(&node)?;
+    hsm_backup::restore::check_finished(&node)?;
     let listener = follow::bind(node.config.listen).await?;
     let direct = follow::bind_if(node.config.store.as_ref().and_then(|store| store.direct_listen)).await?;
     tokio::spawn(renew_lease(node.clone()));
@@ -127,7 +127,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         accept(listener, move || own.server(), slots.clone())
     }));
     let own = node.clone();
-    let forwarded = move |call: http::Request<Body>| vouched::replace_caller(call, own.name(), own.replication.key());
+    let forwarded = move |call: http::Request<Body>| forwarded_caller::replace_caller(call, own.name(), own.replication.key());
     serve_metrics(&node).await?;
     let (health, health_service) = tonic_health::server::health_reporter();
     let reflection_builder = || {
@@ -178,10 +178,10 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
         tokio::spawn(run_state_sync(node.clone(), health)).abort_handle(),
         tokio::spawn(run_housekeeping(node.clone())).abort_handle(),
         tokio::spawn(vault::run_maintenance(node.clone())).abort_handle(),
-        tokio::spawn(key::shares::after::maintain(node.clone())).abort_handle(),
+        tokio::spawn(key::shares::cleanup::maintain(node.clone())).abort_handle(),
         tokio::spawn(shares::maintain(node.clone())).abort_handle(),
         tokio::spawn(backup::maintain(node.clone())).abort_handle(),
-        tokio::spawn(home_backup::maintain(node.clone())).abort_handle(),
+        tokio::spawn(hsm_backup::maintain(node.clone())).abort_handle(),
         tokio::spawn(key::erase::maintain(node.clone())).abort_handle(),
         tokio::spawn(presign::maintain(node.clone())).abort_handle(),
         tokio::spawn(activity::maintain(node.clone())).abort_handle(),
@@ -203,7 +203,7 @@ async fn serve(config: Config, owned: Option<WritableStore>, stop: BoxFuture<'st
 
 /// Runs a new machine's state sync, then marks the services that depend on it as serving.
 async fn run_state_sync(node: Arc<Node>, health: tonic_health::server::HealthReporter) {
-    peers::hand_over::run(node.clone()).await;
+    peers::state_sync::run(node.clone()).await;
     api::health::report(&node, &health).await;
 }
 

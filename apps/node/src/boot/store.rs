@@ -1,6 +1,6 @@
 //! Opens the node's store: a file of its own, or a replica's copy with the journal in PostgreSQL.
 
-use super::token;
+use super::hsm;
 use crate::config::{self, Config};
 use crate::events::settings::{read_secret, tls_with_ca};
 use anyhow::Context as _;
@@ -36,7 +36,7 @@ impl WritableStore {
         let Some(section) = &config.store else {
             return Ok(Self { store: open_file(config)?, ownership: None, hsm: None });
         };
-        let (store, hsm) = (open_file(config)?, token::connect(config).context("cannot use the HSM")?);
+        let (store, hsm) = (open_file(config)?, hsm::connect(config).context("cannot use the HSM")?);
         let replica = replica(settings(config, section)?, store, &*hsm).await?;
         Ok(Self::owned(blocking(move || Follower::new(replica, Vec::new()).take_over()).await??, hsm))
     }
@@ -51,7 +51,7 @@ impl WritableStore {
     /// # Errors
     /// An error message for the operator.
     pub fn connect_hsm(&self, config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
-        self.hsm.clone().map_or_else(|| token::connect(config).context("cannot use the HSM"), Ok)
+        self.hsm.clone().map_or_else(|| hsm::connect(config).context("cannot use the HSM"), Ok)
     }
 }
 
@@ -96,7 +96,7 @@ pub async fn replica(settings: Settings, store: Arc<SqliteStore>, hsm: &dyn Hsm)
 
 /// Generates a key for a new journal, and checks that the HSM can encrypt and decrypt it.
 pub async fn new_journal_key(settings: &Settings, hsm: &dyn Hsm) -> anyhow::Result<Arc<JournalKey>> {
-    token::create_sealing_key(hsm, SEALING_KEY).await?;
+    hsm::create_sealing_key(hsm, SEALING_KEY).await?;
     let node = || settings.node.clone().into_bytes();
     let sealed = hsm.seal(SEALING_KEY, node(), JournalKey::generate()?).await?;
     Ok(Arc::new(JournalKey::new(&hsm.unseal(SEALING_KEY, node(), sealed.clone()).await?, sealed)))

@@ -5,7 +5,7 @@ use crate::bundle;
 use crate::bundle::editions;
 use crate::bundle::gossip;
 use crate::bundle::vote::{NODE_SEPARATOR, collect};
-use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, nodes};
+use crate::bundle::{BUNDLE_MAX_BYTES, BundleState, membership};
 use crate::disk::commit;
 use crate::node::{Node, now};
 use prost::Message as _;
@@ -90,10 +90,10 @@ async fn store_proposal(node: &Arc<Node>, bytes: &[u8], proposed: bool) -> Resul
         opened => opened?,
     };
     opened.check_time(now()).map_err(|e| refusal(&e))?;
-    let change = nodes::change(&active, &opened)?;
+    let change = membership::change(&active, &opened)?;
     if proposed {
         editions::check(node, &active, &opened, &bundle::consents::declared_gone(node, active.roster()))?;
-        nodes::check(node, &active, &opened, &change, &change.removed)?;
+        membership::check(node, &active, &opened, &change, &change.removed)?;
     }
     let changes = changes(&active, &opened);
     let is_restrictive = is_restrictive(&changes) && (was_restrictive_in_0_1(&changes) || editions::quorum_is_newer(node, &active));
@@ -183,7 +183,7 @@ pub async fn activate_certified(
     if (next.version(), next.digest()) != (name.version, name.digest) {
         return Err(bad());
     }
-    let change = nodes::change(&active, &next)?;
+    let change = membership::change(&active, &next)?;
     if !change.removed.is_subset(&vote.excluded) {
         return Err(bad());
     }
@@ -204,7 +204,7 @@ pub async fn activate_certified(
     } else {
         // Run in a separate task, because disk and memory must agree even if the caller disconnects.
         let node = node.clone();
-        let work = tokio::spawn(async move { nodes::activate(&node, next, &change, batch).await });
+        let work = tokio::spawn(async move { membership::activate(&node, next, &change, batch).await });
         work.await.map_err(|_| Reason::Bug)??;
     }
     tracing::warn!(bundle = %name, "a new policy bundle is active");

@@ -2,7 +2,7 @@
 
 use crate::bundle::propose::proposal;
 use crate::bundle::{self, BundleState, gossip};
-use crate::life::{self, Admitted, Call, RunningRequest, Work};
+use crate::pipeline::{self, Admitted, Call, RunningRequest, Work};
 use crate::node::{Node, now};
 use prost::Message as _;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tally_signer::veto::admit_veto;
 /// A [`Refusal`].
 pub async fn veto(call: Call) -> Result<v1::VetoResponse, Refusal> {
     let node = call.node.clone();
-    let (vetoed, rule) = life::run(call.verify(Action::VetoPolicy).await?, admit).await?;
+    let (vetoed, rule) = pipeline::run(call.verify(Action::VetoPolicy).await?, admit).await?;
     let acks = gossip::announce_to_all(&node, vetoed).await?;
     Ok(v1::VetoResponse { proposal: Some(proposal(&node, vetoed)?), rule, told: Some(acks) })
 }
@@ -38,7 +38,7 @@ impl Work for Veto {
     type Operation = VetoSpec;
     type Response = (BundleName, String);
 
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     fn repeat(_: &Node, intent: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some((VetoSpec::from_bytes(&intent.content)?.bundle, String::new())))

@@ -5,7 +5,7 @@
 //! membership changes from this. First, no node votes for one until enough nodes are willing. Second, a bundle that is
 //! waiting for a lost node can be certified without it, once the operators have declared it gone.
 
-use crate::bundle::{self, BundleState, KnownBundle, consents, editions, gossip, nodes, propose};
+use crate::bundle::{self, BundleState, KnownBundle, consents, editions, gossip, membership, propose};
 use crate::disk::commit;
 use crate::node::{Node, now};
 use prost::Message as _;
@@ -70,7 +70,7 @@ pub async fn reply(node: &Arc<Node>, name: BundleName, query: &VoteQuery) -> Vot
         None => may_vote(&known)?,
     }
     let next = successor(node, name, &active).await?;
-    let change = nodes::change(&active, &next)?;
+    let change = membership::change(&active, &next)?;
     let without = &change.removed | &query.without;
     if without != change.removed {
         node.check_not_fenced()?;
@@ -132,13 +132,13 @@ fn check_willing(
     stage: Stage,
 ) -> Result<(), Refusal> {
     if change.removed.contains(node.name()) {
-        return Err(nodes::refused("this machine cannot vote on its own removal"));
+        return Err(membership::refused("this machine cannot vote on its own removal"));
     }
     node.check_not_fenced()?;
     // A machine still in state sync does not count as a remaining node with full state. The change could also remove
     // its sync sources.
     node.state_sync.check_finished()?;
-    nodes::check(node, active, next, change, without)?;
+    membership::check(node, active, next, change, without)?;
     let lost_since = match stage {
         Stage::Polling | Stage::FirstVote => BTreeSet::new(),
         Stage::Confirming | Stage::Voting => without - &change.removed,
@@ -153,13 +153,13 @@ async fn check_competing(node: &Arc<Node>, name: BundleName, active: &Arc<Bundle
     for rival in bundle::all(node)?.iter().filter(|known| known.row.previous == Some(active.digest())) {
         let version = rival.row.bundle.version;
         if rival.row.vote.is_some() {
-            return Err(nodes::refused(format!("it has voted for version {version}; sign this change after that one")));
+            return Err(membership::refused(format!("it has voted for version {version}; sign this change after that one")));
         }
         if matches!(stage, Stage::Polling | Stage::FirstVote) && version > name.version && rival.state == BundleState::Ready
         {
             let other = successor(node, rival.row.bundle, active).await?;
             if other.check_time(now()).is_ok() && !RosterChange::between(active.roster(), other.roster()).is_empty() {
-                return Err(nodes::refused(format!("version {version} changes nodes too, and the higher number wins")));
+                return Err(membership::refused(format!("version {version} changes nodes too, and the higher number wins")));
             }
         }
     }

@@ -1,10 +1,10 @@
 //! Editing, testing and admin signing of draft bundles. A signed draft is stored in the format that `tally policy sign`
 //! writes, so admins can mix the console and the CLI.
 
-use super::answer::{ApiResult, Bytes, ApiError, run_blocking, to_base64};
+use super::response::{ApiResult, Bytes, ApiError, run_blocking, to_base64};
 use super::rules::{FileTexts, texts};
 use super::sessions::ConsoleUser;
-use super::touch::PasskeyResponse;
+use super::webauthn::PasskeyResponse;
 use crate::bundle::{self, BUNDLE_MAX_BYTES, editions, propose};
 use crate::log::replay::replay_with;
 use crate::node::{Node, now};
@@ -180,7 +180,7 @@ pub async fn replay(node: &Arc<Node>, user: ConsoleUser, Draft { file }: Draft) 
     user.check_access(Screen::Rules)?;
     let (guard, node) = (REPLAYING.try_lock().map_err(|_| Reason::Overloaded)?, node.clone());
     run_blocking(move || {
-        let (_only, draft, mut visible) = (guard, bundle::judge::load_draft(&node, &file.0)?, Vec::new());
+        let (_only, draft, mut visible) = (guard, bundle::simulate::load_draft(&node, &file.0)?, Vec::new());
         let counts = replay_with(&node, &draft, now().minus(REPLAY_WINDOW_MS), |change| {
             let name = Tenant::parse(&change.tenant).ok().zip(RequestId::from_slice(&change.request_id));
             let row = name.map(|(tenant, id)| node.store.request(&tenant, &id)).transpose()?.flatten();

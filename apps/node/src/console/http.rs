@@ -1,9 +1,9 @@
 //! The console's HTTP layer: access checks, size and concurrency limits, and security headers.
 
-use super::answer::{ApiResult, ApiError, parse_body};
+use super::response::{ApiResult, ApiError, parse_body};
 use super::files::file;
 use super::sessions::{self, SESSION_MS};
-use super::{Console, call, touch};
+use super::{Console, call, webauthn};
 use crate::net::deadline;
 use crate::node::{Node, now};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -86,8 +86,8 @@ pub async fn handle(console: Arc<Console>, request: Request<Incoming>) -> Reply 
     let (body, name) = (body.to_bytes(), name.to_owned());
     match (name.as_str(), user) {
         ("hello", user) => json(Ok(sessions::hello(&console, &site, user.as_ref()))),
-        ("enrol", _) => json(parse_body(&body).and_then(|new| touch::enrol(&site, new))),
-        ("trial", _) => json(parse_body(&body).and_then(|params| touch::trial(&node, &site, &params))),
+        ("enrol", _) => json(parse_body(&body).and_then(|new| webauthn::enrol(&site, new))),
+        ("trial", _) => json(parse_body(&body).and_then(|params| webauthn::trial(&node, &site, &params))),
         ("login", _) => {
             match parse_body(&body).and_then(|login| console.sessions.log_in(&node.bundle(), node.name(), login, now())) {
                 Ok(token) => {

@@ -1,10 +1,10 @@
 //! Cluster status as this node sees it, and the two emergency stops: freeze and veto.
 
-use super::answer::ApiResult;
+use super::response::ApiResult;
 use super::rules::proposals;
 use super::sessions::ConsoleUser;
-use super::touch::SignedPayloads;
-use crate::life::Call;
+use super::webauthn::SignedPayloads;
+use crate::pipeline::Call;
 use crate::node::Node;
 use crate::request::tenants::owner;
 use crate::{api, backup, bundle, freeze};

@@ -1,6 +1,6 @@
 //! The console's view of the active bundle and its proposed successors.
 
-use super::answer::{ApiResult, ApiError, to_base64};
+use super::response::{ApiResult, ApiError, to_base64};
 use super::drafts;
 use super::sessions::ConsoleUser;
 use crate::bundle;

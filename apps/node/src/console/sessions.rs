@@ -1,9 +1,9 @@
 //! Console login sessions. They exist only in memory, and are valid only while their passkey is in the active bundle.
 
 use super::Console;
-use super::answer::{ApiError, to_base64};
+use super::response::{ApiError, to_base64};
 use super::http::Site;
-use super::touch::{PasskeyResponse, trial_key};
+use super::webauthn::{PasskeyResponse, trial_key};
 use crate::node::{fresh_rng, now};
 use aws_lc_rs::hmac;
 use rand::Rng as _;

@@ -3,7 +3,7 @@
 //! none of this.
 
 use tally_domain::KekState;
-use tally_domain::ports::store::home_backup::BackupWrite;
+use tally_domain::ports::store::hsm_backup::BackupWrite;
 use tally_domain::ports::store::tokens::{CursorWrite, KeyWrite, VaultWrite};
 use tally_domain::ports::store::{
     ApprovalWrite, BundleWrite, EpochWrite, FreezeWrite, StateSyncWrite, KekWrite, RetirementWrite, WriteBatch, StoreError, Write,

@@ -4,7 +4,7 @@
 //! addresses. Redirects and proxies are not used. Only the status and `Retry-After` of a response are interpreted.
 
 use super::publisher::{RESPONSE_TIMEOUT, Failure};
-use super::reach::AddressFilter;
+use super::address_filter::AddressFilter;
 use super::settings;
 use crate::config::Sink;
 use crate::node::now;

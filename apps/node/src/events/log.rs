@@ -1,7 +1,7 @@
 //! Gives the event reader access to this node's audit log, keys and bundles.
 
 use crate::bundle;
-use crate::bundle::judge::evaluation;
+use crate::bundle::simulate::evaluation;
 use crate::log::history::first_since;
 use crate::node::Node;
 use crate::request::{content, tenants};
@@ -14,7 +14,7 @@ use tally_domain::{
 };
 use tally_events::{Filter, Log, Position, Reader, Since};
 use tally_policy::{Bundle, Decision, ApprovalRequirement};
-use tally_signer::judge::{self, ApprovalInput};
+use tally_signer::evaluate::{self, ApprovalInput};
 use tally_signer::result::SignResult;
 
 /// The number of former bundles that a reader caches, such as that of a pending request and its successor. Loading one
@@ -122,7 +122,7 @@ impl Log for NodeLog {
     fn facts(&self, intent: &Intent, edition: Edition) -> Result<Option<Facts>, Refusal> {
         let facts = content::attached(&self.node, intent, &intent.client).and_then(|with_content| {
             let intent = with_content.as_ref().unwrap_or(intent);
-            self.node.with_key(&intent.key, |key| judge::decode_payload(edition, intent, key))
+            self.node.with_key(&intent.key, |key| evaluate::decode_payload(edition, intent, key))
         });
         Ok(only_store_errors(facts)?.map(|decoded| decoded.facts))
     }

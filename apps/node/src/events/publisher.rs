@@ -10,7 +10,7 @@ use crate::approval::{find_pending, stored_approvals};
 use crate::disk::commit;
 use crate::node::sinks::{SinkProgress, RunningSink, SinkFailure};
 use crate::node::{Node, fresh_rng, now};
-use crate::watch::metrics::names::{SINK_EVENTS, SINK_FAILURES};
+use crate::telemetry::metrics::names::{SINK_EVENTS, SINK_FAILURES};
 use anyhow::Context as _;
 use rand::Rng as _;
 use std::sync::Arc;

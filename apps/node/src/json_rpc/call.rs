@@ -1,7 +1,7 @@
 //! The JSON-RPC methods of the endpoint, and their parameters.
 
-use super::fault::RpcError;
-use crate::net::calls::UNKNOWN;
+use super::error::RpcError;
+use crate::net::call_metrics::UNKNOWN;
 use serde_json::Value;
 use tally_chains::{TransactionRequest, chain_of, parse_evm_address_on};
 use tally_domain::{ContentKind, PayloadKind, Purpose};

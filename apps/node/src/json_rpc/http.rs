@@ -1,11 +1,11 @@
 //! The HTTP layer of JSON-RPC: one POST with one body, limited in size and time.
 
-use super::ask::{TransactionFormat, CallContext, execute};
+use super::execute::{TransactionFormat, CallContext, execute};
 use super::call::label;
-use super::fault::RpcError;
+use super::error::RpcError;
 use super::message::{Body, Item, response as answer_to};
 use super::{Caller, Endpoint};
-use crate::watch::metrics::names;
+use crate::telemetry::metrics::names;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};

@@ -1,6 +1,6 @@
 //! Reads JSON-RPC 2.0: one call, or a batch that is answered in its order.
 
-use super::fault::RpcError;
+use super::error::RpcError;
 use serde_json::{Map, Value, json};
 use tally_chains::read_json;
 use tally_domain::text;

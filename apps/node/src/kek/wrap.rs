@@ -2,9 +2,9 @@
 //! node crashes before that write, the HSM's output has not left the node, and the work is done again.
 
 use crate::disk::commit;
-use crate::home_backup;
+use crate::hsm_backup;
 use crate::kek::with_kek;
-use crate::life::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
+use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::node::{Node, now};
 use crate::wire::reply;
 use prost::Message as _;
@@ -27,7 +27,7 @@ pub async fn call(call: Call, action: Action, attached: AttachedData) -> Result<
     // Wrapping never waits for approval, so the request is admitted only once.
     let mut attached = Some(attached);
     let request = call.verify(action).await?;
-    life::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?)).await
+    pipeline::run(request, |node, opened, previous| admit(node, opened, previous, attached.take().ok_or(Reason::Bug)?)).await
 }
 
 fn admit(node: &Node, opened: VerifiedIntent, previous: Option<&[u8]>, attached: AttachedData) -> Admitted<Wrap> {
@@ -63,7 +63,7 @@ impl Work for Wrap {
         let kek = started.intent().key.clone();
         let (job, in_progress) = started.into_job();
         if let Job::Generate { params: under, .. } | Job::Encrypt { params: under, .. } | Job::Reencrypt { to: under, .. } = &job {
-            home_backup::wait_until_verified(node, &kek, under.kek).await?;
+            hsm_backup::wait_until_verified(node, &kek, under.kek).await?;
         }
         let Output { sealed, plaintext } = call_hsm(node, job).await?;
         let done = match (&running.previous_result, sealed, &plaintext) {

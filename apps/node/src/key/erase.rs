@@ -3,8 +3,8 @@
 
 use crate::disk::commit;
 use crate::node::Node;
-use crate::node::key_ends::RetiredKey;
-use crate::peers::key_ends::own_record;
+use crate::node::retirements::RetiredKey;
+use crate::peers::retirements::own_record;
 use crate::timings::{Task, timings};
 use crate::wire::{self, reply};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub async fn erase(node: &Node, key: &KeyName) -> Result<(), Refusal> {
     // The store rejects this write during a freeze, which also protects the key in the HSM.
     commit(node, batch(RetirementWrite::EraseShare, Vec::new())).await?;
     destroy_in_hsm(node, &record).await?;
-    super::shares::after::erase_old(node, key).await?;
+    super::shares::cleanup::erase_old(node, key).await?;
     let store = node.vaults.store.clone();
     tokio::task::spawn_blocking(move || store.purge_wal()).await.map_err(|_| Reason::Bug)??;
     commit(node, batch(RetirementWrite::Erased, vec![node.log_entry(EventBody::KeyErased { key: key.clone() })])).await?;

@@ -2,10 +2,10 @@
 //! key and records its name. A majority of nodes must then record the same name. `names` implements the peers' side.
 
 use crate::disk::commit;
-use crate::home_backup;
+use crate::hsm_backup;
 use crate::kek;
 use crate::key::names;
-use crate::life::{self, Admitted, Request, RunningRequest, Work, majority};
+use crate::pipeline::{self, Admitted, Request, RunningRequest, Work, majority};
 use crate::log::history;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::{Node, now};
@@ -17,7 +17,7 @@ use tally_domain::Digest;
 use tally_domain::hsm_key::HsmKeyCertificate;
 use tally_domain::ports::hsm::{HsmError, ObjectId};
 use tally_domain::ports::store::Write;
-use tally_domain::ports::store::home_backup::BackupWrite;
+use tally_domain::ports::store::hsm_backup::BackupWrite;
 use tally_domain::ports::store::tokens::VaultWrite;
 use tally_domain::{HsmKeyRecord, HsmScheme, Intent, KekNumber, Material, PublicKey, Reason, Refusal};
 use tally_signer::admit::VerifiedIntent;
@@ -36,9 +36,9 @@ const HSM_ATTEMPTS_MAX: u32 = 5;
 /// A [`Refusal`]; `HOME_NODE` when the client wants the key at another node: this node then logs nothing.
 pub async fn create(request: Request) -> Result<(HsmKeyEntry, String), Refusal> {
     let node = request.node.clone();
-    let (held, rule) = life::run(request, admit).await?;
+    let (held, rule) = pipeline::run(request, admit).await?;
     // Wait for the backup again, so that it includes the quorum certificate.
-    home_backup::wait_until_saved(&node, &held.record.name).await?;
+    hsm_backup::wait_until_saved(&node, &held.record.name).await?;
     Ok((held, rule))
 }
 
@@ -74,7 +74,7 @@ impl Work for CreateHsmKey {
             Some(held) => (*held.record).clone(),
             None => generate_and_register(node, &started).await?,
         };
-        home_backup::wait_until_saved(node, &record.name).await?;
+        hsm_backup::wait_until_saved(node, &record.name).await?;
         let certificate = certify(node, started.verified(), &record).await?;
         running.complete(activate_batch(&record, &certificate, &node.boot, now()), record.to_bytes()).await?;
         tracing::info!(key = %record.name, algorithm = record.algorithm(), "key is active in the HSM");
@@ -131,7 +131,7 @@ async fn generate_and_register(node: &Arc<Node>, started: &ClearedPermit<Request
 async fn signing_key(node: &Arc<Node>, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Refusal> {
     let mut outcome = Err(HsmError::Busy);
     for _ in 0..HSM_ATTEMPTS_MAX {
-        outcome = home_backup::make::signing_key(node, id, scheme).await?;
+        outcome = hsm_backup::create::signing_key(node, id, scheme).await?;
         if !matches!(outcome, Err(HsmError::Deadline { .. })) {
             break;
         }

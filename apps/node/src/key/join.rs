@@ -2,7 +2,7 @@
 
 use crate::bundle;
 use crate::key;
-use crate::life::{self, Request};
+use crate::pipeline::{self, Request};
 use crate::net::deadline;
 use crate::node::Node;
 use crate::wire;
@@ -22,12 +22,12 @@ pub async fn propose_key(
     leader: NodeName,
     proposal: v1::ProposeKeyRequest,
 ) -> Result<v1::ProposeKeyResponse, Refusal> {
-    bundle::same::check(node, &leader, &proposal.bundle_digest).await?;
+    bundle::leader_bundle::check(node, &leader, &proposal.bundle_digest).await?;
     let (request, guard) = Request::from_leader(node, leader, proposal.intent).await?;
     if let Some(held) = node.keys.get(&request.opened.intent().key).filter(|h| h.state == KeyState::Active) {
         return key::certificate_for(node, &request.opened, &held);
     }
-    let permit = life::join(&request, key::admit).await?;
+    let permit = pipeline::join(&request, key::admit).await?;
     let members = key::members(node)?;
     let proposed: Vec<&str> = proposal.participants.iter().map(String::as_str).collect();
     if members.names().iter().map(NodeName::as_str).ne(proposed) {

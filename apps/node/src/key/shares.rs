@@ -1,13 +1,13 @@
 //! Leads a refresh, repair or reshare for a client. `tally_signer::shares` makes the decisions. `member` implements
 //! each participant's side, and `after` cleans up after the switch to a new epoch.
 
-pub mod after;
-pub mod ids;
+pub mod cleanup;
+pub mod request_ids;
 pub mod member;
 pub mod repair;
 
 use super::sync_key;
-use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
+use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, fresh_rng, now};
 use crate::peers::epochs;
 use crate::request::stored_result;
@@ -49,7 +49,7 @@ type Permit = Arc<ClearedPermit<ChangeShares>>;
 pub async fn change(call: Call, prepare_only: bool) -> Result<v1::ChangeSharesResponse, Refusal> {
     let request = call.verify_any().await?;
     let (node, key) = (&request.node.clone(), &request.opened.intent().key.clone());
-    let mut response = life::run(request, |node, opened, _| admit(node, opened, prepare_only)).await?;
+    let mut response = pipeline::run(request, |node, opened, _| admit(node, opened, prepare_only)).await?;
     if response.switched {
         let certificate = Report::own(&*node.store, key, None)?.certificate.ok_or(Reason::Tampered)?;
         response.behind = announce(node, &certificate).await;
@@ -72,7 +72,7 @@ impl Work for Change {
     type Operation = ChangeShares;
     type Response = v1::ChangeSharesResponse;
 
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     /// Fetches the key's active epoch. This node may have been unreachable, or may never have held a share.
     async fn prepare<'a>(node: &'a Arc<Node>, intent: &Intent) -> ActionLock<'a> {

@@ -23,7 +23,7 @@ use tally_domain::{Action, Attempt, KekNumber, NodeName, Reason, Refusal};
 use tally_proto::v1;
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::approval::unless_rejected;
-use tally_signer::claims::{BucketConflict, Clearance, HomeBallot, HomeReservation, HomeWork, Partition, BudgetSearch};
+use tally_signer::reservations::{BucketConflict, Clearance, HomeBallot, HomeReservation, HomeWork, Partition, BudgetSearch};
 use tally_signer::freeze::unless_frozen;
 use tally_signer::hsm_sign::admit_hsm_sign;
 use tally_signer::tokens::{self, DomainView, admit_token};

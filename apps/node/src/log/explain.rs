@@ -1,7 +1,7 @@
 //! Explains this node's decisions on a request from its own audit log, and reports the request's status.
 
 use crate::bundle;
-use crate::bundle::judge::{DetailLevel, evaluation, evaluation_out, buckets_out};
+use crate::bundle::simulate::{DetailLevel, evaluation, evaluation_out, buckets_out};
 use crate::log::history;
 use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::node::{Node, now};
@@ -13,7 +13,7 @@ use tally_domain::ports::store::RequestRow;
 use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant, UnixMillis};
 use tally_policy::Bundle;
 use tally_proto::v1;
-use tally_signer::judge::ApprovalInput;
+use tally_signer::evaluate::ApprovalInput;
 
 /// Margin around a request's timestamps within which the log is searched for its decisions. Clocks can jump, and other
 /// nodes retry.

@@ -2,24 +2,24 @@
 //! and with the approvals and rejections that it had. Requests are replayed in log order, so that the draft's limits
 //! fill as they would have.
 
-mod story;
+mod timeline;
 mod windows;
 
-use crate::bundle::judge::{codes, evaluation, buckets_out, missing, rules};
+use crate::bundle::simulate::{codes, evaluation, buckets_out, missing, rules};
 use crate::log::history;
 use crate::log::history::{LoggedDecision, RequestEntry, RequestEvent, scan_requests};
 use crate::net::caller::Caller;
 use crate::node::Node;
 use crate::request::auditors::check_still_auditor;
 use std::sync::Arc;
-use story::{Outcome, Timeline, collect_timelines};
+use timeline::{Outcome, Timeline, collect_timelines};
 use tally_audit::event::BucketSnapshot;
-use tally_domain::claim::horizon_ms;
+use tally_domain::reservation::horizon_ms;
 use tally_domain::{Reason, Refusal, UnixMillis};
 use tally_policy::Bundle;
 use tally_proto::v1;
 use tally_proto::v1::replay_response::Part;
-use tally_signer::judge::{ApprovalInput, Evaluation};
+use tally_signer::evaluate::{ApprovalInput, Evaluation};
 use tokio::sync::mpsc;
 use tonic::Status;
 use windows::Windows;

@@ -2,7 +2,7 @@
 
 use crate::clock::now;
 use crate::net::connections::ConnectionSlot;
-use crate::net::gather::CoalescingStream;
+use crate::net::coalesce::CoalescingStream;
 use sha2::{Digest as _, Sha256};
 use std::pin::Pin;
 use std::task::{Context, Poll};

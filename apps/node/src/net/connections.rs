@@ -7,7 +7,7 @@
 mod certificates;
 
 use crate::net::caller::{Caller, CallerStream};
-use crate::watch::metrics::{Metrics, names};
+use crate::telemetry::metrics::{Metrics, names};
 use certificates::Certificates;
 use rustls::ServerConfig;
 use std::collections::{HashMap, VecDeque};

@@ -1,15 +1,15 @@
 //! Links to the other nodes: one HTTP/2 connection each, made when it is needed, pinned to the roster's key.
 
-mod pulse;
+mod liveness;
 
 use crate::clock::now;
 use crate::net::deadline;
-use crate::net::gather::CoalescingStream;
+use crate::net::coalesce::CoalescingStream;
 use crate::net::tls::Tls;
-use crate::watch::traces;
+use crate::telemetry::traces;
 use crate::wire::reply;
 use hyper_util::rt::TokioIo;
-use pulse::LivenessProbe;
+use liveness::LivenessProbe;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;

@@ -6,15 +6,15 @@
 //! INVARIANT: a peer's call never queues behind a client's, and a freeze never queues at all. Both must make progress
 //! under load.
 
-mod pace;
+mod adaptive_limit;
 mod slots;
 
 use crate::net::caller::Caller;
 use crate::net::deadline;
-use crate::net::turn::BurstTiming;
-use crate::watch::metrics::{Metrics, names};
+use crate::net::cpu_burst::BurstTiming;
+use crate::telemetry::metrics::{Metrics, names};
 use crate::wire::reply;
-use pace::WORK_MAX;
+use adaptive_limit::WORK_MAX;
 use slots::{Slots, WorkSlot};
 use std::collections::HashMap;
 use std::pin::Pin;

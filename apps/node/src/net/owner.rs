@@ -9,8 +9,8 @@ use crate::clock::now;
 use crate::net::caller::Caller;
 use crate::net::links;
 use crate::net::tls::Tls;
-use crate::net::vouched;
-use crate::wire::step::{BatchGroup, PreparedBatch};
+use crate::net::forwarded_caller;
+use crate::wire::write_batch::{BatchGroup, PreparedBatch};
 use prost::Message as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -80,7 +80,7 @@ impl OwnerLink {
 
     /// Forwards a call to the owner on behalf of `caller`. Returns `None` if the owner is unreachable.
     pub async fn forward(&self, caller: &Caller, mut call: http::Request<Body>) -> Option<http::Response<Body>> {
-        call.headers_mut().insert(vouched::HEADER, vouched::header(&self.key, caller)?);
+        call.headers_mut().insert(forwarded_caller::HEADER, forwarded_caller::header(&self.key, caller)?);
         let channel = self.calls.get(self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS)?.clone();
         channel.oneshot(call).await.ok()
     }

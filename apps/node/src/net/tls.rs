@@ -2,7 +2,7 @@
 
 use crate::config;
 use anyhow::{Context as _, anyhow, bail};
-use ends::CertExpiry;
+use expiry::CertExpiry;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject as _;
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-mod ends;
+mod expiry;
 
 use crate::net::caller::Caller;
 use crate::net::dial;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tally_domain::boot::SignedMessage;
 use tally_domain::{NodeName, Reason, Refusal};
-use tally_signer::claims::BucketConflict;
+use tally_signer::reservations::BucketConflict;
 use tally_signer::session::Members;
 use tokio::sync::mpsc;
 

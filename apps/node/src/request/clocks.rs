@@ -2,7 +2,7 @@
 
 use crate::node::{Node, now};
 use tally_audit::event::Origin;
-use tally_domain::claim::ISSUED_AT_TOLERANCE_MS;
+use tally_domain::reservation::ISSUED_AT_TOLERANCE_MS;
 use tally_domain::time::{median_offset, describe_offset, format_offset};
 use tally_domain::{NodeName, Reason, Refusal};
 

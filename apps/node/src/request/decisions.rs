@@ -5,7 +5,7 @@ use super::content::verify_with_content;
 use crate::disk::commit;
 use crate::node::logged_decisions::Decision;
 use crate::node::{Node, now};
-use crate::watch::metrics::names::REFUSALS;
+use crate::telemetry::metrics::names::REFUSALS;
 use std::sync::Arc;
 use tally_audit::event::{BucketSnapshot, Origin, EventBody};
 use tally_domain::dsse::{Envelope, content_digest};
@@ -13,13 +13,13 @@ use tally_domain::ports::store::{ApprovalWrite, ReserveId, WriteBatch, PendingAp
 use tally_domain::{ClientId, Intent, LimitId, Reason, Refusal};
 use tally_signer::admit::{self, VerifiedIntent, verdict};
 use tally_signer::hsm_sign;
-use tally_signer::key_end::RetirementRequest;
+use tally_signer::retirement::RetirementRequest;
 use tally_signer::request::Operation as _;
 use tally_signer::shares::ChangeShares;
 use tally_signer::tokens;
 use tally_signer::veto::while_bundle_active;
 use tally_signer::wrap;
-use tally_tokenization::plain::{field_with_pan, contains_pan};
+use tally_tokenization::plaintext::{field_with_pan, contains_pan};
 
 /// Longest summary of a request in the log.
 const SUMMARY_MAX_CHARS: usize = 512;

@@ -1,6 +1,6 @@
 //! Verifies and stores the results of requests that other nodes have completed.
 
-use super::{aside, decisions, verify_forwarded, stored_result};
+use super::{offload, decisions, verify_forwarded, stored_result};
 use crate::disk::commit;
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::last_signed::SigningRole;

@@ -1,6 +1,6 @@
 //! Signs with a key in this node's own HSM.
 
-use crate::life::{self, Request, RunningRequest, Work};
+use crate::pipeline::{self, Request, RunningRequest, Work};
 use crate::node::hsm_keys::HsmKeyEntry;
 use crate::node::last_signed::SigningRole;
 use crate::node::{Node, now};
@@ -23,7 +23,7 @@ pub async fn sign(node: &Arc<Node>, opened: VerifiedIntent, origin: Origin, held
         let key = (&*held.record, held.state());
         Ok((admit_hsm_sign(opened, key, node.name(), &node.freezes.ledger(), &node.bundle(), now())?, SignInHsm))
     };
-    life::run(Request { node: node.clone(), opened, origin }, admit).await
+    pipeline::run(Request { node: node.clone(), opened, origin }, admit).await
 }
 
 struct SignInHsm;
@@ -33,7 +33,7 @@ impl Work for SignInHsm {
     type Response = Vec<u8>;
 
     /// The caller applies one timeout to both threshold and HSM signatures.
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
 
     fn repeat(_: &Node, _: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal> {
         Ok(Some(result.to_vec()))

@@ -28,7 +28,7 @@ pub async fn propose_sign(
     request: v1::ProposeSignRequest,
 ) -> Result<v1::ProposeSignResponse, Refusal> {
     node.check_signer()?;
-    bundle::same::check(node, &leader, &request.bundle_digest).await?;
+    bundle::leader_bundle::check(node, &leader, &request.bundle_digest).await?;
     let attempt = Attempt(request.attempt);
     member::check_attempt_number(attempt)?;
     let approvals = wire::envelopes_in(request.approvals);

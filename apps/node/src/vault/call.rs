@@ -3,8 +3,8 @@
 
 mod tasks;
 
-use crate::home_backup;
-use crate::life::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
+use crate::hsm_backup;
+use crate::pipeline::{self, Admitted, Call, LogPermit, Reply, RunningRequest, Work};
 use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, now};
 use crate::vault;
@@ -18,7 +18,7 @@ use tally_domain::{Action, Digest, Intent, Reason, Refusal, SecretBytes, Subject
 use tally_signer::admit::VerifiedIntent;
 use tally_signer::request::{Permit, ClearedPermit};
 use tally_signer::tokens::{admit_token, check_commitment};
-use tally_tokenization::life::{TokenLifecycle, NotUsable, StoredLifecycle};
+use tally_tokenization::lifecycle::{TokenLifecycle, NotUsable, StoredLifecycle};
 use tally_tokenization::pan::Form;
 use tally_tokenization::{Call as Order, TokenCall};
 use tasks::Worker;
@@ -58,7 +58,7 @@ impl AttachedCard {
 /// # Errors
 /// A [`Refusal`]; `HOME_NODE` when another node has the domain.
 pub async fn call(call: Call, action: Action, attached: AttachedCard) -> Result<Reply, Refusal> {
-    life::run(call.verify(action).await?, move |node, opened, previous| admit(node, opened, previous, &attached)).await
+    pipeline::run(call.verify(action).await?, move |node, opened, previous| admit(node, opened, previous, &attached)).await
 }
 
 /// Decides on a call or a stream, and loads its domain.
@@ -152,7 +152,7 @@ impl Work for CardCall {
             Task::DeleteSubject(subject) => worker.delete_subject(&subject).await?,
         };
         if needs_backup {
-            home_backup::wait_until_saved(node, &worker.started.intent().key).await?;
+            hsm_backup::wait_until_saved(node, &worker.started.intent().key).await?;
         }
         Ok(Reply { message, secret: None })
     }

@@ -1,7 +1,7 @@
 //! Changes this node's token domains. Long work, such as a rotation, continues in the background.
 
-use crate::home_backup;
-use crate::life::{self, Admitted, Call, RunningRequest, ActionLock, Work};
+use crate::hsm_backup;
+use crate::pipeline::{self, Admitted, Call, RunningRequest, ActionLock, Work};
 use crate::node::{Node, now};
 use crate::vault;
 use crate::vault::LoadedDomain;
@@ -25,8 +25,8 @@ use tally_tokenization::{DomainChange, RotatedKey};
 pub async fn change(call: Call) -> Result<Vec<u8>, Refusal> {
     let request = call.verify(Action::ChangeDomain).await?;
     let (node, key) = (request.node.clone(), request.opened.intent().key.clone());
-    let response = life::run(request, admit).await?;
-    home_backup::wait_until_saved(&node, &key).await.map(|()| response)
+    let response = pipeline::run(request, admit).await?;
+    hsm_backup::wait_until_saved(&node, &key).await.map(|()| response)
 }
 
 fn admit(node: &Node, opened: VerifiedIntent, _: Option<&[u8]>) -> Admitted<ChangeDomain> {

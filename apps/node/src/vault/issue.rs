@@ -12,7 +12,7 @@ use tally_domain::token::{Reuse, CardToken};
 use tally_domain::{ClientId, Reason, Refusal, Subject};
 use tally_tokenization::Pan;
 use tally_tokenization::format::GenerateError;
-use tally_tokenization::plain::contains_pan;
+use tally_tokenization::plaintext::contains_pan;
 
 /// Maximum attempts to store cards before conflicts count as permanent. A card token that is already in use is
 /// generated again. At most half of all card tokens can be in use, and then one card in 64 needs more than six

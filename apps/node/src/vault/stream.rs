@@ -2,8 +2,8 @@
 //! outcome is returned only once it is durable.
 
 use crate::disk::{CommitError, write};
-use crate::home_backup;
-use crate::life::{self, Admitted, LogPermit, RunningRequest, Work};
+use crate::hsm_backup;
+use crate::pipeline::{self, Admitted, LogPermit, RunningRequest, Work};
 use crate::node::inflight::Guard;
 use crate::node::{Node, now};
 use crate::vault;
@@ -58,7 +58,7 @@ impl Work for OpenStream {
     type Response = CardStream;
 
     /// The opening runs in the caller's own task, and ends with the call.
-    const TIME_MAX: Duration = life::UNLIMITED;
+    const TIME_MAX: Duration = pipeline::UNLIMITED;
     const LOG_PERMIT: LogPermit = LogPermit::WithOutcome;
 
     fn repeat(_: &Node, _: &Intent, _: &[u8]) -> Result<Option<Self::Response>, Refusal> {
@@ -94,8 +94,8 @@ impl CardStream {
     ///
     /// # Errors
     /// A [`Refusal`].
-    pub async fn open(call: life::Call, action: Action) -> Result<Self, Refusal> {
-        life::run(call.verify(action).await?, admit).await
+    pub async fn open(call: pipeline::Call, action: Action) -> Result<Self, Refusal> {
+        pipeline::run(call.verify(action).await?, admit).await
     }
 
     /// The rule that permitted it.
@@ -209,7 +209,7 @@ impl CardStream {
         let rows: Vec<TokenRow> = outcomes.iter().filter_map(|row| row.as_ref().ok().cloned()).collect();
         let is_counted = rows.iter().any(|row| row.uses_left.is_some());
         if is_counted {
-            home_backup::check_backup_dir(node)?;
+            hsm_backup::check_backup_dir(node)?;
         }
         let mut decrypted = vault::decrypt(node, &loaded, &rows).await?.into_iter();
         let mut results: Vec<Result<(CardToken, DecryptedRow), Refusal>> = Vec::with_capacity(outcomes.len());
@@ -227,7 +227,7 @@ impl CardStream {
         let logged = self.log_reveals(node, &results).await?;
         if is_counted {
             // A restore must not undo the counted uses.
-            home_backup::wait_until_saved(node, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(node, &self.started.intent().key).await?;
         }
         let rows = (first..).zip(results.into_iter().zip(logged));
         Ok(rows.map(|(index, (row, logged))| revealed(index, logged.and(row), form)).collect())

@@ -11,7 +11,7 @@
 mod calls;
 mod files;
 mod intents;
-mod later_nodes;
+mod newer_nodes;
 mod profiles;
 mod servers;
 mod vectors;

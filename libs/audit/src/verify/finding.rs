@@ -5,22 +5,22 @@ mod bundle;
 mod freeze;
 mod home;
 mod kek;
-mod key_end;
+mod retirement;
 mod problem;
 mod restore;
 mod token;
-mod witness;
+mod entry_ref;
 
 pub use approval::ApprovalProblem;
 pub use bundle::BundleProblem;
 pub use freeze::FreezeProblem;
 pub use home::HomeProblem;
 pub use kek::KekProblem;
-pub use key_end::RetirementProblem;
+pub use retirement::RetirementProblem;
 pub use problem::Problem;
 pub use restore::RestoreProblem;
 pub use token::TokenProblem;
-pub use witness::EntryRef;
+pub use entry_ref::EntryRef;
 
 use std::fmt;
 use tally_domain::NodeName;

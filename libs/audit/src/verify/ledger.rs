@@ -2,7 +2,7 @@
 
 use super::FINDINGS_MAX;
 use super::finding::{Finding, KekProblem, Problem};
-use super::lines::{BucketReservations, Overlap};
+use super::reservations::{BucketReservations, Overlap};
 use super::machines::Machine;
 use super::signature::{self, KeyKind};
 use super::warning::{WarningKind, Warning};

@@ -5,17 +5,17 @@ mod bundles;
 mod completed;
 mod contents;
 mod epochs;
-mod frozen;
+mod freezes;
 mod home;
 mod keks;
-mod key_ends;
+mod retirements;
 mod keys;
-mod restored;
+mod restores;
 mod rosters;
 mod tokens;
 
-pub(super) use frozen::PeerMessage;
-pub(super) use key_ends::signed_after_retirement;
+pub(super) use freezes::PeerMessage;
+pub(super) use retirements::signed_after_retirement;
 
 use super::bundles::Bundles;
 use super::finding::{Finding, Problem};
@@ -60,10 +60,10 @@ pub(super) struct Walk<'a> {
     /// Time of the last entry that was read.
     pub(super) time: UnixMillis,
     /// The log's freezes and bundles.
-    pub(super) freezes: frozen::Trace,
+    pub(super) freezes: freezes::Trace,
     pub(super) bundles: bundles::Trace,
     /// The log's restores from older copies.
-    pub(super) restores: restored::Trace,
+    pub(super) restores: restores::Trace,
     entry_index: u64,
     incarnation: Option<Incarnation>,
     intents: BTreeMap<Digest, Result<Intent, Problem>>,
@@ -126,9 +126,9 @@ impl<'a> Walk<'a> {
             findings: Vec::new(),
             facts: Vec::new(),
             time: UnixMillis(0),
-            freezes: frozen::Trace::default(),
+            freezes: freezes::Trace::default(),
             bundles: bundles::Trace::default(),
-            restores: restored::Trace::default(),
+            restores: restores::Trace::default(),
             entry_index: 0,
             incarnation: None,
             intents: BTreeMap::new(),

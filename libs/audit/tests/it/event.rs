@@ -33,7 +33,7 @@ fn build_all_kinds() -> Vec<Event> {
     log.push(EventBody::Certified { certificate: w.certificate(&w.vote_body(&w.intent(9, HOT), 1, &[0, 1]), &[0, 1]) });
     log.extend(w.kek_lifecycle(0));
     log.push(w.frozen(0, 7, &Scope::All));
-    let lift = w.unfreeze_intent(8, &Scope::All, &[crate::support::frozen::freeze_name(0, 7)]);
+    let lift = w.unfreeze_intent(8, &Scope::All, &[crate::support::freezes::freeze_name(0, 7)]);
     log.push(w.unfreeze_voted(0, &lift));
     log.push(w.unfrozen(&lift, &[0, 1]));
     let pending = w.intent(9, NOTES);

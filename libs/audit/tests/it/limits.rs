@@ -3,7 +3,7 @@
 use crate::support::world::*;
 use tally_audit::event::EventBody;
 use tally_audit::verify::{ExportedLog, Problem, verify_log, verify_partial};
-use tally_domain::claim::horizon_ms;
+use tally_domain::reservation::horizon_ms;
 use tally_domain::vote::{BadCertificate, VoteBody};
 use tally_domain::*;
 

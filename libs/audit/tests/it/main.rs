@@ -9,23 +9,23 @@
 
 mod support {
     pub mod approvals;
-    pub mod frozen;
+    pub mod freezes;
     pub mod keks;
-    pub mod resident;
+    pub mod hsm_keys;
     pub mod world;
 }
 
-mod absent;
+mod omissions;
 mod approvals;
 mod bundles;
 mod checkpoint;
-mod children;
+mod child_keys;
 mod event;
-mod frozen;
+mod freezes;
 mod home_limits;
 mod keks;
 mod limits;
 mod merkle;
-mod resident;
-mod together;
+mod hsm_keys;
+mod cross_log;
 mod verify;

@@ -1,7 +1,7 @@
 //! Tests recovery shares, keys, backups and grants through the crate's public API.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests fail loudly")]
 
-mod home;
+mod hsm_backup;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

@@ -2,7 +2,7 @@
 //! chain. ECDSA keys prove their P2WPKH address, and Taproot keys their P2TR address.
 
 use super::account::{AddressType, address};
-use super::answer::der;
+use super::assemble::der;
 use super::coin::SIGHASH_ALL;
 use super::keys::child;
 use crate::{Assembled, ChainError, Decoded, ProducedSignature, ToSign, Wallet, message};

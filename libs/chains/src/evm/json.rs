@@ -1,11 +1,11 @@
 //! Unsigned transactions in JSON, as wallets and libraries write them: the `GenericTransaction` of Ethereum's execution-apis,
 //! and what ethers (`Transaction.toJSON`), viem (`prepareTransactionRequest`), web3.py, web3.js and alloy make of it.
 
-mod bad;
+mod error;
 mod members;
 mod value;
 
-pub use bad::BadTransactionRequest;
+pub use error::BadTransactionRequest;
 
 use super::{AccessListItem, EvmFees, EvmFields, evm_unsigned};
 use crate::read_json;

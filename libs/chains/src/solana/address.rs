@@ -3,7 +3,7 @@
 use super::fault::BadSolana;
 use super::message::Key;
 use crate::Wallet;
-use crate::shown::excerpt;
+use crate::excerpt::excerpt;
 use curve25519_dalek::edwards::CompressedEdwardsY;
 use curve25519_dalek::{EdwardsPoint, Scalar};
 use hmac::{Hmac, KeyInit as _, Mac as _};

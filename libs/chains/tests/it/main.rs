@@ -21,7 +21,7 @@ mod message;
 mod psbt;
 mod safe;
 mod sender;
-mod smuggled;
+mod non_canonical;
 mod solana;
 mod tokens;
 mod typed_data;

@@ -7,7 +7,7 @@
 //! certificate of one kind is therefore never accepted as the other.
 
 use super::{BadCertificate, QuorumCertificate, VoteBody};
-use crate::claim::Reservations;
+use crate::reservation::Reservations;
 use crate::digest::{Digest, TaggedHash};
 use crate::ids::{Attempt, NodeName, RequestId, Tenant};
 use crate::quorum::Quorum;

@@ -12,7 +12,7 @@ mod activation;
 mod boots;
 mod freezes;
 mod hsm_keys;
-mod operating;
+mod error_reference;
 mod passkeys;
 mod public_keys;
 mod wrap;

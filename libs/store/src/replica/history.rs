@@ -4,7 +4,7 @@ use super::{Position, ReplicationStatus, Term};
 use crate::read::{log_size, number};
 use crate::sql::{column, damaged, sqlite_error, first, run};
 use rusqlite::{Connection, params};
-use tally_domain::ports::store::home_backup::BackupWrite;
+use tally_domain::ports::store::hsm_backup::BackupWrite;
 use tally_domain::ports::store::tokens::VaultWrite;
 use tally_domain::ports::store::{BundleWrite, FreezeWrite, KekWrite, WriteBatch, StoreError, Write};
 

@@ -2,7 +2,7 @@
 //! one.
 
 use super::{Domain, active_domain};
-use crate::home_backup::track;
+use crate::hsm_backup::track;
 use crate::sql::{all, column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::ports::store::StoreError;

@@ -1,7 +1,7 @@
 //! Using, suspending and shredding card tokens.
 
 use super::{active_domain, live_domain};
-use crate::home_backup::track;
+use crate::hsm_backup::track;
 use crate::sql::{column, first, run};
 use rusqlite::{Connection, params};
 use tally_domain::UnixMillis;

@@ -3,13 +3,13 @@
 mod approvals;
 mod bundles;
 mod checks;
-mod claims;
+mod reservations;
 mod epochs;
 mod freezes;
-mod hand_over;
+mod state_sync;
 mod keks;
-mod key_ends;
-mod random_steps;
+mod retirements;
+mod random_batches;
 mod writes;
 
 use crate::helpers::replay::{self, ReplayedDir};

@@ -16,7 +16,7 @@ mod vault_helpers;
 
 mod contract;
 mod durability;
-mod older;
+mod migrations;
 mod vault {
     mod backups;
     mod disk;

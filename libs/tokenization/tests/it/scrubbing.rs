@@ -3,7 +3,7 @@
 use crate::helpers::{acme, pan, rng, with_check_digit};
 use proptest::prelude::*;
 use tally_tokenization::Format;
-use tally_tokenization::plain::{contains_pan, redact_possible_pans};
+use tally_tokenization::plaintext::{contains_pan, redact_possible_pans};
 use tally_tokenization::scrub::scrub;
 
 fn scrubbed(text: &str) -> String {

@@ -2,7 +2,7 @@
 //! The compiler checks this file. `cargo xtask compile-fail` checks the programs in `tests/ui`.
 
 use tally_tokenization::guard::EnumerationGuard;
-use tally_tokenization::life::Active;
+use tally_tokenization::lifecycle::Active;
 use tally_tokenization::pan::{Pan, RevealedPan};
 
 /// `probe` is ambiguous, and so does not compile, for a type that has the trait.

@@ -2,7 +2,7 @@
 //! approval.
 
 use super::super::groups::Groups;
-use super::super::reading::{NAME_FORM, Source};
+use super::super::parse::{NAME_FORM, Source};
 use crate::bundle::Bundle;
 use crate::error::{BundleError, Problem};
 use std::collections::BTreeSet;

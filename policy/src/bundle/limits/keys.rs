@@ -1,9 +1,9 @@
 //! Finds limits on keys that the rules do not mention.
 
 use super::LimitsToml;
-use crate::bundle::doubts::Warnings;
+use crate::bundle::warnings::Warnings;
 use crate::bundle::keys::KeyNames;
-use crate::bundle::reading::{self, Source};
+use crate::bundle::parse::{self, Source};
 use crate::error::{BundleError, Problem};
 use crate::rules::Rules;
 
@@ -17,7 +17,7 @@ pub(in crate::bundle) fn check_keys(
     warnings: &Warnings,
 ) -> Result<(), BundleError> {
     let source = Source { file, text };
-    let rows: LimitsToml = reading::toml(file, text)?;
+    let rows: LimitsToml = parse::toml(file, text)?;
     for key in rows.limit.iter().filter_map(|row| row.key.as_ref()) {
         let unused = || {
             let why = "no permit lets anybody use its key";

@@ -1,6 +1,6 @@
 //! Lines of a list: `ADDRESS = NAME`, or the columns of a spreadsheet.
 
-use super::alike;
+use super::detect;
 
 /// A field of a line, and where it begins.
 pub(super) type Field<'a> = (usize, &'a str);
@@ -38,7 +38,7 @@ pub(super) fn fields<'a>(line: &'a str, is_entry: &dyn Fn(&str) -> bool) -> Resu
             '#' if !quoted => {
                 let (before, after) = (line.get(start..at).unwrap_or_default(), line.get(at + 1..).unwrap_or_default());
                 let is_spaced = before.ends_with(char::is_whitespace) && !after.starts_with(char::is_alphanumeric);
-                let follows_entry = is_entry(before.trim()) || alike::count_payees(before) > 0;
+                let follows_entry = is_entry(before.trim()) || detect::count_payees(before) > 0;
                 let in_table = !separators.is_empty() || after.contains(SEPARATORS);
                 if !is_spaced && !follows_entry && in_table && !line.trim_start().starts_with('#') {
                     return Err(at);
@@ -94,7 +94,7 @@ pub(super) fn after_headings(text: &str) -> usize {
     for line in text.split_inclusive('\n').take(TOP_LINES) {
         at += line.len();
         let bare = line.trim().trim_matches('"');
-        let may_be_entry = alike::count_payees(line) > 0
+        let may_be_entry = detect::count_payees(line) > 0
             || line.split(|c: char| !c.is_alphanumeric()).any(|word| {
                 word.starts_with("0x") || word.bytes().filter(u8::is_ascii_digit).count() >= ACCOUNT_DIGITS
             });

@@ -1,7 +1,7 @@
 //! Replaces the nodes in the text of `roster.toml`, and preserves the rest of the file.
 
 use super::{NodeToml, RosterToml, read_roster};
-use crate::bundle::{ROSTER, reading};
+use crate::bundle::{ROSTER, parse};
 use crate::error::{BundleError, Problem};
 use std::ops::Range;
 use tally_domain::KeyName;
@@ -29,7 +29,7 @@ pub fn with_nodes_and_voting(
     keys_lost: &[KeyName],
 ) -> Result<String, BundleError> {
     let before = read_roster(text)?;
-    let rows: RosterToml = reading::toml(ROSTER, text)?;
+    let rows: RosterToml = parse::toml(ROSTER, text)?;
     let with_line_endings = |part: String| if text.contains("\r\n") { part.replace('\n', "\r\n") } else { part };
     let mut edited = text.to_owned();
     for (row, old) in rows.node.iter().zip(&before.nodes).rev() {
@@ -47,7 +47,7 @@ pub fn with_nodes_and_voting(
         edited += &with_line_endings(format!("\n{}\n", node_entry(node)));
     }
     if let Some(Tolerance { faulty, restored }) = voting {
-        match reading::toml::<RosterToml>(ROSTER, &edited)?.voting.map(Spanned::into_inner) {
+        match parse::toml::<RosterToml>(ROSTER, &edited)?.voting.map(Spanned::into_inner) {
             None => edited += &with_line_endings(format!("\n[voting]\nfaulty = {faulty}\nrestored = {restored}\n")),
             Some(old) => {
                 let mut values = [(old.faulty.span(), faulty), (old.restored.span(), restored)];

@@ -12,7 +12,7 @@ use tally_audit::event::Origin;
 use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refusal};
 use tally_mpc::Presigned;
 use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
-use tally_signer::claims::BudgetSearch;
+use tally_signer::reservations::BudgetSearch;
 use tally_signer::host::{Host as _, SessionKey};
 use tally_signer::lead::{Audience, LeaderHost};
 use tally_signer::member::{Proposal, ProposalResponse, Reports};

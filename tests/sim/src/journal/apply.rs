@@ -4,7 +4,7 @@
 use super::RequestKey;
 use super::rows::{Rows, attempt_key, has_ended, request_key};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::{Claimant, Reservations};
+use tally_domain::reservation::{Claimant, Reservations};
 use tally_domain::key::KeyState;
 use tally_domain::key::end::RetirementState;
 use tally_domain::ports::store::rules::{self, ActiveBundle, Edit, FRONTIER_EVERY, StoredAttempt};

@@ -3,7 +3,7 @@
 use super::rows::{Rows, has_ended, request_key};
 use std::sync::{Mutex, MutexGuard};
 use tally_domain::activation::BundleName;
-use tally_domain::claim::BucketLedger;
+use tally_domain::reservation::BucketLedger;
 use tally_domain::detached::ContentId;
 use tally_domain::ports::Pending;
 use tally_domain::ports::store::rules::Tables as _;

@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
-use tally_domain::claim::horizon_ms;
+use tally_domain::reservation::horizon_ms;
 use tally_domain::dsse::Envelope;
 use tally_domain::{NodeName, Reason, Scheme};
 use tally_sim::world::Limit;

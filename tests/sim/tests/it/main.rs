@@ -10,7 +10,7 @@
 
 mod approvals;
 mod byzantine;
-mod evil;
+mod malicious_leader;
 mod forgotten_votes;
 mod freezes;
 mod guards;

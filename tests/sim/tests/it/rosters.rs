@@ -1,12 +1,12 @@
 //! Machines are replaced, join and leave under faults, while limits and request IDs stay exactly enforced.
 
 mod counterexamples;
-mod tellers;
+mod sync_sources;
 
 use crate::{assert_no_violations, seeds};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tally_domain::claim::horizon_ms;
+use tally_domain::reservation::horizon_ms;
 use tally_domain::dsse::Envelope;
 use tally_domain::{Reason, Scheme};
 use tally_sim::world::{Limit, node_name as n};

@@ -8,7 +8,7 @@ use super::object::{Object, Value};
 use crate::output::UsageError;
 use tally_domain::{Reason, Subject};
 use tally_tokenization::pan::BadPan;
-use tally_tokenization::plain::contains_pan;
+use tally_tokenization::plaintext::contains_pan;
 
 /// The result of parsing a line.
 pub enum ParsedLine {

@@ -2,7 +2,7 @@
 
 use super::rows::ParsedLine;
 use super::*;
-use tally_fuzz::{Budget, Target, Verdict, play};
+use tally_fuzz::{Budget, Target, Verdict, driver};
 
 /// A row that is sent: its line number, card number and subject.
 type SentRow = (u64, String, Option<String>);

@@ -4,10 +4,10 @@
 //! Any call that does not succeed this way is forwarded whole, and the owner answers as if the client had called it.
 //! This is safe because a request has one result, however often it is sent.
 
-use super::rounds::JournalPoller;
+use super::poller::JournalPoller;
 use crate::api;
 use crate::boot::serve::bounded_server;
-use crate::boot::{self, first_bundle};
+use crate::boot::{self, startup_bundle};
 use crate::config::Config;
 use crate::net::caller::Caller;
 use crate::net::connections::{Connections, accept};
@@ -133,8 +133,8 @@ fn refresh_view(parts: &FollowerParts, term: Term, address: &str, previous: Opti
     if let Err(error) = tokio::runtime::Handle::current().block_on(hsm.evict_strict_keys()) {
         tracing::warn!(%error, "the HSM's sessions may still hold data keys");
     }
-    let bundle = Arc::new(first_bundle::find(config, &*replica.store)?.bundle);
-    let (own, roster) = (first_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
+    let bundle = Arc::new(startup_bundle::find(config, &*replica.store)?.bundle);
+    let (own, roster) = (startup_bundle::own_roster_node(config, &bundle)?, Arc::new(bundle.roster().clone()));
     let owner = Arc::new(OwnerLink::new(own, address, &roster, tls, replica.key.clone())?);
     let mut local = None;
     if replica.store.schema()? == SCHEMA {

@@ -1,11 +1,11 @@
 //! One participant's side of a change of shares. The node admits the client's request independently, once for the
 //! session and again for its vote.
 
-use super::{Change, Permit, admit, after, repair};
+use super::{Change, Permit, admit, cleanup, repair};
 use crate::approval::cancel;
 use crate::bundle;
 use crate::disk::commit;
-use crate::life::{self, Request, Work as _};
+use crate::pipeline::{self, Request, Work as _};
 use crate::net::links::CALL_TIMEOUT;
 use crate::node::epochs::VotedChange;
 use crate::node::sessions::{Inbound, SessionHandle, SessionKey};
@@ -121,13 +121,13 @@ async fn check_no_competing_change(node: &Arc<Node>, permit: &Permit) -> Result<
 
 async fn admit_forwarded(node: &Arc<Node>, leader: &NodeName, forwarded: Option<v1::PassedOrder>) -> Result<Permit, Refusal> {
     let forwarded = forwarded.unwrap_or_default();
-    bundle::same::check(node, leader, &forwarded.bundle_digest).await?;
+    bundle::leader_bundle::check(node, leader, &forwarded.bundle_digest).await?;
     let (mut request, _guard) = Request::from_leader(node, leader.clone(), forwarded.intent).await?;
     request.opened = request.opened.with_approvals(wire::envelopes_in(forwarded.approvals));
     let intent = request.opened.intent();
     cancel::check_not_cancelled(node, &intent.tenant, intent.request_id)?;
     let _turn = Change::prepare(node, intent).await;
-    life::join(&request, |node, opened, _| admit(node, opened, false)).await.map(Arc::new)
+    pipeline::join(&request, |node, opened, _| admit(node, opened, false)).await.map(Arc::new)
 }
 
 /// Joins a session that another node leads.
@@ -199,7 +199,7 @@ pub async fn on_certificate(
     let certified = CertifiedEpoch::verify(certificate, node.bundle().roster())?;
     let key = certified.record().name.clone();
     epochs::switch(node, certified).await?;
-    after::erase_old(node, &key).await?;
+    cleanup::erase_old(node, &key).await?;
     let rows = node.store.key_epochs(&key)?;
     let has_another =
         rows.iter().any(|row| matches!(&row.state, EpochState::Voted { sealed_share } if !sealed_share.is_empty()));

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use tally_audit::event::BucketSnapshot;
-use tally_domain::claim::{Claimant, horizon_ms};
+use tally_domain::reservation::{Claimant, horizon_ms};
 use tally_domain::{Charge, Digest, BucketId, UnixMillis};
 
 /// All limit buckets that were charged.

@@ -1,8 +1,8 @@
 //! Fair scheduling of work slots. The next slot goes to the client that holds the fewest, and on a tie to the one
 //! served longest ago. A client that asks for ten times the capacity therefore queues behind one that asks for little.
 
-use super::pace::{AdaptiveLimit, WORK_MAX};
-use crate::net::turn::BurstTiming;
+use super::adaptive_limit::{AdaptiveLimit, WORK_MAX};
+use crate::net::cpu_burst::BurstTiming;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

@@ -12,7 +12,7 @@ use crate::sign::drive::{SessionMachine as _, deliver, drive_presigning, drive_s
 use crate::sign::messages;
 use crate::sign::pending_checks::MarkedSlot;
 use crate::timings::timings;
-use crate::watch::stages::StageTimer;
+use crate::telemetry::stages::StageTimer;
 use crate::wire;
 use futures_util::future::join_all;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use tally_domain::{Attempt, Intent, KeyName, NodeName, PartyIndex, Reason, Refus
 use tally_mpc::Presigned;
 use tally_proto::v1;
 use tally_signer::admit::{VerifiedIntent, Permit, SignRequest};
-use tally_signer::claims::BudgetSearch;
+use tally_signer::reservations::BudgetSearch;
 use tally_signer::host::SessionKey;
 use tally_signer::lead::{Audience, LeaderHost};
 use tally_signer::member::{Proposal, ProposalResponse, Reports};

@@ -1,8 +1,8 @@
 //! The vault's work for each single call. Every task records its outcome and returns the encoded response.
 
 use super::{find, lifecycle_of};
-use crate::home_backup;
-use crate::life::{Reply, RunningRequest};
+use crate::hsm_backup;
+use crate::pipeline::{Reply, RunningRequest};
 use crate::node::vaults::LoadedDomain;
 use crate::node::{Node, now};
 use crate::vault::issue::{Card, Issuance, IssueOutcome};
@@ -62,7 +62,7 @@ impl Worker<'_> {
     pub async fn reveal(&self, row: TokenRow, form: Form) -> Result<Reply, Refusal> {
         let (token, is_counted) = (row.token.clone(), row.uses_left.is_some());
         if is_counted {
-            home_backup::check_backup_dir(self.node)?;
+            hsm_backup::check_backup_dir(self.node)?;
         }
         let pan = self.decrypt(row).await?;
         let (rule, home) = self.rule_and_home();
@@ -73,7 +73,7 @@ impl Worker<'_> {
         self.running.announce_if_approved(&message);
         if is_counted {
             // A restore must not undo the counted use.
-            home_backup::wait_until_saved(self.node, &self.started.intent().key).await?;
+            hsm_backup::wait_until_saved(self.node, &self.started.intent().key).await?;
         }
         Ok(Reply { message, secret: Some(vault::revealed_bytes(pan, form)) })
     }

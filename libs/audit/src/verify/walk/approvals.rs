@@ -4,7 +4,7 @@
 use super::{Request, Walk};
 use crate::event::ApprovalPending;
 use crate::verify::ApprovalLine;
-use crate::verify::basis::BundleRules;
+use crate::verify::trusted::BundleRules;
 use crate::verify::finding::{ApprovalProblem, Problem};
 use std::collections::{BTreeMap, BTreeSet};
 use tally_domain::approval::Verdict;

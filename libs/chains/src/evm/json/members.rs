@@ -1,8 +1,8 @@
 //! Reads the members of a JSON transaction under any of their aliases, and collects all errors.
 
-use super::bad::BadTransactionRequest as Bad;
+use super::error::BadTransactionRequest as Bad;
 use crate::json::{OtherDocument, same_name};
-use crate::shown::excerpt;
+use crate::excerpt::excerpt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use std::fmt;

@@ -1,10 +1,10 @@
 //! Values as libraries write them: numbers, bytes, addresses and access lists.
 
-use super::bad::BadTransactionRequest as Bad;
+use super::error::BadTransactionRequest as Bad;
 use crate::evm::AccessListItem;
 use crate::json::{BIGINT, decimal, is_exact};
 use crate::parse_evm_address_on;
-use crate::shown::excerpt;
+use crate::excerpt::excerpt;
 use alloy_primitives::{U256, hex};
 use serde_json::{Map, Value};
 use std::borrow::Cow;

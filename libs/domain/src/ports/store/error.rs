@@ -1,7 +1,7 @@
 //! The errors of a write batch.
 
 use super::tokens;
-use crate::claim::ReservationConflict;
+use crate::reservation::ReservationConflict;
 use crate::freeze::{FreezeName, Scope};
 use crate::ids::ApproverName;
 use crate::limit::BucketId;

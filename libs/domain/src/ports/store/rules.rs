@@ -11,18 +11,18 @@ mod bundles;
 mod counters;
 mod epochs;
 mod freezes;
-mod hand_over;
+mod state_sync;
 mod keys;
 mod requests;
 mod tables;
 pub mod vault;
 
-pub use hand_over::merge_synced_reservation;
+pub use state_sync::merge_synced_reservation;
 pub use tables::*;
 
 use super::{Conflict, EpochRow, InterruptedCheck, KeyRow, ReserveId, StoreError, Write};
-use crate::bound::InheritedRequest;
-use crate::claim::{Claimant, BucketReservation, BucketLedger, VotedReservation};
+use crate::inherited::InheritedRequest;
+use crate::reservation::{Claimant, BucketReservation, BucketLedger, VotedReservation};
 use crate::ids::{Epoch, KeyName, RequestId, Tenant};
 use crate::time::UnixMillis;
 
@@ -72,7 +72,7 @@ type Edits<'a> = Result<Vec<Edit<'a>>, StoreError>;
 /// # Errors
 /// The [`Conflict`] that refuses the write, or the error of a read.
 pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>, StoreError> {
-    hand_over::gate(tables, write)?;
+    state_sync::gate(tables, write)?;
     match write {
         Write::ReserveId(id) => requests::reserve(tables, id),
         Write::FreeId { tenant, request } => requests::free(tables, (tenant, request)),
@@ -93,7 +93,7 @@ pub fn edits<'a>(tables: &dyn Tables, write: &'a Write) -> Result<Vec<Edit<'a>>,
         Write::Retirement(name, write) => keys::retirement(tables, name, write),
         Write::Kek(write) => keys::kek(tables, write),
         Write::Freeze(write) => freezes::edits(tables, write),
-        Write::StateSync(write) => hand_over::edits(tables, write),
+        Write::StateSync(write) => state_sync::edits(tables, write),
         Write::Approval(write) => approvals::edits(tables, write),
         Write::Bundle(write) => bundles::edits(tables, write),
         Write::CheckInterrupted { key, peer, at } => counters::interrupted(tables, key, peer, *at),

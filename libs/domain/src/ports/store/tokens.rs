@@ -96,7 +96,7 @@ pub enum VaultWrite {
     /// The progress of a rotation or an import.
     Cursor(CursorWrite),
     /// A write about the backups of domains, and of the other keys for which this node is the home node.
-    Backup(super::home_backup::BackupWrite),
+    Backup(super::hsm_backup::BackupWrite),
 }
 
 /// See [`VaultWrite::PutDomain`].

@@ -7,8 +7,8 @@ use super::{
 #[cfg(doc)]
 use super::{Conflict, RequestRow};
 #[cfg(doc)]
-use crate::claim::BucketLedger;
-use crate::claim::{Claimant, Reservations};
+use crate::reservation::BucketLedger;
+use crate::reservation::{Claimant, Reservations};
 use crate::detached::ContentId;
 use crate::digest::Digest;
 use crate::ids::{Epoch, Incarnation, KeyName, NodeName, RequestId, Tenant};

@@ -4,7 +4,7 @@ use crate::helpers::{self, replay};
 use crate::vault_helpers::*;
 use std::collections::HashMap;
 use tally_domain::ports::store::Write;
-use tally_domain::ports::store::home_backup::{
+use tally_domain::ports::store::hsm_backup::{
     BackupWrite, HsmBackupStore as _, KeyImage, PAGE_ROWS, PageImage, PageRef, SEALS_LOST_MAX, SavedFile,
 };
 use tally_domain::ports::store::tokens::{

@@ -2,7 +2,7 @@
 
 use super::RequestRef;
 use crate::activation::BundleName;
-use crate::bound::InheritedRequest;
+use crate::inherited::InheritedRequest;
 use crate::key::end::RetirementState;
 use crate::ports::hsm::KekId;
 use crate::ports::store::{

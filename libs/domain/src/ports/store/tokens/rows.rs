@@ -3,7 +3,7 @@
 use super::super::StoreError;
 use super::{CardFacts, DomainKekRow, KeyToDestroy, SealedCard, WrappedKey};
 use crate::ids::{NodeName, RequestId, Subject};
-use crate::ports::store::home_backup::HsmBackupStore;
+use crate::ports::store::hsm_backup::HsmBackupStore;
 use crate::time::UnixMillis;
 use crate::token::{
     DataKeyNumber, DomainState, Fingerprint, IndexKeyNumber, Reuse, StoredState, CardToken, TokenDomain, VersionState,

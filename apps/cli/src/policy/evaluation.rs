@@ -1,0 +1,182 @@
+//! Formats a policy decision on a request, and the request's charges to velocity limits.
+
+use crate::output::field;
+use crate::formatting::{remaining_time, units};
+use serde_json::{Value, json};
+use tally_client::{EvaluationInfo, LimitChargeInfo, BucketUsage};
+use tally_domain::{Reason, UnixMillis};
+use tally_policy::span_words;
+
+/// The point in time that limit usage refers to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UsageTime {
+    /// The current usage.
+    Now(UnixMillis),
+    /// The usage at an earlier time.
+    Past(UnixMillis),
+}
+
+/// Formats a decision: the verdict, the bundle and the reasons.
+pub fn lines(evaluation: &EvaluationInfo, when: UsageTime) -> Vec<String> {
+    let reason = evaluation.reason.as_deref().map(|r| format!(" {r}")).unwrap_or_default();
+    let rules = if evaluation.rules.is_empty() { String::new() } else { format!(" by rule {}", evaluation.rules.join(", ")) };
+    let verdict = match evaluation.verdict.as_str() {
+        "needs-approval" => "NEED APPROVALS".to_owned(),
+        verdict => verdict.to_uppercase(),
+    };
+    // No rule was evaluated, so show the same advice that a real request would get.
+    let known = evaluation.reason.as_deref().filter(|_| evaluation.facts.is_empty()).and_then(Reason::parse);
+    let sentence = known.map(|reason| format!(": {}", reason.sentence())).unwrap_or_default();
+    let mut lines = vec![format!("WOULD {verdict}{reason}{rules}{sentence}")];
+    lines.push(field("bundle", format!("version {}, {}", evaluation.bundle.version, evaluation.bundle.digest)));
+    lines.extend(fact_lines(evaluation));
+    lines.extend(reason_lines(evaluation));
+    lines.extend(evaluation.charges.iter().map(|c| field("limit", charge(c, when))));
+    let full = evaluation.charges.iter().any(|c| c.stands.is_some_and(|usage| usage.full));
+    lines.extend(evaluation.uncounted.iter().map(|limit| field("limit", format!("{limit}: {SHARED_LIMIT_NOTE}"))));
+    lines.extend((full && evaluation.verdict == "needs-approval").then(|| field("then", WAITS_FOR_BUDGET)));
+    lines
+}
+
+/// Limits are charged when the request is signed, not while it is pending approval.
+const WAITS_FOR_BUDGET: &str = "the request can be approved now; it is signed when enough budget is available, unless it expires first";
+
+/// If a limit is shared with other tenants, only a real signing request reveals whether budget remains.
+const SHARED_LIMIT_NOTE: &str = "also applies, but is not evaluated: it is shared with other tenants";
+
+/// Formats the facts that the node decoded from the request.
+pub fn fact_lines(evaluation: &EvaluationInfo) -> Vec<String> {
+    evaluation.facts.lines().map(|line| field("facts", line.trim())).collect()
+}
+
+/// Formats the reasons for a decision, excluding limits.
+pub fn reason_lines(evaluation: &EvaluationInfo) -> Vec<String> {
+    let near = evaluation.near_misses.iter().map(|(rule, condition)| field("near miss", format!("{rule}: {condition}")));
+    let mut lines: Vec<_> = near.collect();
+    lines.extend(evaluation.missing.iter().map(|way| field("missing", way)));
+    let approvers: Vec<_> = evaluation.approvers.iter().map(ToString::to_string).collect();
+    lines.extend((!approvers.is_empty()).then(|| field("approvers", approvers.join(", "))));
+    // Undecodable content has no facts. Its error is labeled `detail`, as it is for a real signing request.
+    let name = if evaluation.facts.is_empty() { "detail" } else { "error" };
+    lines.extend(evaluation.errors.iter().map(|e| field(name, e)));
+    lines
+}
+
+/// Describes a charge to a limit bucket, and the bucket's usage.
+pub fn charge(c: &LimitChargeInfo, when: UsageTime) -> String {
+    let by: Vec<_> = c.by.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let bucket = if by.is_empty() { c.limit.clone() } else { format!("{} for {}", c.limit, by.join(", ")) };
+    let in_units = |n| units(c.decimals, n);
+    let charged = format!("{bucket}: uses {} of {} per {}", in_units(c.amount), in_units(c.max), span_words(c.window_ms));
+    match (&c.stands, when) {
+        (None, _) => charged,
+        (Some(usage), UsageTime::Now(now)) => {
+            format!("{charged}; other requests have used {}, {} left{}", in_units(usage.taken), in_units(usage.left), over_limit_suffix(usage, now))
+        }
+        (Some(usage), UsageTime::Past(then)) => {
+            format!(
+                "{charged}; other requests had used {}, {} was left{}",
+                in_units(usage.taken),
+                in_units(usage.left),
+                over_limit_suffix(usage, then)
+            )
+        }
+    }
+}
+
+fn over_limit_suffix(usage: &BucketUsage, at: UnixMillis) -> String {
+    match usage.room_at.filter(|available_at| *available_at > at) {
+        _ if !usage.full => String::new(),
+        Some(available_at) => format!("; OVER LIMIT, available in {}", remaining_time(available_at.0 - at.0)),
+        None => "; OVER LIMIT, because other nodes have recorded more usage".into(),
+    }
+}
+
+/// Formats a charge as JSON. Amounts are in whole units.
+pub fn charge_json(c: &LimitChargeInfo) -> Value {
+    let in_units = |n| units(c.decimals, n);
+    let by = c.by.iter().map(|(name, value)| (name.clone(), value.clone().into())).collect();
+    json!({
+        "limit": c.limit, "by": Value::Object(by), "takes": in_units(c.amount), "max": in_units(c.max), "window_ms": c.window_ms,
+        "counts": c.decimals.is_none(), "taken": c.stands.map(|s| in_units(s.taken)), "left": c.stands.map(|s| in_units(s.left)),
+        "full": c.stands.map(|s| s.full), "room_at_ms": c.stands.and_then(|s| s.room_at).map(|at| at.0),
+    })
+}
+
+/// Formats a decision as JSON.
+pub fn to_json(evaluation: &EvaluationInfo) -> Value {
+    let near: Vec<_> = evaluation.near_misses.iter().map(|(rule, c)| json!({ "rule": rule, "condition": c })).collect();
+    json!({
+        "verdict": evaluation.verdict, "reason": evaluation.reason, "version": evaluation.bundle.version, "digest": evaluation.bundle.digest.to_string(),
+        "facts": evaluation.facts, "rules": evaluation.rules, "near_misses": near, "missing": evaluation.missing,
+        "approvers": evaluation.approvers.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "limits": evaluation.charges.iter().map(charge_json).collect::<Vec<_>>(), "errors": evaluation.errors,
+        "uncounted": evaluation.uncounted,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tally_domain::Digest;
+    use tally_domain::activation::BundleName;
+
+    #[test]
+    fn near_misses_are_shown_with_the_condition_that_does_not_hold() {
+        let evaluation = EvaluationInfo {
+            verdict: "deny".into(),
+            reason: Some("POLICY_DENIED".into()),
+            bundle: BundleName { version: 3, digest: Digest([3; 32]) },
+            facts: "transfer on eip155:1\n  1001 USDC to 0x70".into(),
+            rules: Vec::new(),
+            near_misses: vec![
+                ("payouts-small".into(), "context.tx.amount.lessThanOrEqual(decimal(\"1000\"))".into()),
+                ("payouts-large".into(), "context.tx.to in List::\"vendors\"".into()),
+            ],
+            missing: Vec::new(),
+            approvers: Vec::new(),
+            charges: Vec::new(),
+            errors: Vec::new(),
+            uncounted: vec!["vendors-day".into()],
+        };
+        let text = lines(&evaluation, UsageTime::Now(UnixMillis(0))).join("\n");
+        assert!(text.starts_with("WOULD DENY POLICY_DENIED\n"), "{text}");
+        let unread = EvaluationInfo { reason: Some("KEY_NOT_FOUND".into()), facts: String::new(), ..evaluation.clone() };
+        let expected = format!("WOULD DENY KEY_NOT_FOUND: {}", Reason::KeyNotFound.sentence());
+        assert_eq!(lines(&unread, UsageTime::Now(UnixMillis(0)))[0], expected);
+        let near: Vec<_> = text.lines().filter_map(|line| line.trim().strip_prefix("near miss")).map(str::trim).collect();
+        let first = "payouts-small: context.tx.amount.lessThanOrEqual(decimal(\"1000\"))";
+        assert_eq!(near, [first, "payouts-large: context.tx.to in List::\"vendors\""], "the nearest first");
+        assert!(text.contains("vendors-day: also applies, but is not evaluated"), "{text}");
+        let json = to_json(&evaluation);
+        assert_eq!(
+            json["near_misses"][1],
+            json!({ "rule": "payouts-large", "condition": "context.tx.to in List::\"vendors\"" })
+        );
+        assert_eq!((&json["verdict"], &json["reason"]), (&json!("deny"), &json!("POLICY_DENIED")));
+    }
+
+    #[test]
+    fn limit_bucket_shows_used_and_remaining_budget_and_when_budget_frees_up() {
+        let now = UnixMillis(1_795_298_460_000);
+        let usage = BucketUsage { taken: 999_500_000, left: 500_000, full: false, room_at: None };
+        let charge_of = |usage| LimitChargeInfo {
+            limit: "hot-day".into(),
+            by: vec![("key".into(), "hot".into())],
+            decimals: Some(6),
+            amount: 1_500_000,
+            max: 1_000_000_000,
+            window_ms: 86_400_000,
+            stands: usage,
+        };
+        let charged = "hot-day for key hot: uses 1.5 of 1000 per 24h";
+        assert_eq!(charge(&charge_of(None), UsageTime::Now(now)), charged);
+        let left = format!("{charged}; other requests have used 999.5, 0.5 left");
+        assert_eq!(charge(&charge_of(Some(usage)), UsageTime::Now(now)), left);
+        let full = BucketUsage { full: true, room_at: Some(now.plus(3_600_000)), ..usage };
+        let had = format!("{charged}; other requests had used 999.5, 0.5 was left; OVER LIMIT, available in 1 h");
+        assert_eq!(charge(&charge_of(Some(full)), UsageTime::Past(now)), had);
+        let json = charge_json(&charge_of(Some(full)));
+        assert_eq!((&json["takes"], &json["left"], &json["full"]), (&json!("1.5"), &json!("0.5"), &json!(true)));
+    }
+}

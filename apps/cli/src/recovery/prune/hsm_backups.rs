@@ -1,0 +1,93 @@
+//! Decides whether a directory still needs an old backup of a KEK, token domain or HSM key. The node has checked only
+//! its own backup directory. In a copy, the old file may be the only backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use tally_client::{BackupsInfo, Client};
+use tally_domain::{Digest, KeyName, UnixMillis};
+use tally_medium::BackupDir;
+use tally_recovery::hsm_backup::{self, Machine, Manifest};
+use tally_recovery::{Backup, Kind, Label};
+
+/// The maximum number of scans of a changing directory. A home node that is tokenizing cards replaces files every
+/// second. Later scans read only new files, so one of the first few sees a complete backup.
+const SCANS_MAX: usize = 8;
+
+/// A directory's HSM key backups from the current machine, under its current recovery key.
+#[derive(Default)]
+pub struct HsmBackups {
+    /// The names of the files that were read.
+    seen: BTreeSet<String>,
+    /// The labels of the files that the node reports as old. Under the current recovery key, these come from former
+    /// machines.
+    former: Vec<Label>,
+    manifests: Vec<(Machine, Manifest)>,
+    keys: BTreeMap<Digest, Backup>,
+    pages: BTreeSet<Digest>,
+    /// The keys whose backup is complete, each with the time of the manifest.
+    complete: BTreeMap<KeyName, UnixMillis>,
+}
+
+impl HsmBackups {
+    /// Reads the directory. Unreadable files count as missing.
+    pub fn read(backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<Self> {
+        let mut backups = Self::default();
+        for _ in 0..SCANS_MAX {
+            backups.scan(backup_dir, reported)?;
+            if backups.record_complete() {
+                break;
+            }
+        }
+        Ok(backups)
+    }
+
+    fn scan(&mut self, backup_dir: &BackupDir, reported: &BackupsInfo) -> anyhow::Result<()> {
+        let is_ours = |b: &Backup| {
+            hsm_backup::is_hsm_backup(b.label.kind) && b.label.node == reported.node && Some(b.recovery_key) == reported.recovery_key
+        };
+        for file in backup_dir.list()?.into_keys() {
+            // Only a manifest keeps its name when it changes.
+            if !self.seen.insert(file.clone()) && !file.starts_with(Kind::Manifest.as_str()) {
+                continue;
+            }
+            let Some(backup) = backup_dir.read(&file).ok().filter(is_ours) else { continue };
+            if reported.old.iter().any(|old| old.file == file) {
+                self.former.push(backup.label.clone());
+            }
+            match backup.label.kind {
+                Kind::Manifest => self.manifests.extend(Manifest::verify(&backup)),
+                Kind::Cards => self.pages.extend([backup.digest()]),
+                _ => self.keys.extend([(backup.digest(), backup)]),
+            }
+        }
+        Ok(())
+    }
+
+    /// Records which keys in the current machine's manifest have a complete backup. Returns true if another scan cannot
+    /// add anything.
+    fn record_complete(&mut self) -> bool {
+        let present = self.manifests.iter().filter(|(machine, _)| !self.former.iter().any(|old| machine.matches_label(old)));
+        let Some((_, manifest)) = present.max_by_key(|(_, manifest)| manifest.created_at) else { return true };
+        for (name, file) in &manifest.keys {
+            if self.keys.get(file).is_some_and(|key| hsm_backup::is_complete(key, &self.pages)) {
+                self.complete.insert(name.clone(), manifest.created_at);
+            }
+        }
+        manifest.keys.keys().all(|name| self.complete.contains_key(name))
+    }
+
+    /// Returns whether every key that depends on `old` has a later complete backup here, or is retired or destroyed.
+    pub async fn supersedes(&self, client: &Client, old: &Backup) -> bool {
+        let names: Option<Vec<KeyName>> = match old.label.kind {
+            Kind::Manifest => Manifest::verify(old).ok().map(|(_, manifest)| manifest.keys.into_keys().collect()),
+            _ => KeyName::parse(&old.label.name).ok().map(|name| vec![name]),
+        };
+        let Some(names) = names else { return false };
+        for name in names.iter().filter(|name| self.complete.get(*name).is_none_or(|made| *made < old.created_at)) {
+            let key = client.key(name).await;
+            if !key.is_ok_and(|key| matches!(key.state.as_str(), "retired" | "destroying" | "destroyed")) {
+                return false;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,273 @@
+//! Simulates a policy decision before a request is made, afterwards, or under a draft bundle. Consumes no request ID
+//! and no limit budget.
+
+use crate::bundle;
+use crate::bundle::propose::refusal;
+use crate::limits;
+use crate::node::{Node, now};
+use crate::request::content;
+use std::sync::Arc;
+use tally_audit::event::BucketSnapshot;
+use tally_domain::key::end::KeyRetirement;
+use tally_domain::ports::store::NamedBucket;
+use tally_domain::{Action, Charge, ClusterId, Intent, Reason, Refusal, UnixMillis};
+use tally_policy::{Bundle, Decision, Denial, ApprovalRequirement, SignedBundle, Trust};
+use tally_proto::v1;
+use tally_signer::admit::NO_RULE;
+use tally_signer::evaluate::{ApprovalInput, Evaluation, evaluate};
+use tally_signer::retirement::check_key_state;
+
+/// How much of a simulated decision a caller may see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DetailLevel {
+    /// Verdict and reason.
+    Codes,
+    /// Also the rules and what limits are charged.
+    Rules,
+}
+
+/// Reads a draft bundle, which needs no signatures.
+///
+/// # Errors
+/// `OVERSIZED`, `BUNDLE_INVALID`, `PARAMETER_RANGE` when it is for another cluster.
+pub fn load_draft(node: &Node, bytes: &[u8]) -> Result<Arc<Bundle>, Refusal> {
+    if bytes.len() > bundle::BUNDLE_MAX_BYTES {
+        return Err(Refusal::new(Reason::Oversized).with("limit", bundle::BUNDLE_MAX_BYTES.to_string()));
+    }
+    let signed = SignedBundle::from_bytes(bytes).map_err(|e| refusal(&e))?;
+    let bundle = signed.verify(Trust::Reopened(signed.digest()), now()).map_err(|e| refusal(&e))?;
+    check_cluster(&bundle.header().cluster, &node.boot.cluster)?;
+    Ok(Arc::new(bundle.without_validity()))
+}
+
+/// Checks that a draft names this cluster. A draft has no signatures and no predecessor to check.
+fn check_cluster(named: &ClusterId, own: &ClusterId) -> Result<(), Refusal> {
+    if named == own {
+        return Ok(());
+    }
+    let detail =
+        format!("the draft is for cluster `{named}`, but this node belongs to `{own}`; correct the draft's roster.toml");
+    Err(Refusal::new(Reason::ParameterRange).with("detail", detail))
+}
+
+/// Simulates the decision on an intent, using this node's view of limit usage. Counts only the limit buckets that
+/// `is_visible` permits. Otherwise a caller could measure a hidden bucket's usage by testing which amounts still fit.
+///
+/// # Errors
+/// `MALFORMED` for an invalid intent, `PARAMETER_RANGE` when it cannot be simulated.
+pub fn simulate(
+    node: &Node,
+    intent: &Intent,
+    bundle: &Bundle,
+    detail_level: DetailLevel,
+    is_visible: impl Fn(&NamedBucket) -> bool,
+) -> Result<v1::Judgement, Refusal> {
+    let at = now();
+    let evaluation = evaluation(node, intent, ApprovalInput::None, bundle, at);
+    let evaluation = evaluation.and_then(|evaluation| check_freezes(node, intent, evaluation.as_ref()).map(|()| evaluation));
+    let detail = "this request cannot be simulated, because an intent contains neither wrapped data nor KEK versions";
+    let unknown = || Refusal::new(Reason::ParameterRange).with("detail", detail);
+    match evaluation {
+        Ok(evaluation) => {
+            let evaluation = evaluation.ok_or_else(unknown)?;
+            let (counted, uncounted): (Vec<_>, Vec<_>) = evaluation.charges.iter().cloned().partition(|charge| {
+                let named = evaluation.buckets.iter().find(|named| named.bucket == charge.bucket);
+                named.is_some_and(&is_visible)
+            });
+            let buckets = limits::usage::with_available_times(node, &evaluation.claimant, &counted, at);
+            let uncounted = uncounted.iter().map(|charge| charge.limit.to_string()).collect();
+            Ok(v1::Judgement { uncounted, ..evaluation_out(bundle, &evaluation, Some(&buckets), detail_level) })
+        }
+        Err(refused) => Ok(v1::Judgement {
+            bundle: bundle.digest().0.to_vec(),
+            version: bundle.version(),
+            verdict: "deny".into(),
+            reason: refused.reason.as_str().into(),
+            errors: refusal_details(&refused),
+            ..v1::Judgement::default()
+        }),
+    }
+}
+
+/// The error details that a real request would get, with the content error first.
+fn refusal_details(refused: &Refusal) -> Vec<String> {
+    let (detail, others): (Vec<_>, Vec<_>) = refused.to_metadata().into_iter().partition(|(name, _)| *name == "detail");
+    let others = others.into_iter().map(|(name, value)| format!("{name}: {value}"));
+    detail.into_iter().map(|(_, detail)| detail).chain(others).collect()
+}
+
+/// Checks freezes in the same order as a real request: before policy evaluation for the use of a key, and after a
+/// permit for key creation.
+fn check_freezes(node: &Node, intent: &Intent, evaluation: Option<&Evaluation>) -> Result<(), Refusal> {
+    let known = node.freezes.ledger();
+    match intent.action {
+        Action::Freeze | Action::Unfreeze | Action::VetoPolicy | Action::RetireKey => Ok(()),
+        Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
+            tally_signer::shares::check_freezes(intent, &known)
+        }
+        Action::DestroyKey => check_key_state(KeyRetirement::Destroy, &intent.key, &known),
+        Action::CreateKey | Action::CreateHsmKey | Action::CreateKek | Action::CreateDomain => {
+            match evaluation.map(|evaluation| &evaluation.decision) {
+                Some(Decision::Permit { .. }) => known.check_key_creation(),
+                Some(Decision::Deny(_) | Decision::NeedsApproval(_)) | None => Ok(()),
+            }
+        }
+        _ => known.check(&intent.key),
+    }
+}
+
+/// Decides an intent under a bundle, with this node's record of the key.
+///
+/// # Errors
+/// As [`simulate`].
+pub fn evaluation(
+    node: &Node,
+    intent: &Intent,
+    approvals: ApprovalInput<'_>,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Option<Evaluation>, Refusal> {
+    let with_content = content::attached(node, intent, &intent.client)?;
+    let intent = with_content.as_ref().unwrap_or(intent);
+    node.with_key(&intent.key, |key| evaluate(intent, key, approvals, bundle, now))
+}
+
+/// Encodes a decision for a client. If `usage` is given, a permit that exceeds a limit's remaining budget becomes a
+/// denial.
+pub fn evaluation_out(bundle: &Bundle, evaluation: &Evaluation, usage: Option<&[BucketSnapshot]>, detail_level: DetailLevel) -> v1::Judgement {
+    let (mut verdict, mut reason) = codes(&evaluation.decision);
+    let full = usage.is_some_and(|buckets| buckets.iter().any(|bucket| bucket.available_at.is_some()));
+    if full && verdict == "permit" {
+        (verdict, reason) = ("deny", Some(Reason::VelocityLimit));
+    }
+    let mut out = v1::Judgement {
+        bundle: bundle.digest().0.to_vec(),
+        version: bundle.version(),
+        verdict: verdict.into(),
+        reason: reason.map(|r| r.as_str().into()).unwrap_or_default(),
+        facts: evaluation.summary.clone(),
+        ..v1::Judgement::default()
+    };
+    if let Decision::Deny(denied) = &evaluation.decision {
+        out.errors = public_details(denied);
+    }
+    if detail_level == DetailLevel::Rules {
+        add_rules(&mut out, evaluation);
+        out.charges = match usage {
+            Some(usage) => buckets_out(Some(bundle), &evaluation.buckets, usage),
+            None => evaluation.charges.iter().map(|charge| charge_out(Some(bundle), &evaluation.buckets, charge)).collect(),
+        };
+    }
+    out
+}
+
+/// Encodes current or past limit usage.
+pub fn buckets_out(bundle: Option<&Bundle>, named: &[NamedBucket], usage: &[BucketSnapshot]) -> Vec<v1::LimitCharge> {
+    let one = |usage: &BucketSnapshot| {
+        let BucketSnapshot { limit, bucket, max, window_ms, amount, .. } = usage.clone();
+        v1::LimitCharge {
+            taken: Some(usage.used.to_string()),
+            left: Some(max.saturating_sub(usage.used).to_string()),
+            full: usage.available_at.is_some(),
+            room_at_ms: usage.available_at.map_or(0, |at| at.0),
+            ..charge_out(bundle, named, &Charge { limit, bucket, max, window_ms, amount })
+        }
+    };
+    usage.iter().map(one).collect()
+}
+
+/// Encodes a request's charge on a limit bucket.
+pub fn charge_out(bundle: Option<&Bundle>, named: &[NamedBucket], charge: &Charge) -> v1::LimitCharge {
+    let limits = bundle.map(Bundle::limit_summaries).unwrap_or_default();
+    let decimals = limits.into_iter().find(|limit| limit.id == charge.limit).and_then(|limit| limit.decimals);
+    let by = named.iter().find(|named| named.bucket == charge.bucket).map(|named| named.by.as_slice()).unwrap_or_default();
+    let field = |(name, value): &(String, String)| v1::Field { name: name.clone(), value: value.clone() };
+    v1::LimitCharge {
+        limit: charge.limit.to_string(),
+        amount: charge.amount.to_string(),
+        max: charge.max.to_string(),
+        window_ms: charge.window_ms,
+        by: by.iter().map(field).collect(),
+        decimals: decimals.map(u32::from),
+        ..v1::LimitCharge::default()
+    }
+}
+
+/// A decision as verdict and reason.
+pub fn codes(decision: &Decision) -> (&'static str, Option<Reason>) {
+    match decision {
+        Decision::Permit { .. } => ("permit", None),
+        Decision::NeedsApproval(_) => ("needs-approval", Some(Reason::ApprovalsRequired)),
+        Decision::Deny(denied) => ("deny", Some(denied.reason)),
+    }
+}
+
+/// The rules that decided, or whose approvals are missing.
+pub fn rules(decision: &Decision) -> Vec<String> {
+    match decision {
+        Decision::Permit { rule } => rule.split(',').map(str::to_owned).collect(),
+        Decision::NeedsApproval(needs) => needs.iter().flat_map(|n| n.paths.iter().map(|p| p.rule.clone())).collect(),
+        Decision::Deny(Denial { forbidden_by, .. }) => forbidden_by.clone(),
+    }
+}
+
+fn add_rules(out: &mut v1::Judgement, evaluation: &Evaluation) {
+    out.rules = rules(&evaluation.decision);
+    match &evaluation.decision {
+        Decision::Permit { .. } => {}
+        Decision::NeedsApproval(_) => {
+            out.missing = missing(&evaluation.decision);
+            out.approvers = evaluation.approvers.iter().map(ToString::to_string).collect();
+        }
+        Decision::Deny(denied) => {
+            let near = denied.near_misses.iter();
+            out.near_misses =
+                near.map(|n| v1::NearMiss { rule: n.rule.clone(), condition: n.condition.clone() }).collect();
+            out.errors.splice(..0, denied.errors.iter().filter(|_| !denied.is_builtin_check()).cloned());
+        }
+    }
+}
+
+/// The denial details that every caller may see: errors in the request's own content, or that no rule matches it.
+fn public_details(denied: &Denial) -> Vec<String> {
+    let Denial { reason, action, forbidden_by, near_misses, errors, why_opaque, why_not_text: no_text, payment, .. } = denied;
+    let nothing = forbidden_by.is_empty() && near_misses.is_empty() && errors.is_empty();
+    let unpermitted = nothing && *reason == Reason::PolicyDenied;
+    let no_rule = unpermitted.then(|| NO_RULE.to_owned());
+    let action = action.iter().filter(|_| unpermitted).map(|action| format!("action: {action}"));
+    let beyond_rules = errors.iter().filter(|_| denied.is_builtin_check());
+    let payment = payment.iter().map(|payment| format!("payment {payment}"));
+    let attestation = denied.attestation.iter().map(ToString::to_string);
+    let own = why_opaque.iter().chain(no_text).chain(beyond_rules).cloned();
+    attestation.chain(own).chain(payment).chain(no_rule).chain(action).collect()
+}
+
+/// Missing approvals: one text for each rule by which the request could be permitted.
+pub fn missing(decision: &Decision) -> Vec<String> {
+    match decision {
+        Decision::NeedsApproval(needs) => needs.iter().flat_map(approval_paths).collect(),
+        Decision::Permit { .. } | Decision::Deny(_) => Vec::new(),
+    }
+}
+
+fn approval_paths(need: &ApprovalRequirement) -> impl Iterator<Item = String> {
+    need.paths.iter().map(|path| {
+        let quorums: Vec<_> = path.missing.iter().map(|q| format!("{} of {}", q.needed, q.group)).collect();
+        format!("{}: {}", path.rule, quorums.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn draft_for_another_cluster_is_rejected_with_advice_to_name_this_cluster() {
+        let of = |name| ClusterId::parse(name).unwrap();
+        assert!(check_cluster(&of("prod"), &of("prod")).is_ok());
+        let refused = check_cluster(&of("test"), &of("prod")).unwrap_err();
+        assert_eq!(refused.reason, Reason::ParameterRange, "nothing is to be signed again");
+        let detail = &refused.metadata["detail"];
+        assert!(detail.contains("`test`") && detail.contains("`prod`"), "{detail}");
+    }
+}

@@ -1,0 +1,158 @@
+//! Shows requests that are pending approval, and accepts the user's signed decisions.
+
+use super::response::{ApiResult, ApiError};
+use super::drafts;
+use super::sessions::ConsoleUser;
+use super::webauthn::SignedPayloads;
+use crate::activity;
+use crate::approval;
+use crate::bundle::simulate::{self, simulate};
+use crate::node::Node;
+use crate::sign::approved;
+use prost::Message as _;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tally_activity::Scope;
+use tally_domain::approval::{APPROVAL_TYPE, Verdict};
+use tally_domain::cancel::{CANCELLATION_TYPE, Cancellation};
+use tally_domain::dsse::Envelope;
+use tally_domain::passkey::mnemonic;
+use tally_domain::ports::store::PendingApprovalRow;
+use tally_domain::{Approval, Digest, Intent, Reason, Refusal, RequestId, Tenant};
+use tally_proto::v1;
+
+/// Maximum approval text that the list shows in full, which bulk approval requires. It fits about twenty payments.
+const LISTED_MAX_BYTES: usize = 4 * 1024;
+
+/// Maximum payments shown with a request's history. The CSV export has all of them.
+const PAYMENTS_SHOWN: u32 = 200;
+
+/// Names a request.
+#[derive(Deserialize)]
+pub struct RequestRef {
+    tenant: Tenant,
+    id: String,
+}
+
+/// Lists the undecided requests for which the user is an approver, earliest expiry first.
+pub async fn list(node: &Arc<Node>, user: &ConsoleUser) -> ApiResult {
+    let mut all = Vec::new();
+    for row in node.store.pending_approvals().map_err(Refusal::from)? {
+        let Ok(row) = approval::find_pending(node, &row.tenant, row.request) else { continue };
+        if let Ok(mut pending) = approval::view(node, &row).await
+            && is_approver(&pending, user)
+            && pending.state == "waiting"
+        {
+            if pending.summary.len() > LISTED_MAX_BYTES {
+                pending.summary = pending.summary.lines().take(2).collect::<Vec<_>>().join("\n");
+                pending.summary_digest.clear();
+            }
+            all.push((row, pending));
+        }
+    }
+    let (names, bundle): (Vec<_>, _) =
+        (all.iter().map(|(row, _)| (row.tenant.clone(), row.request)).collect(), user.bundle.clone());
+    let advice = activity::query(node, move |index, _| {
+        let of = |(tenant, id): &(Tenant, _)| {
+            index.find(&Scope::All, tenant, *id, 0)?.map(|entry| index.warnings(&entry, &bundle)).transpose()
+        };
+        names.iter().map(of).collect::<Result<Vec<_>, _>>()
+    });
+    // An approver can decide without advice, and is told that there is none.
+    let mut advice = advice.await.map(|indexed| indexed.found).unwrap_or_default().into_iter();
+    let all = all.into_iter().map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice.next().flatten())));
+    let drafts = if user.access.admin { drafts::list(node, &user.bundle) } else { Vec::new() };
+    Ok(json!({ "requests": all.collect::<Vec<_>>(), "drafts": drafts }))
+}
+
+/// Returns a request with its history and, while it is pending, everything needed to decide on it. A request that the
+/// user may not see is reported as not found.
+pub async fn get(node: &Arc<Node>, user: &ConsoleUser, RequestRef { tenant, id }: RequestRef) -> ApiResult {
+    let id = RequestId::from_hex(&id).ok_or(Reason::RequestNotFound)?;
+    let pending = match approval::find_pending(node, &tenant, id) {
+        Ok(row) => approval::view(node, &row).await.ok().map(|pending| (row, pending)),
+        Err(_) => None,
+    };
+    let may_decide = pending.as_ref().is_some_and(|(_, pending)| is_approver(pending, user));
+    let (scope, bundle) =
+        (if may_decide { Scope::All } else { Scope::ConsoleUser(user.access.clone()) }, user.bundle.clone());
+    let lookup = activity::query(node, move |index, _| {
+        let entry = index.find(&scope, &tenant, id, PAYMENTS_SHOWN)?;
+        entry
+            .map(|entry| {
+                Ok((index.history(&entry)?, may_decide.then(|| index.warnings(&entry, &bundle)).transpose()?, entry))
+            })
+            .transpose()
+    });
+    let (history, advice, entry) = match lookup.await.map(|indexed| indexed.found) {
+        Ok(Some((history, advice, entry))) => (history, advice, Some(entry)),
+        _ if may_decide => (Vec::new(), None, None),
+        Ok(None) => return Err(Reason::RequestNotFound.into()),
+        Err(refusal) => return Err(refusal.into()),
+    };
+    let pending = pending.map(|(row, pending)| pending_json(node, user, &row, pending, json!(advice)));
+    Ok(json!({ "entry": entry, "story": history, "pending": pending }))
+}
+
+fn is_approver(pending: &v1::PendingRequest, user: &ConsoleUser) -> bool {
+    pending.approvers.iter().any(|approver| approver.person == user.user_name.as_str())
+}
+
+/// Encodes a pending request. Omits the digest of the approval text, which the browser computes from the text it
+/// displays.
+fn pending_json(node: &Node, user: &ConsoleUser, row: &PendingApprovalRow, pending: v1::PendingRequest, advice: Value) -> Value {
+    let intent =
+        Envelope::decode(row.intent.as_slice()).ok().and_then(|envelope| Intent::read_unverified(&envelope).ok());
+    let evaluation =
+        intent.as_ref().and_then(|intent| simulate(node, intent, &user.bundle, simulate::DetailLevel::Rules, |_| true).ok());
+    let charge = |c: &v1::LimitCharge| json!({ "limit": c.limit, "amount": c.amount, "max": c.max, "left": c.left, "decimals": c.decimals });
+    let quorums = |all: &[v1::GroupQuorum]| {
+        all.iter().map(|q| json!({ "group": q.group, "persons": q.persons })).collect::<Vec<_>>()
+    };
+    let path = |path: &v1::ApprovalPath| json!({ "rule": path.rule, "needed": quorums(&path.needed), "missing": quorums(&path.missing) });
+    let needs: Vec<Vec<_>> = pending.needs.iter().map(|need| need.paths.iter().map(path).collect()).collect();
+    let approved: Vec<_> =
+        pending.said.iter().filter(|decision| decision.verdict == "approved").map(|decision| decision.person.as_str()).collect();
+    let stored = approval::stored_approvals(node, &row.tenant, row.request).unwrap_or_default();
+    let had_approved = stored.iter().any(|row| row.approver == user.user_name && row.verdict == Verdict::Approve);
+    json!({
+        "tenant": pending.tenant, "id": row.request.to_string(), "client": pending.client, "key": pending.key,
+        "action": intent.map(|intent| intent.action.number()), "intent": hex::encode(&pending.intent_digest),
+        "bundle": hex::encode(&pending.bundle_digest), "text": pending.summary, "expires": pending.expires_at_ms,
+        // `None` if the text was truncated.
+        "words": Digest::from_slice(&pending.summary_digest).map(|digest| mnemonic(&digest)),
+        "state": pending.state, "reason": pending.reason, "needs": needs, "approved": approved,
+        "asked": pending.approvers.iter().map(|approver| &approver.person).collect::<Vec<_>>(),
+        "again": had_approved && !approved.contains(&user.user_name.as_str()),
+        "limits": evaluation.iter().flat_map(|evaluation| &evaluation.charges).map(charge).collect::<Vec<_>>(),
+        "stopped": evaluation.as_ref().filter(|evaluation| evaluation.verdict == "deny").map(|evaluation| &evaluation.reason),
+        "advice": advice,
+    })
+}
+
+/// Accepts approvals, or one rejection. Returns an error or null for each, so one failure does not stop the others.
+pub async fn submit_decisions(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
+    node.check_can_participate()?;
+    let mut errors = Vec::new();
+    for envelope in signed.envelopes(user, APPROVAL_TYPE)? {
+        let (tenant, _) = Approval::claimed_request(&envelope).map_err(|_| Refusal::malformed("approval"))?;
+        errors.push(match approval::submit(node, &tenant, envelope).await {
+            Ok(row) => {
+                approved::lead_if_approved(node, &row).await;
+                Value::Null
+            }
+            Err(refusal) => ApiError::from(refusal).to_http().1,
+        });
+    }
+    Ok(json!({ "faults": errors }))
+}
+
+/// Cancels a request of a client that the user operates.
+pub async fn cancel(node: &Arc<Node>, user: &ConsoleUser, signed: SignedPayloads) -> ApiResult {
+    node.check_can_participate()?;
+    let envelope = signed.envelope(user, CANCELLATION_TYPE)?;
+    let client = Cancellation::claimed_client(&envelope).map_err(|_| Refusal::malformed("cancellation"))?;
+    approval::cancel::cancel(node, &client, envelope).await?;
+    Ok(json!({}))
+}

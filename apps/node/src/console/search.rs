@@ -1,0 +1,56 @@
+//! Search, CSV export and reports, limited to what the console user may see.
+
+use super::response::ApiResult;
+use super::sessions::ConsoleUser;
+use crate::activity::{self, Indexed};
+use crate::node::Node;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+use tally_activity::{Entry, Filter, Language, Period, Scope};
+use tally_domain::UnixMillis;
+
+/// The number of requests per page, and of payments shown per request.
+const PAGE: u32 = 50;
+const PAYMENTS_LISTED: u32 = 1;
+
+/// A request for one page of a search or of its CSV export.
+#[derive(Deserialize)]
+pub struct SearchParams {
+    filter: Filter,
+    /// The `next` value of the previous response. Empty for the first page.
+    after: String,
+    language: Language,
+}
+
+/// The parameters of a report.
+#[derive(Deserialize)]
+pub struct ReportParams {
+    since: u64,
+    until: u64,
+    language: Language,
+}
+
+pub async fn search(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, .. }: SearchParams) -> ApiResult {
+    let search = activity::query(node, move |index, _| {
+        index.search(&Scope::ConsoleUser(user.access), &filter, &after, PAGE, PAYMENTS_LISTED)
+    });
+    let Indexed { found, behind } = search.await?;
+    let next = found.last().filter(|_| u32::try_from(found.len()) == Ok(PAGE)).map(Entry::page_token).unwrap_or_default();
+    Ok(json!({ "entries": found, "next": next, "behind": behind }))
+}
+
+pub async fn csv(node: &Arc<Node>, user: ConsoleUser, SearchParams { filter, after, language }: SearchParams) -> ApiResult {
+    let part = activity::query(node, move |index, behind| {
+        (behind == 0).then(|| index.csv(&Scope::ConsoleUser(user.access), &filter, &after, language)).transpose()
+    });
+    let Indexed { found, behind } = part.await?;
+    let (csv, next) = found.unwrap_or_default();
+    Ok(json!({ "csv": csv, "next": next, "behind": behind }))
+}
+
+pub async fn report(node: &Arc<Node>, user: ConsoleUser, ReportParams { since, until, language }: ReportParams) -> ApiResult {
+    let period = Period { since: UnixMillis(since), until: UnixMillis(until) };
+    let Indexed { found, behind } = activity::report(node, Scope::ConsoleUser(user.access), period, language).await?;
+    Ok(json!({ "html": found.as_ref().map(|report| report.html()), "report": found, "behind": behind }))
+}

@@ -1,0 +1,133 @@
+//! Converts a browser's WebAuthn assertions into the form that nodes verify. Also handles new passkeys, and simulated
+//! passkeys for trials.
+
+use super::response::{ApiResult, Bytes, ApiError, to_base64};
+use super::http::Site;
+use super::sessions::ConsoleUser;
+use crate::node::Node;
+use prost::Message as _;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+use tally_domain::ApproverName;
+use tally_domain::dsse::{Envelope, Signature, SigningKey, content_digest};
+use tally_domain::passkey::{
+    Assertion, BadAssertion, CredentialKey, BATCH_MAX, Passkey, PasskeySignature, RelyingParty,
+};
+use tally_policy::{Bundle, EnrolledPasskey};
+
+/// One passkey's WebAuthn assertions for one challenge, from one or more consoles.
+#[derive(Deserialize)]
+pub struct PasskeyResponse {
+    credential: Bytes,
+    /// Each holds the authenticator data, the client data and the signature.
+    assertions: Vec<[Bytes; 3]>,
+}
+
+/// Messages built by the browser, with the passkey assertions that sign them.
+#[derive(Deserialize)]
+pub struct SignedPayloads {
+    payloads: Vec<Bytes>,
+    touch: PasskeyResponse,
+}
+
+impl PasskeyResponse {
+    /// Looks up the enrolled passkey by credential ID.
+    pub fn passkey<'a>(&self, bundle: &'a Bundle) -> Result<&'a EnrolledPasskey, ApiError> {
+        let mut all = bundle.console().into_iter().flat_map(|console| &console.passkeys);
+        all.find(|enrolled| enrolled.passkey.id == self.credential.0).ok_or(ApiError::UnknownPasskey)
+    }
+
+    /// Looks up the enrolled passkey, which must belong to the visitor.
+    pub fn own_passkey<'a>(&self, user: &'a ConsoleUser) -> Result<&'a EnrolledPasskey, ApiError> {
+        Some(self.passkey(&user.bundle)?)
+            .filter(|enrolled| enrolled.user == user.user_name)
+            .ok_or(ApiError::UnknownPasskey)
+    }
+
+    /// Its assertions, unchecked.
+    pub fn assertions(&self, enrolled: &EnrolledPasskey) -> Vec<Assertion> {
+        let one = |[authenticator, client, signature]: &[Bytes; 3]| Assertion {
+            authenticator_data: authenticator.0.clone(),
+            client_data: client.0.clone(),
+            signature: enrolled.passkey.key.canonical(signature.0.clone()),
+        };
+        self.assertions.iter().map(one).collect()
+    }
+}
+
+impl SignedPayloads {
+    /// Builds the signed envelopes. Their consumers verify them again, so the check here only provides a precise error
+    /// for a bad assertion.
+    pub fn envelopes(self, user: &ConsoleUser, payload_type: &str) -> Result<Vec<Envelope>, ApiError> {
+        if !(1..=BATCH_MAX).contains(&self.payloads.len()) {
+            return Err(ApiError::Passkey(BadAssertion::Form));
+        }
+        let enrolled = self.touch.own_passkey(user)?;
+        let unsigned = |Bytes(payload)| Envelope { payload, payload_type: payload_type.into(), signatures: Vec::new() };
+        let mut all: Vec<_> = self.payloads.into_iter().map(unsigned).collect();
+        let mut list: Vec<_> = all.iter().filter(|_| all.len() > 1).map(|one| content_digest(one).0.to_vec()).collect();
+        list.sort();
+        let signature = PasskeySignature { assertions: self.touch.assertions(enrolled), batch: list }.encode_to_vec();
+        for envelope in &mut all {
+            enrolled.passkey.verify(envelope, &signature).map_err(ApiError::Passkey)?;
+            envelope.signatures.push(Signature { key_id: enrolled.passkey.to_string(), signature: signature.clone() });
+        }
+        Ok(all)
+    }
+
+    /// Builds the envelope of a message that is signed on its own.
+    pub fn envelope(self, user: &ConsoleUser, payload_type: &str) -> Result<Envelope, ApiError> {
+        self.envelopes(user, payload_type)?.pop().ok_or(ApiError::Passkey(BadAssertion::Form))
+    }
+}
+
+/// A passkey that a browser has just made.
+#[derive(Deserialize)]
+pub struct NewPasskey {
+    person: String,
+    admin: bool,
+    label: String,
+    synced: bool,
+    id: Bytes,
+    key: Bytes,
+}
+
+/// Returns the bundle entry and the verification words that a user gives to the admins. Nothing is stored, because only
+/// a bundle can enrol a passkey.
+pub fn enrol(site: &Site, new: NewPasskey) -> ApiResult {
+    let person = ApproverName::parse(new.person.trim()).map_err(ApiError::range)?;
+    let key = CredentialKey::from_spki(&new.key.0)
+        .ok_or_else(|| ApiError::range("the device's key is none of ES256, EdDSA and RS256"))?;
+    let party = Arc::new(RelyingParty { id: site.rp_id.clone(), consoles: Default::default(), consoles_needed: 1 });
+    let passkey = Passkey { id: new.id.0, key, synced: new.synced, party };
+    let enrolled = EnrolledPasskey { user: person, admin: new.admin, label: new.label.trim().into(), passkey };
+    Ok(json!({ "entry": enrolled.entry(), "words": enrolled.fingerprint_words() }))
+}
+
+/// A request for a simulated passkey signature, from a visitor without an authenticator.
+#[derive(Deserialize)]
+pub struct TrialParams {
+    person: ApproverName,
+    challenge: Bytes,
+}
+
+/// The private key of a trial passkey, if this is a development node that has it.
+pub fn trial_key(node: &Node, enrolled: &EnrolledPasskey) -> Option<SigningKey> {
+    let folder = node.config.console.as_ref()?.trial_keys.as_ref()?;
+    let key = SigningKey::from_line(&zeroize::Zeroizing::new(
+        std::fs::read(folder.join(format!("{}.key", enrolled.user))).ok()?,
+    ))?;
+    (enrolled.passkey.key.as_file_key() == Some(&key.verifying_key())).then_some(key)
+}
+
+/// Signs a challenge as an authenticator would.
+pub fn trial(node: &Node, site: &Site, params: &TrialParams) -> ApiResult {
+    let bundle = node.bundle();
+    let mut own =
+        bundle.console().into_iter().flat_map(|console| &console.passkeys).filter(|one| one.user == params.person);
+    let (enrolled, key) = own.find_map(|one| Some((one, trial_key(node, one)?))).ok_or(ApiError::UnknownPasskey)?;
+    let simulated = Assertion::simulated(&key, &site.rp_id, &site.origin, &params.challenge.0);
+    let assertion = [simulated.authenticator_data, simulated.client_data, simulated.signature].map(|part| to_base64(&part));
+    Ok(json!({ "credential": to_base64(&enrolled.passkey.id), "assertions": [assertion] }))
+}

@@ -1,0 +1,313 @@
+//! Restores the keys of a node's former machines onto this one, which is not serving. Every step is repeatable, and a
+//! key counts as restored only after the last.
+
+use super::record;
+use crate::disk::commit;
+use crate::node::backups::StoredBackup;
+use crate::node::{Node, now};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use prost::Message as _;
+use std::collections::{BTreeMap, HashMap};
+use tally_audit::event::{HsmKeyRestored, EventBody};
+use tally_domain::hsm_key::HsmKeyCertificate;
+use tally_domain::ports::hsm::{HomeKey, KekId, KeyCheckValue};
+use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyCopy, KeyImage, VersionImage};
+use tally_domain::ports::store::{StateSyncWrite, HsmKeyRow, WriteBatch, Write};
+use tally_domain::{Digest, HsmKeyRecord, KeyName, SecretBytes, UnixMillis};
+use tally_medium::BackupDir;
+use tally_recovery::hsm_backup::{self, KeyFile, Machine, Manifest, Reader};
+use tally_recovery::{Kind, Decryptor, RecoveryError};
+
+/// Pages between two progress messages: a few seconds of work.
+const PROGRESS_PAGES: usize = 100;
+
+const OLDER_BACKUP_ADVICE: &str =
+    "restoring it may bring back data that has since been deleted. Use the newest backup directory; if there is none, add --restore-older";
+
+/// Test message, signed with a restored key. No client message has this prefix.
+const PROBE: &[u8] = b"tally/v1/backup-probe";
+
+/// A key's file in a former machine's manifest.
+#[derive(Clone, Copy)]
+struct Former {
+    file: Digest,
+    /// When that manifest was signed.
+    signed_at: UnixMillis,
+    /// [`newest_manifest`] of the backup directory.
+    newest_at: UnixMillis,
+}
+
+/// Where the newest backup of a key is.
+enum Source {
+    /// A former machine has it.
+    Former(Former),
+    /// A former machine has it, and a later machine has left no backup at all.
+    Skipping(Former),
+    /// This machine has backed the key up itself.
+    Own,
+    /// A machine has left files of the key, and no manifest. An older machine's backup would undo its changes.
+    Unsigned,
+}
+
+/// Refuses to serve while a key is partly restored. A token domain would issue second card tokens for its missing
+/// cards.
+///
+/// # Errors
+/// An error message for the operator.
+pub fn check_finished(node: &Node) -> anyhow::Result<()> {
+    match node.vaults.store.restores()?.into_iter().find(|row| !row.done) {
+        Some(row) => bail!("the restore of `{}` was stopped half-way: run `tallyd --restore` again", row.name),
+        None => Ok(()),
+    }
+}
+
+/// Restores each key that former machines backed up, and returns the outcome for each. `allow_older` permits a backup that
+/// may not be the newest.
+///
+/// # Errors
+/// When a manifest is forged or outdated; nothing is restored then.
+pub async fn restore_all(
+    node: &Node,
+    backup_dir: &BackupDir,
+    files: &[StoredBackup],
+    opener: &dyn Decryptor,
+    allow_older: bool,
+) -> anyhow::Result<Vec<(KeyName, anyhow::Result<String>)>> {
+    let this = Machine::new(node.boot.cluster.clone(), node.name().clone(), node.hsm.identity());
+    let newest_at = newest_manifest(&this, files);
+    if let Some(own) = node.backups.target().map(|target| &target.backup_dir).filter(|_| !allow_older) {
+        let names = own.list().unwrap_or_default().into_keys().filter(|file| file.starts_with(Kind::Manifest.as_str()));
+        let own_manifests: Vec<_> = names.filter_map(|file| Some(StoredBackup::of(file.clone(), &own.read(&file).ok()?))).collect();
+        ensure!(
+            newest_manifest(&this, &own_manifests) <= newest_at,
+            "{} has a newer backup than this one: {OLDER_BACKUP_ADVICE}",
+            own.dir().display()
+        );
+    }
+    let by_digest: HashMap<_, _> = files.iter().map(|stored| (stored.digest, &stored.file)).collect();
+    let find = |digest| backup_dir.read(by_digest.get(&digest)?).ok();
+    let (reader, mut outcomes) = (Reader { find: &find, decryptor: opener }, Vec::new());
+    let started: HashMap<_, _> = node.vaults.store.restores()?.into_iter().map(|row| (row.name.clone(), row)).collect();
+    for (name, source) in sources(node, backup_dir, files, newest_at)? {
+        let outcome = match (source, started.get(&name)) {
+            (_, Some(row)) if row.done && row.newest_manifest_at < newest_at => Err(anyhow!(
+                "the key was already restored from an older backup, and two backups cannot be merged: restore this \
+                 backup on another new machine, from a copy that excludes this machine's files"
+            )),
+            (_, Some(row)) if row.done => rekey(node, opener, &name, "restored before").await,
+            (Source::Own, _) => rekey(node, opener, &name, "its newest backup is this machine's own").await,
+            (Source::Unsigned, _) => Err(RecoveryError::NoManifest { key: name.clone() }.into()),
+            (Source::Skipping(_), None) if !allow_older => Err(anyhow!(
+                "this backup may be outdated, because a later machine of this node left no backup: {OLDER_BACKUP_ADVICE}"
+            )),
+            (Source::Former(from) | Source::Skipping(from), row) => {
+                restore_key(node, &reader, &name, from, row.map(|row| row.file)).await
+            }
+        };
+        outcomes.push((name, outcome));
+    }
+    Ok(outcomes)
+}
+
+/// The time of the newest manifest from a machine other than `this`, or 0 if there is none.
+pub(super) fn newest_manifest(this: &Machine, files: &[StoredBackup]) -> UnixMillis {
+    let manifests = files.iter().filter(|stored| stored.label.kind == Kind::Manifest && !this.matches_label(&stored.label));
+    manifests.map(|stored| stored.created_at).max().unwrap_or(UnixMillis(0))
+}
+
+/// Handles a key that is already in the store. Installs the copies that the grant decrypts in the HSMs, and re-encrypts
+/// them to the current recovery key. Only the store decides which keys are live, so no destroyed key returns.
+async fn rekey(node: &Node, opener: &dyn Decryptor, name: &KeyName, prefix: &str) -> anyhow::Result<String> {
+    let image = node.vaults.store.key_image(name)?;
+    let live = image.live_keys().into_iter().flatten().map(|(key, _)| key).collect();
+    let key = KeyFile { record: HsmKeyRecord::from_bytes(&image.record)?, image, live };
+    let (image, _) = install(node, opener, &key, |copy| opener.decrypt(&copy.carrier).is_ok()).await?;
+    let mut writes: Vec<Write> = image.copies.iter().map(|copy| BackupWrite::PutCopy(copy.clone()).into()).collect();
+    writes.push(BackupWrite::Lost { name: name.clone(), pages: Vec::new() }.into());
+    commit(node, WriteBatch { writes, log_entries: Vec::new() }).await?;
+    node.backups.key_id().map_or(Ok(()), |present| hsm_backup::check_recovery_key(&image, present))?;
+    Ok(format!("{prefix}; its copies are under the present recovery key"))
+}
+
+fn sources(
+    node: &Node,
+    backup_dir: &BackupDir,
+    files: &[StoredBackup],
+    newest_at: UnixMillis,
+) -> anyhow::Result<BTreeMap<KeyName, Source>> {
+    let (machines, mut manifests) = (Machine::all(node.bundle().roster(), node.name()), Vec::new());
+    for StoredBackup { file, .. } in files.iter().filter(|stored| stored.label.kind == Kind::Manifest) {
+        let (machine, manifest) = Manifest::verify(&backup_dir.read(file)?).with_context(|| file.clone())?;
+        ensure!(
+            machines.contains(&machine),
+            "{file} is signed by {}, which was never {} in the roster: it is forged, or the roster lacks its history",
+            machine.identity(),
+            node.name()
+        );
+        manifests.push((machine, manifest));
+    }
+    let (mut sources, mut skipped) = (BTreeMap::new(), false);
+    for machine in &machines {
+        let is_own = *machine.identity() == node.hsm.identity();
+        // A machine has one manifest for each recovery key that it has had.
+        let own = manifests.iter().filter(|(by, _)| by == machine).map(|(_, manifest)| manifest);
+        let Some(manifest) = own.max_by_key(|manifest| manifest.generation) else {
+            let left = files.iter().filter(|stored| machine.matches_label(&stored.label));
+            for name in left.filter_map(|stored| KeyName::parse(&stored.label.name).ok()) {
+                sources.entry(name).or_insert(Source::Unsigned);
+            }
+            skipped |= !is_own;
+            continue;
+        };
+        for (name, file) in &manifest.keys {
+            let from = Former { file: *file, signed_at: manifest.created_at, newest_at };
+            sources.entry(name.clone()).or_insert(match (is_own, skipped) {
+                (true, _) => Source::Own,
+                (false, true) => Source::Skipping(from),
+                (false, false) => Source::Former(from),
+            });
+        }
+    }
+    Ok(sources)
+}
+
+/// Restores one key. `started` is the file from which an earlier run started to restore it.
+async fn restore_key(
+    node: &Node,
+    reader: &Reader<'_>,
+    name: &KeyName,
+    from: Former,
+    started: Option<Digest>,
+) -> anyhow::Result<String> {
+    let Former { file, signed_at, .. } = from;
+    ensure!(
+        started.is_none_or(|started| started == file),
+        "the restore of this key was started from another backup: use that backup to finish it"
+    );
+    let key = reader.key(name, file)?;
+    if started.is_none() {
+        if key.image.retired || node.retirements.get(name).is_some() {
+            return Ok("not restored: it is retired".into());
+        }
+        let batch = name_batch(node, &key)?.context(
+            "the creation of this key had not finished. If `tally key list` shows it as active, start this node \
+             once and restore again; otherwise, nothing depends on the key",
+        )?;
+        reader.pages(&key).try_for_each(|page| page.map(drop))?;
+        begin(node, reader.decryptor, &key, from, batch).await?;
+    }
+    for (done, page) in (1..).zip(reader.pages(&key)) {
+        record(node, BackupWrite::RestorePage(name.clone(), page?)).await?;
+        if done % PROGRESS_PAGES == 0 {
+            tracing::info!(domain = %name, done, pages = key.image.pages.len(), "restoring cards");
+        }
+    }
+    record(node, BackupWrite::Restored(name.clone())).await?;
+    hsm_backup::check_recovery_key(&key.image, reader.decryptor.id())?;
+    let lost = hsm_backup::keys_without_backup(&key.image);
+    let lost = if lost.is_empty() { String::new() } else { format!("; LOST, without a copy: {}", lost.join(", ")) };
+    Ok(format!("{} as of {signed_at}{lost}", if key.live.is_empty() { "stays destroyed" } else { "restored" }))
+}
+
+/// Returns the write batch that registers the key's name here, which is empty if it is already registered. Returns
+/// `None` if no quorum certificate assigns the name to this key.
+fn name_batch(node: &Node, KeyFile { record, image, .. }: &KeyFile) -> anyhow::Result<Option<WriteBatch>> {
+    ensure!(record.home == *node.name(), "the key's home node is {}, not this node", record.home);
+    let known = node.hsm_keys.get(&record.name);
+    if known.as_ref().is_some_and(|held| *held.record == *record && held.certificate.is_some()) {
+        return Ok(Some(WriteBatch::default()));
+    }
+    let Some(signed) = &image.certificate else { return Ok(None) };
+    let is_free = known.is_none_or(|held| *held.record == *record) && node.keys.get(&record.name).is_none();
+    ensure!(is_free, "the name of this key is another key's name on this node");
+    let certificate = HsmKeyCertificate::decode(signed.as_slice())?;
+    let certified = node.bundle().roster().verify_with_history(|then| certificate.verify(then));
+    ensure!(
+        certified.as_ref() == Ok(record),
+        "the key's quorum certificate does not verify against the current roster or its history"
+    );
+    let row =
+        HsmKeyRow { record: image.record.clone(), intent: image.intent.clone(), certificate: Some(signed.clone()) };
+    let writes = vec![Write::StateSync(StateSyncWrite::AdoptHsmKey { name: record.name.clone(), row, at: now() })];
+    Ok(Some(WriteBatch { writes, log_entries: vec![node.log_entry(EventBody::HsmKeyActive { certificate })] }))
+}
+
+/// Installs in the HSMs each `wanted` copy that is encrypted to the grant's recovery key. Returns the image with those
+/// copies under this node's recovery key, and the KEKs wrapped under its transfer key.
+async fn install(
+    node: &Node,
+    opener: &dyn Decryptor,
+    key: &KeyFile,
+    wanted: impl Fn(&KeyCopy) -> bool,
+) -> anyhow::Result<(Box<KeyImage>, Vec<(KekId, Vec<u8>)>)> {
+    let recovery_key = &node
+        .backups
+        .target()
+        .context("the node needs a [recovery] section in its configuration to restore this key")?
+        .key;
+    let (mut image, mut transfers) = (Box::new(key.image.clone()), Vec::new());
+    for copy in image.copies.iter_mut().filter(|copy| copy.recovery_key == opener.id().0 && wanted(copy)) {
+        let live = key
+            .live
+            .iter()
+            .find(|live| copy.object == live.object())
+            .context("the backup file contains a copy that matches none of its live keys")?;
+        let opened = opener.decrypt(&copy.carrier)?;
+        if recovery_key.id() != opener.id() {
+            (copy.recovery_key, copy.carrier) = (recovery_key.id().0.to_vec(), recovery_key.encrypt(opened.expose())?);
+        }
+        transfers.extend(install_in_hsms(node, key, *live, opened, copy).await?);
+    }
+    Ok((image, transfers))
+}
+
+/// Installs the keys in the HSMs, then stores everything except the cards.
+async fn begin(node: &Node, opener: &dyn Decryptor, key: &KeyFile, from: Former, mut batch: WriteBatch) -> anyhow::Result<()> {
+    let Former { file, newest_at, .. } = from;
+    let (image, transfers) = install(node, opener, key, |_| true).await?;
+    let (name, versions) = (key.record.name.clone(), image.versions.iter().filter_map(VersionImage::read).collect());
+    batch.log_entries.push(node.log_entry(EventBody::HsmKeyRestored(HsmKeyRestored { key: name.clone(), file, versions })));
+    batch.writes.push(BackupWrite::Restore { name, file, newest_manifest_at: newest_at, image, transfers }.into());
+    Ok(commit(node, batch).await?)
+}
+
+/// Installs one key in the primary and standby HSMs, and checks it against the record. For a KEK with a standby,
+/// returns it wrapped under the transfer key.
+async fn install_in_hsms(
+    node: &Node,
+    file: &KeyFile,
+    key: HomeKey,
+    carrier: SecretBytes,
+    copy: &KeyCopy,
+) -> anyhow::Result<Option<(KekId, Vec<u8>)>> {
+    const STANDBY_REJECTED: &str = "the standby HSM did not accept the key";
+    let installed = node.hsm.restore_key(key, carrier, copy.wrapped.clone()).await?;
+    let recorded =
+        file.image.versions.iter().find(|version| version.object == copy.object).and_then(VersionImage::read);
+    // An HSM that generates its own IVs cannot compute a check value, and returns zeros.
+    let nonzero = |value: Option<KeyCheckValue>| value.filter(|value| value.0 != [0; 3]);
+    let both = nonzero(recorded.map(|version| version.check_value)).zip(nonzero(installed.check_value));
+    ensure!(
+        both.is_none_or(|(recorded, here)| recorded == here),
+        "the key restored to the HSM has another check value than the one recorded in the backup"
+    );
+    match (key, installed.transfer) {
+        (HomeKey::Kek(id), Some(transfer)) => {
+            let standby_value = node.hsm.replicate_kek(id, transfer.clone()).await.context(STANDBY_REJECTED)?;
+            ensure!(Some(standby_value) == installed.check_value, STANDBY_REJECTED);
+            return Ok(Some((id, transfer)));
+        }
+        (HomeKey::Vault(key), Some(transfer)) => node.hsm.replicate_vault_key(key, transfer).await.context(STANDBY_REJECTED)?,
+        (HomeKey::Signing(id, scheme), _) => {
+            let probe = Digest::of(PROBE).0;
+            let signature = node.hsm.sign(id, scheme, probe.to_vec()).await?;
+            let verifies = file.record.public_key().is_some_and(|public| public.verify(&probe, &signature).is_ok());
+            ensure!(
+                verifies,
+                "a test signature by the key restored to the HSM does not match the recorded public key"
+            );
+        }
+        (HomeKey::Kek(_) | HomeKey::Vault(_), None) => {}
+    }
+    Ok(None)
+}

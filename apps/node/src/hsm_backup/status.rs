@@ -1,0 +1,135 @@
+//! Reports the backup state of each key whose home node this is, with a remedy if it is not backed up. Also lists
+//! obsolete files.
+
+use super::writer::BackupWriter;
+use crate::node::backups::{BackupItem, ObsoleteBackup, BackupItemState, StoredBackup};
+use crate::node::now;
+use crate::node::vaults::Vaults;
+use std::collections::HashSet;
+use tally_domain::token::{DomainState, TokenDomain};
+use tally_domain::{DomainName, HsmKeyRecord, KeyName};
+use tally_recovery::drill::Outcome;
+use tally_recovery::hsm_backup::{is_hsm_backup, kind_of};
+use tally_recovery::{Kind, RecoveryError};
+
+/// The lag from which a key counts as not backed up: many rounds, so that a burst of writes raises no alarm.
+const LAG_MAX_MS: u64 = 30_000;
+
+const SUCCESSOR_ADVICE: &str = "create a successor (a threshold key, or one that this HSM can wrap), migrate everything that depends on this key, and retire this one";
+
+/// Publishes the backup task's current state to the node's status.
+pub(super) fn report(writer: &BackupWriter) {
+    let node = &writer.node;
+    let mut former = node.backups.files();
+    former.retain(|stored| is_hsm_backup(stored.label.kind) && !writer.owns(stored));
+    let mut own = node.hsm_keys.all();
+    own.retain(|held| held.record.home == *node.name() && node.retirements.get(&held.record.name).is_none());
+    own.retain(|held| domain(&node.vaults, &held.record).is_none_or(|(state, _)| state != DomainState::Deleted));
+    for kind in [Kind::Kek, Kind::Domain, Kind::HsmSigningKey] {
+        let item = |record: &HsmKeyRecord| BackupItem {
+            name: record.name.to_string(),
+            version: node.keks.versions(&record.name).last().map_or(1, |last| last.number.0.into()),
+            state: state(writer, record, &former),
+        };
+        let items = own.iter().map(|held| &*held.record).filter(|record| kind_of(record) == kind).map(item);
+        node.backups.report(kind, items.collect(), Vec::new());
+    }
+    node.backups.report(Kind::Manifest, Vec::new(), obsolete(writer, &former));
+}
+
+/// The state of a token domain on this machine, and whether its keys can be rotated.
+fn domain(vaults: &Vaults, record: &HsmKeyRecord) -> Option<(DomainState, bool)> {
+    let name = DomainName::parse(record.name.as_str()).ok().filter(|_| kind_of(record) == Kind::Domain)?;
+    let loaded = vaults.load(&TokenDomain { tenant: record.tenant.clone(), name }).ok()?;
+    Some((loaded.state, loaded.mode().is_some()))
+}
+
+fn state(writer: &BackupWriter, record: &HsmKeyRecord, former: &[StoredBackup]) -> BackupItemState {
+    let (name, kind) = (&record.name, kind_of(record));
+    let missing = |reason: &str| BackupItemState::Missing { reason: reason.into() };
+    if writer.node.backups.target().is_none() {
+        return missing("the node has no [recovery] in its configuration");
+    }
+    if let Some(fault) = &writer.fault {
+        return missing(fault);
+    }
+    let Some(complete) = writer.complete.get(name) else {
+        let is_due = !writer.node.backups.inventory().listed || writer.tracked.iter().any(|key| key.name == *name);
+        return match kind {
+            _ if is_due => missing("the node is writing it"),
+            _ if former.iter().any(|stored| stored.label.name == name.as_str()) => {
+                missing("it is in the backup of a former machine: stop the node, and run `tallyd --restore`")
+            }
+            Kind::HsmSigningKey => {
+                BackupItemState::NotExportable { reason: format!("the HSM that created it cannot export it: {SUCCESSOR_ADVICE}") }
+            }
+            _ => missing("it is not on this machine, nor in the backup directory"),
+        };
+    };
+    if let Err(RecoveryError::FormerKey { needed }) = &complete.recovery_key_check {
+        return missing(&format!(
+            "some of its keys can be decrypted only with the former recovery key {needed}: run `tallyd --restore` with a grant for that key. If that key is lost: {}",
+            rotation_advice(writer, record).1
+        ));
+    }
+    if !complete.without_copy.is_empty() {
+        let (rotates, advice) = rotation_advice(writer, record);
+        let reason =
+            format!("no copy of {}, made before the recovery key was configured: {advice}", complete.without_copy.join(", "));
+        return if rotates { BackupItemState::Missing { reason } } else { BackupItemState::NotExportable { reason } };
+    }
+    match complete.complete_at {
+        Some(made) if now().0.saturating_sub(made.0) <= LAG_MAX_MS => BackupItemState::BackedUp { created_at: made },
+        _ => missing("the backup lags behind the changes"),
+    }
+}
+
+/// Returns whether a key can rotate, and advice on replacing its current keys in the HSM, which cannot be exported
+/// again.
+fn rotation_advice(writer: &BackupWriter, record: &HsmKeyRecord) -> (bool, String) {
+    let name = &record.name;
+    match (kind_of(record), domain(&writer.node.vaults, record)) {
+        (Kind::Kek, _) => (true, format!("`tally wrap rotate {name}`, rewrap, and destroy the old versions")),
+        (_, Some((_, true))) => (true, format!("`tally domain rotate {name} --shred`")),
+        (_, Some((_, false))) => (
+            false,
+            "a one-way domain cannot rotate; create another, and delete this one when nothing needs its card tokens".into(),
+        ),
+        (_, None) => (false, SUCCESSOR_ADVICE.into()),
+    }
+}
+
+/// Lists the files of former machines and former recovery keys. They still contain data that has since been deleted.
+/// They may be destroyed once this machine has a complete backup of their key.
+fn obsolete(writer: &BackupWriter, former: &[StoredBackup]) -> Vec<ObsoleteBackup> {
+    if former.is_empty() {
+        return Vec::new();
+    }
+    let key = writer.node.backups.key_id().map(|key| key.to_string());
+    let drill = writer.node.backups.inventory().drill.1.as_ref().map(|drill| (drill.outcome, drill.recovery_key.clone()));
+    let is_drilled = drill == key.map(|key| (Outcome::Passed, key));
+    // A restore from an older copy does not replace the newest backup.
+    let newest = super::restore::newest_manifest(&writer.machine, former);
+    let restores = writer.node.vaults.store.restores().unwrap_or_default().into_iter();
+    let from_newest: HashSet<KeyName> = restores.filter(|row| row.newest_manifest_at >= newest).map(|row| row.name).collect();
+    let is_replaced = |stored: &StoredBackup| {
+        let Ok(name) = KeyName::parse(&stored.label.name) else { return false };
+        // A grant for copies under a former recovery key is made from the files under that key.
+        let same_key = Some(stored.recovery_key) == writer.node.backups.key_id();
+        let complete = writer.complete.get(&name).filter(|complete| same_key || (complete.recovery_key_check.is_ok() && is_drilled));
+        let complete = complete.filter(|_| writer.machine.matches_label(&stored.label) || from_newest.contains(&name));
+        let is_saved = writer.fault.is_none() && complete.is_some_and(|complete| complete.complete_at.is_some());
+        is_saved || writer.node.retirements.get(&name).is_some()
+    };
+    let all_replaced = former.iter().filter(|stored| stored.label.kind != Kind::Manifest).all(is_replaced);
+    let obsolete = |stored: &StoredBackup| {
+        let may_destroy = if stored.label.kind == Kind::Manifest { all_replaced } else { is_replaced(stored) };
+        let reason =
+            if writer.machine.matches_label(&stored.label) { "under a former recovery key" } else { "of a former machine" };
+        let keep = (!may_destroy).then(|| {
+            "this machine has no complete backup that replaces it, or no drill has verified its new recovery key".into()
+        });
+        ObsoleteBackup { file: stored.file.clone(), reason: reason.into(), retain_reason: keep }
+    };
+    former.iter().map(obsolete).collect()
+}

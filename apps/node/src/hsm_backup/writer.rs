@@ -1,0 +1,268 @@
+//! Keeps the backup directory in sync with the store. A round writes the changed pages of cards, then their key files,
+//! then the manifest. Only then does it destroy the replaced files. So the directory always holds one complete backup.
+
+use super::{record, status};
+use crate::backup;
+use crate::node::backups::StoredBackup;
+use crate::node::hsm_backups::Waiter;
+use crate::node::{Node, fresh_rng, now};
+use crate::timings::{Task, timings};
+use crate::telemetry::metrics::names;
+use anyhow::{Context as _, ensure};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::ports::store::hsm_backup::{BackupWrite, KeyImage, PageRef, SavedFile, TrackedKey};
+use tally_domain::{Digest, HsmKeyRecord, KeyName, UnixMillis};
+use tally_recovery::hsm_backup::{self, Machine, Manifest};
+use tally_recovery::{Kind, RecoveryError};
+
+/// The pause between rounds while files contain outdated rows. Each round cleans one page, and must leave disk
+/// bandwidth for requests.
+const CLEANUP_PAUSE: Duration = Duration::from_millis(250);
+
+/// Pages per read. This is a few megabytes, and short enough not to pin the write-ahead log.
+const PAGES_MAX: u32 = 16;
+
+/// Replaced files that one round destroys, so that a deleted domain does not hold up the next backup.
+const DISCARDED_MAX: usize = 64;
+
+/// The last complete backup of a key since this node started.
+pub(super) struct CompleteBackup {
+    /// Digests of its file and of its pages.
+    files: HashSet<Digest>,
+    /// IDs of the keys in the HSM that have a backup copy in the store.
+    copies: Vec<[u8; 16]>,
+    /// The keys in the HSM that have no backup copy.
+    pub without_copy: Vec<String>,
+    /// Whether all copies are for the present recovery key.
+    pub recovery_key_check: Result<(), RecoveryError>,
+    /// The time up to which a manifest has covered the key.
+    pub complete_at: Option<UnixMillis>,
+}
+
+pub(super) struct BackupWriter {
+    pub node: Arc<Node>,
+    pub machine: Machine,
+    pub tracked: Vec<TrackedKey>,
+    pub complete: HashMap<KeyName, CompleteBackup>,
+    /// Why the last round has failed.
+    pub fault: Option<String>,
+    /// Keys with files that are newer than their last complete backup.
+    behind: HashSet<KeyName>,
+    verified: HashSet<[u8; 16]>,
+    /// The generation number of the next manifest, once it is stored.
+    next_generation: Option<u64>,
+    /// The last manifest written since this node started: its file's digest, and its keys.
+    published: Option<(Digest, BTreeMap<KeyName, Digest>)>,
+}
+
+/// Backs up until the runtime ends.
+pub async fn maintain(node: Arc<Node>) {
+    let mut writer = BackupWriter {
+        machine: Machine::new(node.boot.cluster.clone(), node.name().clone(), node.hsm.identity()),
+        node: node.clone(),
+        tracked: Vec::new(),
+        complete: HashMap::new(),
+        fault: None,
+        behind: HashSet::new(),
+        verified: HashSet::new(),
+        next_generation: None,
+        published: None,
+    };
+    node.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], 0.0);
+    let mut waiting = Vec::new();
+    loop {
+        // Collect the waiting requests before the round reads the store, so that the round includes their changes.
+        waiting.extend(node.hsm_backups.take_waiting());
+        waiting.retain(|(_, reply): &Waiter| !reply.is_closed());
+        let outcome = writer.round(&mut waiting).await;
+        let fault = outcome.as_ref().err().map(|error| format!("{error:#}"));
+        if fault.is_some() && fault != writer.fault {
+            tracing::error!(fault, "KEKs, token domains and HSM keys are not being backed up");
+        }
+        writer.fault = fault;
+        status::report(&writer);
+        node.metrics.count_round(Task::HsmBackup);
+        let pause = outcome.inspect_err(|_| waiting.clear()).unwrap_or(timings().hsm_backup);
+        let _late = tokio::time::timeout(pause, node.hsm_backups.wake.notified()).await;
+    }
+}
+
+impl BackupWriter {
+    /// Runs one backup round. Returns the pause before the next.
+    async fn round(&mut self, waiting: &mut Vec<Waiter>) -> anyhow::Result<Duration> {
+        let (node, started_at) = (self.node.clone(), now());
+        if node.backups.target().is_none() {
+            return Ok(timings().hsm_backup);
+        }
+        ensure!(node.backups.inventory().fault.is_none(), "the backup directory is unusable");
+        if !node.backups.inventory().listed {
+            return Ok(CLEANUP_PAUSE);
+        }
+        self.check_not_newer_than_store().await?;
+        let present: HashSet<Digest> = self.own_files().map(|stored| stored.digest).collect();
+        self.tracked = node.vaults.store.tracked_keys()?;
+        for key in self.tracked.clone() {
+            if key.needs_maintenance {
+                record(&node, BackupWrite::Maintain(key.name.clone())).await?;
+            }
+            let is_present = self.complete.get(&key.name).is_some_and(|complete| complete.files.is_subset(&present));
+            if key.changed || key.needs_maintenance || !is_present || self.behind.contains(&key.name) {
+                self.save(&key.name, &present).await.with_context(|| format!("cannot back up `{}`", key.name))?;
+            }
+        }
+        self.tracked = node.vaults.store.tracked_keys()?;
+        self.publish(&present).await?;
+        self.record_complete(started_at).await?;
+        if !waiting.is_empty() {
+            status::report(self);
+        }
+        for (_, reply) in waiting.extract_if(.., |(name, _)| !self.behind.contains(name)) {
+            let _gone = reply.send(());
+        }
+        let more = self.discard_replaced().await?;
+        let outdated = more || self.tracked.iter().any(|key| key.needs_maintenance);
+        node.metrics.set(&names::HSM_BACKUP_OUTDATED, &[], f64::from(u8::from(outdated)));
+        Ok(match (more || !self.behind.is_empty(), outdated) {
+            (true, _) => Duration::ZERO,
+            (false, true) => CLEANUP_PAUSE,
+            (false, false) => timings().hsm_backup,
+        })
+    }
+
+    /// Whether this machine has written a file, under its present recovery key.
+    pub fn owns(&self, stored: &StoredBackup) -> bool {
+        self.machine.matches_label(&stored.label) && Some(stored.recovery_key) == self.node.backups.key_id()
+    }
+
+    fn own_files(&self) -> impl Iterator<Item = StoredBackup> {
+        self.node.backups.files().into_iter().filter(|stored| self.owns(stored))
+    }
+
+    /// Fails if the backup directory is newer than the store, because it then holds the only copy of data that the
+    /// store has lost. Key files carry the generation too, so a missing or unreadable manifest does not hide this.
+    async fn check_not_newer_than_store(&self) -> anyhow::Result<()> {
+        let manifest = self.node.backups.find(&self.machine.manifest_label());
+        if manifest.as_ref().zip(self.published.as_ref()).is_some_and(|(stored, (last, _))| stored.digest == *last) {
+            return Ok(());
+        }
+        let of_keys = self.own_files().filter(|stored| !matches!(stored.label.kind, Kind::Manifest | Kind::Cards));
+        let mut generation = of_keys.map(|stored| stored.label.version).max().unwrap_or(0);
+        if let Some(stored) = manifest {
+            let file = backup::with_backup_dir(&self.node, move |_, target| Ok(target.backup_dir.read(&stored.file)?)).await?;
+            generation = generation.max(Manifest::verify(&file).map_or(0, |(_, manifest)| manifest.generation));
+        }
+        ensure!(
+            generation <= self.node.vaults.store.backup_generation()?,
+            "the backup is newer than this node's database and was left unchanged: restore it on a new machine, or \
+             give this node an empty backup directory to continue without the later changes"
+        );
+        Ok(())
+    }
+
+    /// Writes a key's changed pages, and then the key file if no changed pages remain.
+    async fn save(&mut self, name: &KeyName, present: &HashSet<Digest>) -> anyhow::Result<()> {
+        self.behind.insert(name.clone());
+        let (node, key_name) = (self.node.clone(), name.clone());
+        let unsaved = tokio::task::spawn_blocking(move || node.vaults.store.unsaved(&key_name, PAGES_MAX)).await??;
+        let mut pages = Vec::new();
+        for (number, changes, page) in unsaved.pages {
+            let draft = self.machine.page_draft(name, number, &page, &mut fresh_rng());
+            pages.push((number, SavedFile { digest: backup::store(&self.node, draft).await?.digest, changes }));
+        }
+        let mut complete = None;
+        if let Some((changes, mut image)) = unsaved.key {
+            let is_lost =
+                |page: &&PageRef| !Digest::from_slice(&page.digest).is_some_and(|file| present.contains(&file));
+            let lost: Vec<u32> = image.pages.iter().filter(is_lost).map(|page| page.number).collect();
+            if lost.is_empty() {
+                let written =
+                    pages.iter().map(|(number, file)| PageRef { number: *number, digest: file.digest.0.to_vec() });
+                image.pages.extend(written);
+                image.pages.sort_by_key(|page| page.number);
+                complete = Some(self.write_key(image, changes).await?);
+            } else {
+                tracing::warn!(key = %name, pages = lost.len(), "the backup directory is missing pages of cards; writing them again");
+                record(&self.node, BackupWrite::Lost { name: name.clone(), pages: lost }).await?;
+            }
+        }
+        let (key, complete) = complete.unzip();
+        record(&self.node, BackupWrite::Saved { name: name.clone(), pages, key }).await?;
+        if let Some(complete) = complete {
+            self.complete.insert(name.clone(), complete);
+            self.behind.remove(name);
+        }
+        Ok(())
+    }
+
+    async fn write_key(&mut self, image: KeyImage, changes: u64) -> anyhow::Result<(SavedFile, CompleteBackup)> {
+        let record = HsmKeyRecord::from_bytes(&image.record)?;
+        let copies = image.copies.iter().filter_map(|copy| copy.object.as_slice().try_into().ok()).collect();
+        let (generation, recovery_key) = (self.generation().await?, self.node.backups.key_id().context("no recovery key")?);
+        let draft = self.machine.key_draft(&record, &image, generation, recovery_key, &mut fresh_rng());
+        let (without_copy, recovery_key_check) = (hsm_backup::keys_without_backup(&image), hsm_backup::check_recovery_key(&image, recovery_key));
+        let digest = backup::store(&self.node, draft).await?.digest;
+        let files = image.pages.iter().filter_map(|page| Digest::from_slice(&page.digest)).chain([digest]).collect();
+        let complete_at = self.complete.get(&record.name).and_then(|before| before.complete_at);
+        Ok((SavedFile { digest, changes }, CompleteBackup { files, copies, without_copy, recovery_key_check, complete_at }))
+    }
+
+    /// The generation number of the next manifest. It is stored before any file uses it, so a file with a higher number
+    /// is newer than the store.
+    async fn generation(&mut self) -> anyhow::Result<u64> {
+        if let Some(next) = self.next_generation {
+            return Ok(next);
+        }
+        let next = self.node.vaults.store.backup_generation()?.saturating_add(1);
+        record(&self.node, BackupWrite::Generation(next)).await?;
+        Ok(*self.next_generation.insert(next))
+    }
+
+    /// Writes the manifest, unless the backup directory already has the current one.
+    async fn publish(&mut self, present: &HashSet<Digest>) -> anyhow::Result<()> {
+        let keys: BTreeMap<_, _> = self.tracked.iter().filter_map(|key| Some((key.name.clone(), key.file?))).collect();
+        let is_present = self.published.as_ref().is_some_and(|(file, listed)| present.contains(file) && *listed == keys);
+        if is_present || self.tracked.is_empty() {
+            return Ok(());
+        }
+        let generation = self.generation().await?;
+        self.next_generation = None;
+        let manifest = Manifest { generation, created_at: now(), keys };
+        let draft = self.machine.manifest_draft(&manifest, self.node.boot.key(), self.node.boot.cert());
+        self.published = Some((backup::store(&self.node, draft).await?.digest, manifest.keys));
+        Ok(())
+    }
+
+    /// Records what the manifest covers: new keys in the HSM, and all changes before `started_at`.
+    async fn record_complete(&mut self, started_at: UnixMillis) -> anyhow::Result<()> {
+        let copies = self.complete.values().flat_map(|complete| &complete.copies);
+        let new: Vec<_> = copies.filter(|object| !self.verified.contains(*object)).copied().collect();
+        if !new.is_empty() {
+            record(&self.node, BackupWrite::Verified(new.clone())).await?;
+            self.verified.extend(new);
+        }
+        for (_, complete) in self.complete.iter_mut().filter(|(name, _)| !self.behind.contains(*name)) {
+            complete.complete_at = Some(started_at);
+        }
+        if self.behind.is_empty() {
+            self.node.hsm_backups.record_complete(started_at);
+        }
+        Ok(())
+    }
+
+    /// Destroys files that the manifest no longer references. Returns whether more may remain.
+    async fn discard_replaced(&self) -> anyhow::Result<bool> {
+        let is_replaced = |stored: &StoredBackup| {
+            let name = KeyName::parse(&stored.label.name).ok().filter(|name| !self.behind.contains(name));
+            let complete = name.and_then(|name| self.complete.get(&name));
+            stored.label.kind != Kind::Manifest && complete.is_some_and(|complete| !complete.files.contains(&stored.digest))
+        };
+        let replaced: Vec<StoredBackup> = self.own_files().filter(is_replaced).take(DISCARDED_MAX).collect();
+        let more = replaced.len() == DISCARDED_MAX;
+        for stored in replaced {
+            backup::discard(&self.node, stored.file).await?;
+        }
+        Ok(more)
+    }
+}

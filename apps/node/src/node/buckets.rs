@@ -1,0 +1,116 @@
+//! Cache of the reservations and remaining budget of limit buckets. A busy bucket has thousands of reservations, which
+//! each voter would otherwise read from the store for every request. The cache is only advisory: the store decides, in
+//! its own transaction.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tally_domain::reservation::{Claimant, Reservations, BucketLedger};
+use tally_domain::ports::store::{WriteBatch, Store, StoreError, Write};
+use tally_domain::{Charge, BucketId, UnixMillis};
+use tally_signer::reservations::FreeBudget;
+
+/// Maximum cached buckets. A per-destination limit may have more, which are reread on demand.
+const BUCKETS_MAX: usize = 256;
+
+/// The cached limit buckets.
+#[derive(Default)]
+pub struct BucketCache(Mutex<HashMap<BucketId, CachedBucket>>);
+
+/// A limit bucket's reservations, and its remaining budget once a leader has searched it.
+struct CachedBucket {
+    state: BucketLedger,
+    budget: Option<FreeBudget>,
+}
+
+/// The reservations in a write batch, to be added to the cache once the batch is durable.
+pub struct BatchReservations(Vec<(Claimant, Reservations)>);
+
+impl BucketCache {
+    /// Calls `read` with a bucket's reservations.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn with_bucket<T>(
+        &self,
+        store: &dyn Store,
+        bucket: BucketId,
+        read: impl FnOnce(&BucketLedger) -> T,
+    ) -> Result<T, StoreError> {
+        Ok(read(&get_or_load(&mut self.lock(), store, bucket)?.state))
+    }
+
+    /// Calls `read` with a bucket's reservations and its remaining budget at `at`.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn with_budget<T>(
+        &self,
+        store: &dyn Store,
+        charge: &Charge,
+        at: UnixMillis,
+        read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
+    ) -> Result<T, StoreError> {
+        let mut buckets = self.lock();
+        let CachedBucket { state, budget } = get_or_load(&mut buckets, store, charge.bucket)?;
+        let mut free =
+            budget.take().filter(|budget| budget.is_valid_for(charge, at)).unwrap_or_else(|| FreeBudget::of(state, charge, at));
+        free.advance(state, at);
+        Ok(read(state, budget.insert(free)))
+    }
+
+    /// Adds the reservations of a durable write batch to the cache.
+    pub fn apply(&self, reserved: BatchReservations) {
+        let mut buckets = self.lock();
+        for (by, reservations) in reserved.0 {
+            for reservation in reservations.buckets() {
+                let Some(CachedBucket { state, budget }) = buckets.get_mut(&reservation.bucket()) else { continue };
+                match state.evaluate(&by, reservation, reservations.issued_at()) {
+                    Ok(voted) => {
+                        state.record(voted.clone(), reservation.window_ms());
+                        budget.iter_mut().for_each(|budget| budget.record(&voted));
+                    }
+                    // The store accepted a reservation that the cache would reject. The cache is wrong, so the bucket
+                    // must be reread.
+                    Err(_) => drop(buckets.remove(&reservation.bucket())),
+                }
+            }
+        }
+    }
+
+    /// Empties the cache. Call this after writing reservations that are not this node's own votes.
+    pub fn clear(&self) {
+        self.lock().clear();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<BucketId, CachedBucket>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns a bucket from the cache or the store. The caller holds the cache's lock, so that a reservation written
+/// during the read is added afterwards and not missed.
+fn get_or_load<'a>(
+    buckets: &'a mut HashMap<BucketId, CachedBucket>,
+    store: &dyn Store,
+    bucket: BucketId,
+) -> Result<&'a mut CachedBucket, StoreError> {
+    if buckets.len() >= BUCKETS_MAX && !buckets.contains_key(&bucket) {
+        buckets.clear();
+    }
+    Ok(match buckets.entry(bucket) {
+        Entry::Occupied(cached) => cached.into_mut(),
+        Entry::Vacant(vacant) => vacant.insert(CachedBucket { state: store.bucket(&bucket)?, budget: None }),
+    })
+}
+
+impl BatchReservations {
+    /// Collects the reservations in a write batch.
+    pub fn of(batch: &WriteBatch) -> Self {
+        let reservations = batch.writes.iter().filter_map(|write| match write {
+            Write::ReserveBudget { claimant: by, reservations, .. } => Some((by.clone(), reservations.clone())),
+            _ => None,
+        });
+        Self(reservations.collect())
+    }
+}

@@ -1,0 +1,185 @@
+//! The request pipeline: verify the intent, evaluate the policy (including approvals), reserve limit budget, do the
+//! work, record the outcome, respond. [`run`] drives it for every action except threshold signing. Each action supplies
+//! an admission function and its [`Work`].
+
+pub mod majority;
+mod verify;
+mod running;
+
+pub use verify::{Call, Request};
+pub use running::RunningRequest;
+
+use crate::approval;
+use crate::limits::home;
+use crate::net::deadline;
+use crate::node::Node;
+use crate::request::{self, decisions};
+use running::UnloggedPermit;
+use std::sync::Arc;
+use std::time::Duration;
+use tally_domain::{Intent, Reason, Refusal, SecretBytes};
+use tally_signer::admit::VerifiedIntent;
+use tally_signer::request::{Operation, Permit, ClearedPermit};
+use tokio::sync::MutexGuard;
+
+/// The time limit of work that must not be cut off halfway.
+pub const UNLIMITED: Duration = Duration::MAX;
+
+/// The outcome of admission: the permit, and the work with everything that admission has read for it.
+pub type Admitted<W> = Result<(Permit<<W as Work>::Operation>, W), Refusal>;
+
+/// The lock of an action whose requests run one at a time.
+pub type ActionLock<'a> = Option<MutexGuard<'a, ()>>;
+
+/// A response that may contain a secret.
+pub struct Reply {
+    /// The encoded response without the secret.
+    pub message: Vec<u8>,
+    /// A plaintext or a card number, which no node stores.
+    pub secret: Option<SecretBytes>,
+}
+
+/// The point at which a permit is written to the audit log.
+#[derive(PartialEq, Eq)]
+pub enum LogPermit {
+    /// In its own write batch, before the work.
+    First,
+    /// In the write batch that records the outcome, which saves a wait for the disk. Only for work that has no side
+    /// effects before that write. A permit with limit charges is still logged first, because other nodes vote on it.
+    WithOutcome,
+}
+
+/// The work of one action at this node.
+pub trait Work: Sized + Send {
+    /// The action in the form that the policy evaluates.
+    type Operation: Operation + Send + Sync;
+    /// The answer to the client.
+    type Response;
+
+    /// Longest time for one request, all waits included.
+    const TIME_MAX: Duration;
+    /// The point at which the permit is written to the audit log.
+    const LOG_PERMIT: LogPermit = LogPermit::First;
+
+    /// Readies the state that the decision reads: fetches it from peers, or locks it until the request ends.
+    fn prepare<'a>(_node: &'a Arc<Node>, _intent: &Intent) -> impl Future<Output = ActionLock<'a>> + Send {
+        async { None }
+    }
+
+    /// Returns the response to a repeated intent that completed earlier with this `result`. With `None`, the request is
+    /// decided and executed again: secrets are not stored, and the client may have lost the right to see them.
+    fn repeat(node: &Node, intent: &Intent, result: &[u8]) -> Result<Option<Self::Response>, Refusal>;
+
+    /// Does the work, records the outcome with [`RunningRequest::record`], and returns the response.
+    fn work(
+        self,
+        node: &Arc<Node>,
+        started: ClearedPermit<Self::Operation>,
+        running: &RunningRequest,
+    ) -> impl Future<Output = Result<Self::Response, Refusal>> + Send;
+
+    /// Whether this error from the work is a denial, which is logged, rather than a failure.
+    fn is_refusal(_reason: Reason) -> bool {
+        false
+    }
+}
+
+/// Carries out a client's request. `admit` checks it and asks policy; its last argument is the stored result, if the
+/// same intent was completed before. `admit` is dropped with the decision, and with it any secret input that it owns.
+///
+/// # Errors
+/// A [`Refusal`]; `HOME_NODE` when the request is for another node: this node then logs nothing.
+pub async fn run<W: Work>(
+    request: Request,
+    admit: impl FnMut(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+) -> Result<W::Response, Refusal> {
+    let node = &request.node.clone();
+    let stages = async {
+        let intent = request.opened.intent();
+        let guard = node.inflight.take(&intent.tenant, intent.request_id).await;
+        deadline::check()?;
+        let _turn = W::prepare(node, intent).await;
+        let previous_result = request.or_log(request::stored_result(node, &request.opened)).await?;
+        // The owner replica checks a follower's work when it commits the write batch. A repeated response has no write
+        // batch, so only the owner may serve it.
+        previous_result.iter().try_for_each(|_| node.check_owner())?;
+        if let Some(result) = &previous_result
+            && let Some(response) = W::repeat(node, intent, result)?
+        {
+            return Ok(response);
+        }
+        let (permit, work) = decide(&request, previous_result.as_deref(), admit).await?;
+        let (started, unlogged) = reserve_limits(&request, permit, W::LOG_PERMIT).await?;
+        let was_approved = !started.approvals().is_empty();
+        let running = RunningRequest { request, previous_result, unlogged, was_approved, guard: Arc::new(guard) };
+        let refusal = match work.work(node, started, &running).await {
+            Err(refusal) if W::is_refusal(refusal.reason) => refusal,
+            outcome => return outcome,
+        };
+        Err(running.log_refusal(refusal).await)
+    };
+    tokio::time::timeout(W::TIME_MAX, stages).await.unwrap_or_else(|_| Err(Reason::Deadline.into()))
+}
+
+/// Decides the request with the approvals that this node has. A request that lacks approvals becomes pending. Other
+/// denials are logged.
+async fn decide<W: Work>(
+    Request { node, opened, origin }: &Request,
+    previous_result: Option<&[u8]>,
+    mut admit: impl FnMut(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+) -> Admitted<W> {
+    let admitted = if W::Operation::SUPPORTS_APPROVAL {
+        approval::decide_with_approvals(node, opened, |opened| admit(node, opened, previous_result)).await
+    } else {
+        admit(node, opened.clone(), previous_result)
+    };
+    // A completed request cannot become pending again, so a denial now is final.
+    let may_need_approval = W::Operation::SUPPORTS_APPROVAL && previous_result.is_none();
+    match admitted {
+        Ok(admitted) => Ok(admitted),
+        // A follower's state may be stale, so the owner replica decides again.
+        Err(refusal) if node.check_owner().is_err() => Err(refusal),
+        Err(refusal) if refusal.reason == Reason::HomeNode => Err(refusal),
+        Err(refusal) if may_need_approval => Err(approval::queue_or_refuse(node, opened, origin.clone(), refusal).await),
+        Err(refusal) => Err(decisions::log_refusal(node, opened, origin.clone(), refusal).await),
+    }
+}
+
+/// Logs the policy decision, unless that is deferred to the final write. Then reserves budget on every matching limit.
+async fn reserve_limits<A: Operation>(
+    Request { node, opened, origin }: &Request,
+    permit: Permit<A>,
+    log: LogPermit,
+) -> Result<(ClearedPermit<A>, Option<UnloggedPermit>), Refusal> {
+    let (work, summary) = (permit.work(), permit.summary(&node.bundle()));
+    if !work.charges().is_empty() || !permit.approvals().is_empty() {
+        node.check_owner()?;
+    }
+    if log == LogPermit::WithOutcome && work.charges().is_empty() {
+        let unlogged = UnloggedPermit { rule: permit.rule().into(), summary };
+        return Ok((permit.start_uncharged()?, Some(unlogged)));
+    }
+    home::log_permit(node, opened, origin.clone(), work, &summary).await?;
+    let clearance = match home::certify(node, opened, work, permit.operation().home_facts()).await {
+        Ok(clearance) => clearance,
+        Err(refusal) => return Err(home::log_refusal(node, opened, origin.clone(), refusal, work).await),
+    };
+    home::log_budget_available(node, opened, origin, work, &summary).await?;
+    Ok((permit.start(clearance)?, None))
+}
+
+/// Takes part in a request that another node leads, for an action that limits do not count: logs this node's own
+/// decision, and the approvals that it rests on.
+///
+/// # Errors
+/// A [`Refusal`].
+pub async fn join<W: Work>(
+    request: &Request,
+    admit: impl FnOnce(&Node, VerifiedIntent, Option<&[u8]>) -> Admitted<W>,
+) -> Result<ClearedPermit<W::Operation>, Refusal> {
+    let Request { node, opened, origin } = request;
+    let (permit, _) = request.or_log(admit(node, opened.clone(), None)).await?;
+    home::log_permit(node, opened, origin.clone(), permit.work(), &permit.summary(&node.bundle())).await?;
+    approval::store_approvals(node, opened, permit.approvals()).await?;
+    permit.start_uncharged()
+}

@@ -1,0 +1,82 @@
+//! Verifies an incoming request, which comes directly from a client or is forwarded by a leader.
+
+use crate::node::Node;
+use crate::node::inflight::Guard;
+use crate::request::{self, decisions};
+use std::sync::Arc;
+use tally_audit::event::Origin;
+use tally_domain::dsse::Envelope;
+use tally_domain::{Action, ClientId, NodeName, Reason, Refusal};
+use tally_proto::v1;
+use tally_signer::admit::VerifiedIntent;
+
+/// A client's call, with a signed message that is not yet verified.
+#[derive(Clone)]
+pub struct Call {
+    /// The node that is called.
+    pub node: Arc<Node>,
+    /// The client that TLS has identified.
+    pub client: ClientId,
+    /// The signed message.
+    pub envelope: Envelope,
+}
+
+impl Call {
+    /// Verifies the caller's intent, which must be for `action`.
+    ///
+    /// # Errors
+    /// As [`decisions::verify_intent`]; `MALFORMED`. The refusal is logged.
+    pub async fn verify(self, action: Action) -> Result<Request, Refusal> {
+        let request = self.verify_any().await?;
+        if request.opened.intent().action == action {
+            return Ok(request);
+        }
+        request.or_log(Err(Refusal::malformed("action"))).await
+    }
+
+    /// Verifies the caller's intent, for a call that serves several actions.
+    ///
+    /// # Errors
+    /// As [`decisions::verify_intent`].
+    pub async fn verify_any(self) -> Result<Request, Refusal> {
+        let (opened, origin) = decisions::verify_intent(&self.node, self.client, self.envelope).await?;
+        Ok(Request { node: self.node, opened, origin })
+    }
+}
+
+/// A request whose signature this node has checked.
+pub struct Request {
+    /// This node.
+    pub node: Arc<Node>,
+    /// The intent.
+    pub opened: VerifiedIntent,
+    /// Its sender, for the log.
+    pub origin: Origin,
+}
+
+impl Request {
+    /// Verifies an intent that a leader has forwarded, and takes the request's in-flight lock.
+    ///
+    /// # Errors
+    /// As [`request::verify`]; `CONTENTION` when another task has the request: two leaders must not wait for each other.
+    pub async fn from_leader(
+        node: &Arc<Node>,
+        leader: NodeName,
+        intent: Option<v1::Envelope>,
+    ) -> Result<(Self, Guard), Refusal> {
+        let origin = Origin::Peer(leader);
+        let opened = request::verify_forwarded(node, intent, &origin).await?;
+        let intent = opened.intent();
+        tracing::Span::current().record("request", intent.request_id.to_string());
+        let guard = node.inflight.try_take(&intent.tenant, intent.request_id).ok_or(Reason::Contention)?;
+        Ok((Self { node: node.clone(), opened, origin }, guard))
+    }
+
+    /// Returns the outcome, and logs it first if it is an error.
+    pub(super) async fn or_log<T>(&self, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+        match outcome {
+            Ok(value) => Ok(value),
+            Err(refusal) => Err(decisions::log_refusal(&self.node, &self.opened, self.origin.clone(), refusal).await),
+        }
+    }
+}

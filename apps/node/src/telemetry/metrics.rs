@@ -1,0 +1,174 @@
+//! The node's metrics. Counting takes a lock for nanoseconds; gauges are read when a collector asks.
+
+pub mod names;
+pub mod hsm;
+
+use crate::timings::Task;
+use names::{Kind, Metric, TABLE};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::Registry;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+/// Most series of one metric; further ones are counted together. Labels come from closed lists, the roster and the
+/// bundle, so that only many changes of bundles can reach this.
+const SERIES_MAX: usize = 2_000;
+
+/// The value of labels beyond [`SERIES_MAX`].
+const OTHER: &str = "other";
+
+/// Histogram buckets in seconds, from the duration of one HSM signature to the longest wait of a client.
+const BUCKETS: [f64; 14] = [0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.25, 0.5, 1.0, 4.0, 20.0];
+
+type Labels = Vec<(&'static str, String)>;
+type Constructor<M> = fn() -> M;
+
+/// All metrics of one node.
+pub struct Metrics {
+    registry: Registry,
+    counters: HashMap<&'static str, Series<Counter>>,
+    gauges: HashMap<&'static str, Series<Gauge<f64, AtomicU64>>>,
+    seconds: HashMap<&'static str, Series<Histogram>>,
+    stages: Mutex<BTreeMap<(String, String), StageTotal>>,
+}
+
+/// Number and total time of a stage's runs so far, which cannot be read back from a histogram.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StageTotal {
+    /// Number of runs.
+    pub count: u64,
+    /// Their total time.
+    pub time: Duration,
+}
+
+/// All series of one metric.
+struct Series<M> {
+    family: Family<Labels, M, Constructor<M>>,
+    count: AtomicUsize,
+}
+
+impl<M: Clone> Series<M> {
+    fn new(make: Constructor<M>) -> Self {
+        Self { family: Family::new_with_constructor(make), count: AtomicUsize::new(0) }
+    }
+
+    fn with_labels(&self, metric: &Metric, values: &[&str]) -> M {
+        let named = |label_values: &[&str]| metric.labels.iter().copied().zip(label_values.iter().map(|v| (*v).to_owned())).collect();
+        let labels: Labels = named(values);
+        if let Some(existing) = self.family.get(&labels) {
+            return existing.clone();
+        }
+        if self.count.fetch_add(1, Ordering::Relaxed) < SERIES_MAX {
+            return self.family.get_or_create_owned(&labels);
+        }
+        self.family.get_or_create_owned(&named(&vec![OTHER; metric.labels.len()]))
+    }
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        let (mut registry, mut counters, mut gauges) = (Registry::default(), HashMap::new(), HashMap::new());
+        let mut seconds = HashMap::new();
+        for metric in TABLE {
+            // The library appends a counter's `_total` suffix and the help text's full stop.
+            let (name, help) = (metric.name.trim_end_matches("_total"), metric.help.trim_end_matches('.'));
+            match metric.kind {
+                Kind::Counter => {
+                    let series = Series::new(Counter::default as Constructor<_>);
+                    registry.register(name, help, series.family.clone());
+                    counters.insert(metric.name, series);
+                }
+                Kind::Gauge => {
+                    let series = Series::new(Gauge::default as Constructor<_>);
+                    registry.register(name, help, series.family.clone());
+                    gauges.insert(metric.name, series);
+                }
+                Kind::Seconds => {
+                    let series = Series::new((|| Histogram::new(BUCKETS)) as Constructor<_>);
+                    registry.register(name, help, series.family.clone());
+                    seconds.insert(metric.name, series);
+                }
+            }
+        }
+        Self { registry, counters, gauges, seconds, stages: Mutex::default() }
+    }
+}
+
+impl Metrics {
+    /// Adds one to a counter.
+    pub fn count(&self, metric: &Metric, labels: &[&str]) {
+        self.add(metric, labels, 1);
+    }
+
+    /// Counts a completed round of a background task.
+    pub fn count_round(&self, task: Task) {
+        self.count(&names::BACKGROUND_ROUNDS, &[task.label()]);
+    }
+
+    /// Adds `n` to a counter. Adding 0 makes the series appear, so that a rate over it is right from the first event.
+    pub fn add(&self, metric: &Metric, labels: &[&str], n: u64) {
+        if let Some(series) = self.counters.get(metric.name) {
+            series.with_labels(metric, labels).inc_by(n);
+        }
+    }
+
+    /// Raises a counter to a total that is counted elsewhere.
+    pub fn raise_to(&self, metric: &Metric, labels: &[&str], total: u64) {
+        if let Some(series) = self.counters.get(metric.name) {
+            series.with_labels(metric, labels).inner().fetch_max(total, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets a gauge.
+    pub fn set(&self, metric: &Metric, labels: &[&str], value: f64) {
+        if let Some(series) = self.gauges.get(metric.name) {
+            series.with_labels(metric, labels).set(value);
+        }
+    }
+
+    /// Adds to a gauge, or subtracts from it.
+    pub fn adjust(&self, metric: &Metric, labels: &[&str], by: f64) {
+        if let Some(series) = self.gauges.get(metric.name) {
+            series.with_labels(metric, labels).inc_by(by);
+        }
+    }
+
+    /// Adds a duration to a histogram.
+    pub fn observe(&self, metric: &Metric, labels: &[&str], time: Duration) {
+        if let Some(series) = self.seconds.get(metric.name) {
+            series.with_labels(metric, labels).observe(time.as_secs_f64());
+        }
+        if let [session, stage] = labels
+            && metric.name == names::STAGE_SECONDS.name
+        {
+            let mut stages = self.stages.lock().unwrap_or_else(PoisonError::into_inner);
+            let total = stages.entry(((*session).to_owned(), (*stage).to_owned())).or_default();
+            (total.count, total.time) = (total.count.saturating_add(1), total.time.saturating_add(time));
+        }
+    }
+
+    /// Number and total time of the runs of each stage, by session and stage.
+    pub fn stages(&self) -> BTreeMap<(String, String), StageTotal> {
+        self.stages.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// All metrics as text (OpenMetrics).
+    pub fn render(&self) -> String {
+        let mut text = String::new();
+        // Writing to a string does not fail.
+        let _ = prometheus_client::encoding::text::encode(&mut text, &self.registry);
+        // The library writes `{}` for an empty label set, which some parsers reject.
+        let bare = TABLE.iter().filter(|metric| metric.labels.is_empty());
+        let endings = ["", "_sum", "_count"];
+        let names = bare.flat_map(|metric| endings.map(|ending| format!("{}{ending}", metric.name)));
+        names.fold(text, |text, name| text.replace(&format!("\n{name}{{}} "), &format!("\n{name} ")))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,187 @@
+//! Uses a backup's keys in software as an HSM would, and compares the results with the node's records.
+
+use anyhow::{Context as _, ensure};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::hmac;
+use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrap as _, KeyWrapPadded as _};
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P256K1_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, RSA_PSS_SHA256,
+    RsaKeyPair,
+};
+use std::collections::BTreeMap;
+use tally_domain::ports::store::hsm_backup::{CardImage, DomainImage};
+use tally_domain::token::{DataKeyNumber, CardToken, TokenDomain};
+use tally_domain::{Digest, HsmScheme, Material, PublicKey, SecretBytes};
+use tally_recovery::hsm_backup::{KeyFile, Reader};
+use tally_tokenization::bind::{data_key_aad, index_input, row_aad};
+use tally_tokenization::{DomainSpec, Pan};
+use zeroize::Zeroizing;
+
+/// AAD of a check value (docs/adr/0006).
+const CHECK_VALUE: &[u8] = b"tally/v1/kcv";
+
+/// A blob encrypted by a KEK starts with a version and the KEK's ID, and its plaintext starts with a digest
+/// (`hsm-adapter/src/seal.rs`).
+const BLOB_HEADER_BYTES: usize = 17;
+const BLOB_DIGEST_BYTES: usize = 32;
+
+/// The test message that an HSM key signs. No client message starts like this.
+const PROBE: &[u8] = b"tally/v1/backup-probe";
+
+/// Decrypted keys, by their object IDs in the HSM.
+type Keys = BTreeMap<Vec<u8>, SecretBytes>;
+
+/// Unwraps and uses every key copy in a key's file. Returns a description of the result.
+pub fn verify_keys(reader: &Reader<'_>, file: &KeyFile) -> anyhow::Result<String> {
+    let mut keys = Keys::new();
+    for copy in file.live.iter().filter_map(|key| file.image.copy_of(*key)) {
+        let decrypted = unwrap(&reader.decryptor.decrypt(&copy.carrier)?, &copy.wrapped);
+        keys.insert(copy.object.clone(), decrypted.context("a key cannot be unwrapped")?);
+    }
+    match (&file.record.material, &file.image.domain) {
+        _ if file.live.is_empty() => Ok("the key is retired or destroyed, and the backup holds no key material".into()),
+        (Material::Signing(public), _) => {
+            let Some(private) = keys.values().next() else { return Ok("the key record is readable".into()) };
+            check_key_pair(private, public)
+                .context("the private key does not produce valid signatures for the recorded public key")?;
+            Ok("the private key signs for the recorded public key".into())
+        }
+        (Material::Kek { .. }, _) => {
+            // An HSM that generates its own IVs cannot compute a check value, and records zeros.
+            for version in file.image.versions.iter().filter(|version| version.check_value != [0; 3]) {
+                let matches_check_value = |key| check_value(key).is_some_and(|tag| tag.starts_with(&version.check_value));
+                ensure!(
+                    keys.get(&version.object).is_none_or(matches_check_value),
+                    "version {} of the KEK does not match its recorded check value",
+                    version.number
+                );
+            }
+            Ok(format!("versions that decrypt and match their check values: {}", keys.len()))
+        }
+        (Material::Tokens { spec }, domain) => {
+            let domain = domain.as_ref().filter(|domain| Digest::of(&domain.record) == *spec);
+            cards(
+                reader,
+                file,
+                &Domain::open(
+                    domain
+                        .context("the token domain's specification is missing or does not match the recorded digest")?,
+                    &keys,
+                )?,
+            )
+        }
+    }
+}
+
+fn cards(reader: &Reader<'_>, file: &KeyFile, domain: &Domain) -> anyhow::Result<String> {
+    let (mut rows, mut decrypted) = (0_u64, 0_u64);
+    for page in reader.pages(file) {
+        for card in page?.cards {
+            let decrypts = domain
+                .decrypts(&card)
+                .with_context(|| format!("the record for card token {:?} fails verification", card.token))?;
+            (rows, decrypted) = (rows + 1, decrypted + u64::from(decrypts));
+        }
+    }
+    Ok(format!("rows: {rows}, with a card number that decrypts and matches its fingerprints: {decrypted}"))
+}
+
+/// The keys of a token domain, by version.
+struct Domain {
+    name: TokenDomain,
+    data_keys: BTreeMap<u32, LessSafeKey>,
+    index_keys: BTreeMap<u32, hmac::Key>,
+}
+
+impl Domain {
+    fn open(image: &DomainImage, keys: &Keys) -> anyhow::Result<Self> {
+        let name = DomainSpec::from_bytes(&image.record)?.domain;
+        let mut data_keys = BTreeMap::new();
+        for key in &image.data_keys {
+            let kek = image.keks.iter().find(|kek| Some(kek.number) == key.kek_version);
+            let kek = kek.and_then(|kek| Some((kek.strict, keys.get(&kek.object)?)));
+            let (Some((strict, kek)), Some(wrapped)) = (kek, &key.wrapped) else { continue };
+            let decrypted = if strict {
+                unwrap(kek, wrapped).and_then(|key| cipher(key.expose()))
+            } else {
+                let blob = wrapped.get(BLOB_HEADER_BYTES..).and_then(|blob| blob.split_at_checked(NONCE_LEN));
+                let (iv, sealed) = blob.context("a data key is truncated")?;
+                if has_long_iv(iv, sealed) {
+                    continue;
+                }
+                let aad = data_key_aad(&name, DataKeyNumber(key.number));
+                let framed = cipher(kek.expose()).and_then(|kek| decrypt(&kek, iv, aad, sealed));
+                framed.and_then(|framed| cipher(framed.expose().get(BLOB_DIGEST_BYTES..)?))
+            };
+            data_keys.insert(key.number, decrypted.with_context(|| format!("data key {} cannot be decrypted", key.number))?);
+        }
+        let index_keys = image.index_keys.iter().filter_map(|key| Some((key.number, keys.get(&key.object)?)));
+        let index_keys = index_keys.map(|(number, key)| (number, hmac::Key::new(hmac::HMAC_SHA256, key.expose())));
+        Ok(Self { name, data_keys, index_keys: index_keys.collect() })
+    }
+
+    /// Whether a row has a card number that can be decrypted here. Returns `None` if it should decrypt and verify but
+    /// does not.
+    fn decrypts(&self, card: &CardImage) -> Option<bool> {
+        let (Some(number), Some(iv), Some(sealed)) = (card.data_key, &card.iv, &card.sealed) else {
+            return Some(false);
+        };
+        let Some(key) = self.data_keys.get(&number).filter(|_| !has_long_iv(iv, sealed)) else { return Some(false) };
+        let aad = row_aad(&self.name, &CardToken::parse(&card.token).ok()?, DataKeyNumber(number));
+        let input = index_input(&self.name, &Pan::parse(decrypt(key, iv, aad, sealed)?.expose()).ok()?);
+        let mut fingerprints = card.fingerprints.iter().filter_map(|p| Some((self.index_keys.get(&p.index_key)?, p)));
+        fingerprints.all(|(key, stored)| hmac::verify(key, input.expose(), &stored.fingerprint).is_ok()).then_some(true)
+    }
+}
+
+/// Whether the HSM appended a 16-byte IV, which AWS-LC does not support.
+fn has_long_iv(iv: &[u8], sealed: &[u8]) -> bool {
+    sealed.last_chunk::<16>().is_some_and(|last| last.starts_with(iv))
+}
+
+/// Unwraps with AES-KWP or AES-KW, whichever the HSM used. Their check values differ (RFC 5649, 3).
+fn unwrap(kek: &SecretBytes, wrapped: &[u8]) -> Option<SecretBytes> {
+    let (kek, mut buffer) = (|| AesKek::new(&AES_256, kek.expose()).ok(), Zeroizing::new(vec![0; wrapped.len()]));
+    // RFC 3394, 2: at least two blocks and the check value.
+    wrapped.get(..24)?;
+    if let Ok(key) = kek()?.unwrap_with_padding(wrapped, &mut buffer) {
+        return Some(SecretBytes::new(key.to_vec()));
+    }
+    Some(SecretBytes::new(kek()?.unwrap(wrapped, &mut buffer).ok()?.to_vec()))
+}
+
+fn cipher(key: &[u8]) -> Option<LessSafeKey> {
+    UnboundKey::new(&AES_256_GCM, key).ok().map(LessSafeKey::new)
+}
+
+fn decrypt(key: &LessSafeKey, iv: &[u8], aad: Digest, sealed: &[u8]) -> Option<SecretBytes> {
+    let (nonce, mut bytes) = (Nonce::try_assume_unique_for_key(iv).ok()?, Zeroizing::new(sealed.to_vec()));
+    Some(SecretBytes::new(key.open_in_place(nonce, Aad::from(aad.0), &mut bytes).ok()?.to_vec()))
+}
+
+fn check_value(key: &SecretBytes) -> Option<Vec<u8>> {
+    let (nonce, mut tag) = (Nonce::assume_unique_for_key([0; NONCE_LEN]), Vec::new());
+    cipher(key.expose())?.seal_in_place_append_tag(nonce, Aad::from(CHECK_VALUE), &mut tag).ok().map(|()| tag)
+}
+
+fn check_key_pair(pkcs8: &SecretBytes, public: &PublicKey) -> Option<()> {
+    let (der, scheme, rng) = (pkcs8.expose(), public.scheme(), aws_lc_rs::rand::SystemRandom::new());
+    let ecdsa = |curve| {
+        let signature = EcdsaKeyPair::from_pkcs8(curve, der).ok()?.sign(&rng, PROBE).ok()?;
+        tally_domain::spki::low_s(scheme, signature.as_ref()).ok()
+    };
+    let signature = match scheme {
+        HsmScheme::EcdsaP256 => ecdsa(&ECDSA_P256_SHA256_FIXED_SIGNING)?,
+        HsmScheme::EcdsaSecp256k1 => ecdsa(&ECDSA_P256K1_SHA256_FIXED_SIGNING)?,
+        HsmScheme::Ed25519 => {
+            let signature = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?.sign(PROBE);
+            return public.verify(PROBE, signature.as_ref()).ok();
+        }
+        HsmScheme::Rsa3072 => {
+            let key = RsaKeyPair::from_pkcs8(der).ok()?;
+            let mut signature = vec![0; key.public_modulus_len()];
+            key.sign(&RSA_PSS_SHA256, &rng, PROBE, &mut signature).ok().map(|()| signature)?
+        }
+    };
+    public.verify(&Digest::of(PROBE).0, &signature).ok()
+}

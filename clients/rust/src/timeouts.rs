@@ -1,0 +1,33 @@
+//! Timeouts for the client's calls.
+
+use crate::liveness::ProbeTimeouts;
+use std::time::Duration;
+
+/// The timeouts of a call: per attempt, in total, and for failing over from a hung node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Timeouts {
+    pub(crate) attempt: Duration,
+    pub(crate) total: Duration,
+    pub(crate) probe: ProbeTimeouts,
+}
+
+impl Timeouts {
+    pub(crate) const fn new(attempt_s: u64, total_s: u64, probe: ProbeTimeouts) -> Self {
+        Self { attempt: Duration::from_secs(attempt_s), total: Duration::from_secs(total_s), probe }
+    }
+}
+
+/// Signing takes milliseconds, but a hung signer costs the leader a session timeout.
+pub(crate) const SIGN: Timeouts = Timeouts::new(20, 45, ProbeTimeouts::DEFAULT);
+
+/// Key generation is five rounds of heavy arithmetic at all nodes, and a disk write at each.
+pub(crate) const CREATE_KEY: Timeouts = Timeouts::new(90, 120, ProbeTimeouts::LONG);
+
+/// A freeze takes one disk write, and at most half a second to notify the other nodes.
+pub(crate) const FREEZE: Timeouts = Timeouts::new(15, 45, ProbeTimeouts::URGENT);
+
+/// To lift a freeze, or to change the policy, takes two calls to each node.
+pub(crate) const QUORUM_CALL: Timeouts = Timeouts::new(15, 45, ProbeTimeouts::DEFAULT);
+
+/// A read touches one node's own state.
+pub(crate) const READ: Timeouts = Timeouts::new(5, 15, ProbeTimeouts::DEFAULT);

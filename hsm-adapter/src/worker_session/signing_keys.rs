@@ -1,0 +1,65 @@
+//! Creates, uses and destroys clients' HSM signing keys.
+
+use super::{Attempt, WorkerSession};
+use crate::fault::Fault;
+use crate::keys::Key;
+use crate::signing_keys;
+use tally_domain::ports::hsm::{HsmError, ObjectId};
+use tally_domain::{Digest, HsmScheme, PublicKey, spki};
+
+/// Test message, signed with a new key pair to check that its keys match. No client message has this prefix.
+const PROBE: &[u8] = b"tally/v1/signing-probe";
+
+impl WorkerSession {
+    /// Creates a key, or finds the one that an earlier attempt created. Returns the public key, after checking that it
+    /// verifies a signature by the private key.
+    pub fn ensure_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<PublicKey, Fault> {
+        self.require_scheme(scheme)?;
+        self.create_key(Key::Signing(id, scheme), Attempt::Retry)?;
+        let public = {
+            let _changing = self.lock_exclusive()?;
+            signing_keys::read_public_key(self.session()?, id, scheme)?
+        };
+        self.check_key_pair(id, &public).map(|()| public)
+    }
+
+    pub(super) fn require_scheme(&self, scheme: HsmScheme) -> Result<(), Fault> {
+        if self.shared.capabilities.get().is_some_and(|c| !c.probed.schemes.has(scheme)) {
+            return Err(HsmError::Unsupported { detail: format!("{scheme} keys") }.into());
+        }
+        Ok(())
+    }
+
+    /// Fails unless the public key verifies a signature by the key in the HSM.
+    pub(super) fn check_key_pair(&self, id: ObjectId, public: &PublicKey) -> Result<(), Fault> {
+        let scheme = public.scheme();
+        let probe = match scheme {
+            HsmScheme::Ed25519 => PROBE.to_vec(),
+            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 | HsmScheme::Rsa3072 => Digest::of(PROBE).0.to_vec(),
+        };
+        let signature = self.sign_with(id, scheme, &probe)?;
+        public.verify(&probe, &signature).map_err(|_| invalid_signature())
+    }
+
+    /// Destroys the remaining objects of a key pair, the private key first.
+    pub fn destroy_signing(&self, id: ObjectId, scheme: HsmScheme) -> Result<(), Fault> {
+        self.destroy(Key::Signing(id, scheme), Attempt::Retry)?;
+        let _changing = self.lock_exclusive()?;
+        let session = self.session()?;
+        signing_keys::find_public_keys(session, id)?.into_iter().try_for_each(|public_key| Ok(session.destroy_object(public_key)?))
+    }
+
+    /// Signs. An ECDSA signature has two valid values of s, and an HSM may produce either. This returns the lower one.
+    pub fn sign_with(&self, id: ObjectId, scheme: HsmScheme, to_sign: &[u8]) -> Result<Vec<u8>, Fault> {
+        let signature = self
+            .with_key(Key::Signing(id, scheme), |session, handle| signing_keys::sign(session, handle, scheme, to_sign))?;
+        match scheme {
+            HsmScheme::EcdsaP256 | HsmScheme::EcdsaSecp256k1 => spki::low_s(scheme, &signature).map_err(|_| invalid_signature()),
+            HsmScheme::Ed25519 | HsmScheme::Rsa3072 => Ok(signature),
+        }
+    }
+}
+
+fn invalid_signature() -> Fault {
+    Fault::bad_result("C_Sign", "a signature that does not verify")
+}

@@ -1,0 +1,75 @@
+//! Checks restores from an older copy. The node's work between the copy and its next start is in other logs only. If
+//! operators have accepted the restore, this gap is reported as a warning; otherwise it counts as tampering.
+
+use super::Walk;
+use crate::event::Event;
+use crate::verify::omissions::CLOCK_SLACK_MS;
+use crate::verify::finding::{Problem, RestoreProblem};
+use crate::verify::warning::WarningKind;
+use tally_domain::boot::{BootCert, SignedMessage};
+use tally_domain::restored::{Acceptance, Start};
+use tally_domain::{NodeName, UnixMillis};
+
+/// A logged start of the node.
+struct Boot {
+    entry_index: u64,
+    start: Start,
+    /// The times of the previous entry and of the start entry.
+    between: (UnixMillis, UnixMillis),
+}
+
+/// The restores of a log.
+#[derive(Default)]
+pub(in crate::verify) struct Trace {
+    boots: Vec<Boot>,
+    /// Each peer that has accepted the node, with the period that the node has forgotten and the number of nodes then.
+    lost: Vec<(NodeName, (UnixMillis, UnixMillis), usize)>,
+}
+
+impl Trace {
+    /// Whether `time` falls in a period that the node lost in an accepted restore. The accepting peers and the node
+    /// itself must form a majority, which is the same rule that lets the node rejoin.
+    pub(in crate::verify) fn was_lost(&self, time: UnixMillis) -> bool {
+        let covering = self
+            .lost
+            .iter()
+            .filter(|(_, (from, to), _)| from.0 <= time.plus(CLOCK_SLACK_MS).0 && time.0 <= to.plus(CLOCK_SLACK_MS).0);
+        let nodes = covering.clone().map(|(.., nodes)| *nodes).min().unwrap_or(0);
+        let mut by: Vec<_> = covering.map(|(by, ..)| by).collect();
+        by.sort();
+        by.dedup();
+        !by.is_empty() && 2 * (by.len() + 1) > nodes
+    }
+
+    /// Returns the first start after the restore, which follows the last start that the accepting peer had seen. If
+    /// that peer knew no start by its key, returns the last start within the entries that the peer had seen.
+    fn restart(&self, accepted: &Acceptance) -> Option<&Boot> {
+        if accepted.starts.is_empty() {
+            return self.boots.iter().rfind(|boot| boot.entry_index < accepted.entries_seen);
+        }
+        let known = self.boots.iter().rposition(|boot| accepted.starts.contains(&boot.start));
+        self.boots.get(known.map_or(0, |known| known + 1))
+    }
+}
+
+impl Walk<'_> {
+    /// Records a start. `self.time` is still the time of the previous entry.
+    pub(super) fn started(&mut self, cert: &BootCert, event: &Event) {
+        let between = (self.time, event.time);
+        self.restores.boots.push(Boot { entry_index: self.entry_index, start: Start::of(cert), between });
+    }
+
+    pub(super) fn restore_accepted(&mut self, message: &SignedMessage) -> Result<(), Problem> {
+        let (by, accepted) = Acceptance::verify(message, self.roster).map_err(RestoreProblem::InvalidMessage)?;
+        if accepted.node != self.report.node {
+            return Err(RestoreProblem::OtherNode { claimed: accepted.node }.into());
+        }
+        let restart = self.restores.restart(&accepted);
+        let to = restart.map_or(self.entry_index, |boot| boot.entry_index);
+        if let Some(between) = restart.map(|boot| boot.between) {
+            self.restores.lost.push((by.clone(), between, self.roster.nodes.len()));
+        }
+        self.warn(WarningKind::Restored { to, by, seen: accepted.entries_seen });
+        Ok(())
+    }
+}

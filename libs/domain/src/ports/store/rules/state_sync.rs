@@ -1,0 +1,117 @@
+//! State sync rules. A new machine makes no commitment until enough peers have sent it theirs. After that, it makes no
+//! commitment that contradicts the synced state.
+
+use super::{Edit, Edits, Objections, Read, RequestRef, Tables, require, store, unchanged};
+use crate::inherited::InheritedRequest;
+use crate::reservation::VotedReservation;
+use crate::key::KeyRecord;
+use crate::ports::store::{ApprovalWrite, Conflict, FreezeWrite, StateSyncWrite, RetirementWrite, SyncedKeyName, Write};
+use crate::{Action, KeyName};
+
+/// Rejects a write that must wait for state sync to finish, or that contradicts the synced state.
+pub fn gate(tables: &dyn Tables, write: &Write) -> Read<()> {
+    if !is_gated(write) {
+        return Ok(());
+    }
+    let Some(sync) = tables.state_sync()? else { return Ok(()) };
+    require(sync.finished, Conflict::Syncing)?;
+    match write {
+        Write::ReserveId(id) => {
+            let inherited = tables.inherited_request((&id.tenant, &id.request))?;
+            Ok(require(inherited.is_none_or(|inherited| inherited.intent == Some(id.intent_digest)), Conflict::RequestDigest)?)
+        }
+        Write::Vote { attempt, .. } => {
+            let inherited = require_open(tables, (&attempt.tenant, &attempt.request))?;
+            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Voted)?)
+        }
+        // This node's previous machine may have released its partial signature.
+        Write::Abandon { attempt, .. } => {
+            let inherited = tables.inherited_request((&attempt.tenant, &attempt.request))?;
+            Ok(require(!inherited.is_some_and(|inherited| inherited.has_used(attempt.attempt)), Conflict::Released)?)
+        }
+        Write::ReserveBudget { tenant, claimant: by, .. } => require_open(tables, (tenant, &by.request)).map(drop),
+        Write::Approval(ApprovalWrite::NotRejected { tenant, request }) => {
+            require_open(tables, (tenant, request)).map(drop)
+        }
+        Write::Approval(ApprovalWrite::MarkPending(row)) => require_open(tables, (&row.tenant, &row.request)).map(drop),
+        Write::PutHsmKey { name, record, .. } => require_name(tables, name, |synced| synced.record == *record),
+        // A retried key generation produces a different record.
+        Write::PutPendingKey { name, request, .. } => require_name(tables, name, |synced| {
+            synced.certificate.is_empty() && KeyRecord::from_bytes(&synced.record).is_ok_and(|r| r.request_id == *request)
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn is_gated(write: &Write) -> bool {
+    match write {
+        // Freezes and vetoes only block operations, so they need not wait for state sync.
+        Write::ReserveId(id) => !matches!(id.action, Action::Freeze | Action::VetoPolicy),
+        Write::Vote { .. }
+        | Write::ReserveBudget { .. }
+        | Write::Abandon { .. }
+        | Write::PutPendingKey { .. }
+        | Write::PutHsmKey { .. }
+        | Write::Approval(ApprovalWrite::NotRejected { .. } | ApprovalWrite::MarkPending(_))
+        | Write::Freeze(FreezeWrite::NotFrozen { .. })
+        | Write::Retirement(_, RetirementWrite::Destroyable | RetirementWrite::EraseShare) => true,
+        _ => false,
+    }
+}
+
+/// Returns the synced state of a request. Fails if that state includes a rejection or a cancellation.
+fn require_open(tables: &dyn Tables, request: RequestRef<'_>) -> Read<Option<InheritedRequest>> {
+    let inherited = tables.inherited_request(request)?;
+    if let Some(objection) = inherited.as_ref().and_then(|inherited| inherited.objection.as_ref()) {
+        let rejected_by = objection.rejected_by.clone();
+        Objections { cancelled: rejected_by.is_none(), rejected_by }.require_none()?;
+    }
+    Ok(inherited)
+}
+
+fn require_name(tables: &dyn Tables, name: &KeyName, is_same: impl Fn(&SyncedKeyName) -> bool) -> Read<()> {
+    Ok(require(tables.synced_name(name)?.iter().all(is_same), Conflict::KeyExists)?)
+}
+
+pub fn edits(tables: &dyn Tables, write: &StateSyncWrite) -> Edits<'static> {
+    match write {
+        StateSyncWrite::Begin { .. } if tables.state_sync()?.is_some() => unchanged(),
+        StateSyncWrite::Progress(row) => {
+            let is_syncing = tables.state_sync()?.is_some_and(|sync| !sync.finished);
+            let before = tables.sync_sources()?.into_iter().find(|stored| stored.sync_source == row.sync_source);
+            let follows = before.map_or(row.pages == 1, |before| !before.is_done() && row.pages == before.pages + 1);
+            require(is_syncing && follows, Conflict::Backwards)?;
+            store()
+        }
+        StateSyncWrite::Request(synced) => {
+            let stored = tables.inherited_request((&synced.tenant, &synced.request))?;
+            let merged = stored.clone().map_or_else(|| synced.clone(), |stored| stored.merge(synced));
+            if stored.as_ref() == Some(&merged) { unchanged() } else { Ok(vec![Edit::PutInherited(merged)]) }
+        }
+        StateSyncWrite::AdoptHsmKey { name, row, .. } => match tables.hsm_key(name)? {
+            Some(stored) if stored.record == row.record && stored.certificate.is_some() => unchanged(),
+            Some(stored) if stored.record == row.record => store(),
+            None if tables.key(name)?.is_none() => store(),
+            Some(_) | None => Err(Conflict::KeyExists.into()),
+        },
+        StateSyncWrite::Finish => {
+            let done = tables.sync_sources()?.iter().filter(|row| row.is_done()).count();
+            require(tables.state_sync()?.is_some_and(|row| done >= row.needed as usize), Conflict::Syncing)?;
+            store()
+        }
+        StateSyncWrite::Begin { .. }
+        | StateSyncWrite::Reservation(..)
+        | StateSyncWrite::PrunedBefore(..)
+        | StateSyncWrite::Name(_) => store(),
+    }
+}
+
+/// Returns the record to store for a [`StateSyncWrite::Reservation`], given the claimant's existing reservations on the limit
+/// bucket. A reservation that several sync sources report is stored once.
+pub fn merge_synced_reservation(stored: &[VotedReservation], synced: &VotedReservation) -> VotedReservation {
+    let own = || stored.iter().filter(|stored| stored.claimant == synced.claimant);
+    match own().find(|stored| stored.intervals == synced.intervals) {
+        Some(same) => VotedReservation { first: same.first.min(synced.first), last: same.last.max(synced.last), ..same.clone() },
+        None => VotedReservation { nth: own().map(|stored| stored.nth).max().unwrap_or(0).saturating_add(1), ..synced.clone() },
+    }
+}

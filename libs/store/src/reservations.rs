@@ -1,0 +1,261 @@
+//! Reservations in limit buckets. Conflicts are checked inside the transaction, reading only the rows that can affect
+//! the outcome.
+
+mod totals;
+
+use crate::sql::{all, column, damaged, first, run};
+use rusqlite::{Connection, Row, params};
+use std::collections::BTreeMap;
+use tally_domain::reservation::{Claimant, INTERVALS_MAX, BucketLedger, Units, VotedReservation, horizon_ms, largest_reservation};
+use tally_domain::ports::store::{ReservationKey, StoreError, rules};
+use tally_domain::{Reservations, Digest, Interval, BucketReservation, BucketId, RequestId, UnixMillis};
+
+const COLUMNS: &str = "SELECT once, request, nth, from_unit, to_unit, first, last FROM claim";
+
+/// Stores the reservations in all their buckets. If one is refused, the caller rolls back the whole write batch.
+pub fn reserve(c: &Connection, by: &Claimant, reservations: &Reservations) -> Result<(), StoreError> {
+    reservations.buckets().iter().try_for_each(|reservation| reserve_in_bucket(c, by, reservation, reservations.issued_at()))
+}
+
+/// Reads all reservations in a limit bucket.
+pub fn bucket(c: &Connection, bucket: &BucketId) -> Result<BucketLedger, StoreError> {
+    Ok(BucketLedger::new(bucket_totals(c, bucket)?.pruned_before, group_ranges(all_ranges(c, bucket)?)))
+}
+
+fn all_ranges(c: &Connection, bucket: &BucketId) -> Result<Vec<RangeRow>, StoreError> {
+    all(c, &format!("{COLUMNS} WHERE line = ?1"), [bucket.0.0], range)
+}
+
+fn reserve_in_bucket(c: &Connection, by: &Claimant, reservation: &BucketReservation, issued_at: UnixMillis) -> Result<(), StoreError> {
+    let bucket = reservation.bucket();
+    let bucket_totals = bucket_totals(c, &bucket)?;
+    let own = of_claimant(c, &bucket, &by.exclusion_key)?;
+    let mut ranges = overlapping_ranges(c, by, reservation, bucket_totals.sizes)?;
+    let range_beyond_max = range_beyond_max(c, by, reservation, issued_at, bucket_totals.sizes)?;
+    // The sum matters only if another reservation lies beyond the bucket's maximum, which means that the limit was
+    // lowered.
+    let sum = match range_beyond_max {
+        Some(_) => totals::of_others(c, reservation, by, issued_at, bucket_totals.reserved)?,
+        None => 0,
+    };
+    ranges.extend(range_beyond_max);
+    let relevant = group_ranges(ranges).into_iter().chain(own.iter().cloned()).collect();
+    let mut state = BucketLedger::partial(bucket_totals.pruned_before, relevant, sum);
+    let voted = rules::check_reservation(&state, by, reservation, issued_at)?;
+    put(c, &bucket, by, &voted)?;
+    let BucketTotals { sizes, reserved, .. } = bucket_totals.with(&own, &voted);
+    state.record(voted, reservation.window_ms());
+    let pruned_before = state.pruned_before();
+    let reserved = totals::without_pruned(c, &bucket, pruned_before, reserved)?;
+    put_totals(c, &bucket, BucketTotals { pruned_before, sizes, reserved })?;
+    run(c, "DELETE FROM claim WHERE line = ?1 AND last < ?2", params![bucket.0.0, pruned_before.0.cast_signed()]).map(|_| ())
+}
+
+/// Stores a reservation that another node has voted for.
+pub fn put_synced(c: &Connection, bucket: &BucketId, synced: &VotedReservation) -> Result<(), StoreError> {
+    let (totals, own) = (bucket_totals(c, bucket)?, of_claimant(c, bucket, &synced.claimant.exclusion_key)?);
+    let voted = rules::merge_synced_reservation(&own, synced);
+    put(c, bucket, &voted.claimant, &voted)?;
+    put_totals(c, bucket, totals.with(&own, &voted))
+}
+
+/// Records that reservations before this time may be missing. The next vote on the bucket prunes any that remain.
+pub fn record_pruned(c: &Connection, bucket: &BucketId, time: UnixMillis) -> Result<(), StoreError> {
+    let totals = bucket_totals(c, bucket)?;
+    put_totals(c, bucket, BucketTotals { pruned_before: totals.pruned_before.max(time), ..totals })
+}
+
+/// Lists the reservations of all buckets after a cursor. Reads enough ranges for the first `limit` reservations to be
+/// complete.
+pub fn list(c: &Connection, after: Option<ReservationKey>, limit: u32) -> Result<Vec<(BucketId, VotedReservation)>, StoreError> {
+    let sql = "SELECT once, request, nth, from_unit, to_unit, first, last, line FROM claim INDEXED BY claim_by_claimant
+               WHERE once >= ?1 AND (once, line, request, nth) > (?1, ?2, ?3, ?4)
+               ORDER BY once, line, request, nth, from_unit LIMIT ?5 * ?6";
+    // Reservations are numbered from 1, so all of them sort after the all-zero cursor.
+    let (once, bucket, request, nth) =
+        after.map(|(once, bucket, id, nth)| (once.0, bucket.0.0, id.0, nth)).unwrap_or_default();
+    let bounds = params![once, bucket, request, nth, limit, INTERVALS_MAX as u32];
+    let ranges = all(c, sql, bounds, |row| Ok((BucketId(Digest(column(row, 7)?)), range(row)?)))?;
+    let mut reservations: Vec<(BucketId, VotedReservation)> = Vec::new();
+    for (bucket, RangeRow { by, nth, interval, first, last }) in ranges {
+        match reservations.last_mut().filter(|(previous_bucket, voted)| (*previous_bucket, &voted.claimant, voted.nth) == (bucket, &by, nth)) {
+            Some((_, voted)) => voted.intervals.push(interval),
+            None => reservations.push((bucket, VotedReservation { claimant: by, nth, intervals: vec![interval], first, last })),
+        }
+    }
+    reservations.truncate(limit as usize);
+    Ok(reservations)
+}
+
+fn put(c: &Connection, bucket: &BucketId, by: &Claimant, voted: &VotedReservation) -> Result<(), StoreError> {
+    for interval in &voted.intervals {
+        run(
+            c,
+            "INSERT INTO claim (line, size, from_unit, to_unit, once, request, nth, first, last)
+             VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
+             ON CONFLICT DO UPDATE SET first = excluded.first, last = excluded.last",
+            params![
+                bucket.0.0,
+                size(*interval),
+                interval.from().to_be_bytes(),
+                interval.to().to_be_bytes(),
+                by.exclusion_key.0,
+                by.request.0,
+                voted.nth,
+                voted.first.0.cast_signed(),
+                voted.last.0.cast_signed(),
+            ],
+        )?;
+    }
+    Ok(())
+}
+
+/// A limit bucket's row, with totals over all its reservations.
+struct BucketTotals {
+    pruned_before: UnixMillis,
+    sizes: i64,
+    reserved: Units,
+}
+
+impl BucketTotals {
+    /// Returns the totals after adding `voted` to a claimant's existing reservations `own`.
+    fn with(self, own: &[VotedReservation], voted: &VotedReservation) -> Self {
+        let reserved = self.reserved.minus(largest_reservation(own)).plus(largest_reservation(own).max(voted.units()));
+        let sizes = voted.intervals.iter().fold(self.sizes, |sizes, range| sizes | 1 << size(*range));
+        Self { sizes, reserved, ..self }
+    }
+}
+
+fn put_totals(c: &Connection, bucket: &BucketId, totals: BucketTotals) -> Result<(), StoreError> {
+    let BucketTotals { pruned_before, sizes, reserved } = totals;
+    run(
+        c,
+        "INSERT INTO line (line, forgotten, sizes, held) VALUES (?1, ?2, ?3, ?4)
+         ON CONFLICT DO UPDATE SET forgotten = excluded.forgotten, sizes = excluded.sizes, held = excluded.held",
+        params![bucket.0.0, pruned_before.0.cast_signed(), sizes, reserved.to_bytes()],
+    )
+    .map(|_| ())
+}
+
+fn bucket_totals(c: &Connection, bucket: &BucketId) -> Result<BucketTotals, StoreError> {
+    let stored = first(c, "SELECT forgotten, sizes, held FROM line WHERE line = ?1", [bucket.0.0], |row| {
+        let reserved: Option<[u8; 24]> = column(row, 2)?;
+        Ok((time(row, 0)?, column(row, 1)?, reserved.map(Units::from_bytes)))
+    })?;
+    let (pruned_before, sizes, reserved) = stored.unwrap_or((UnixMillis(0), 0, Some(Units::default())));
+    Ok(BucketTotals { pruned_before, sizes, reserved: reserved.map_or_else(|| totals::recompute(c, bucket), Ok)? })
+}
+
+/// The size class of ranges that were written before size classes were stored. They can have any length.
+const ANY_SIZE: u32 = 32;
+
+/// Ranges in one size class differ in length by less than a factor of two to this power.
+const BITS_PER_SIZE: u32 = 4;
+
+fn size(range: Interval) -> u32 {
+    range.units().checked_ilog2().unwrap_or(0) / BITS_PER_SIZE
+}
+
+/// The size classes present in a bucket, each with an upper bound on the length of its ranges.
+fn sizes(sizes: i64) -> impl Iterator<Item = (u32, u128)> {
+    let length_bound = |size| 1_u128.checked_shl((size + 1) * BITS_PER_SIZE).unwrap_or(u128::MAX);
+    (0..=ANY_SIZE).filter(move |size| sizes >> size & 1 == 1).map(move |size| (size, length_bound(size)))
+}
+
+/// Finds another request's range that counts at `at` and ends beyond the bucket's maximum. Such a range means that the
+/// limit was lowered.
+fn range_beyond_max(
+    c: &Connection,
+    by: &Claimant,
+    reservation: &BucketReservation,
+    at: UnixMillis,
+    size_classes: i64,
+) -> Result<Option<RangeRow>, StoreError> {
+    let horizon = horizon_ms(reservation.window_ms());
+    let (early, late) = (counts_from(at, horizon), at.plus(horizon).0.cast_signed());
+    let sql = format!(
+        "{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND to_unit > ?4 AND last >= ?5 AND first < ?6
+         AND once <> ?7 LIMIT 1"
+    );
+    let (bucket, max) = (reservation.bucket().0.0, reservation.max());
+    for (size, length_bound) in sizes(size_classes) {
+        let (from, to) = (max.saturating_sub(length_bound).to_be_bytes(), max.to_be_bytes());
+        let bounds = params![bucket, size, from, to, early, late, by.exclusion_key.0];
+        if let Some(range) = first(c, &sql, bounds, range)? {
+            return Ok(Some(range));
+        }
+    }
+    Ok(None)
+}
+
+/// The earliest last-issue time with which a reservation still counts at `at`.
+fn counts_from(at: UnixMillis, horizon: u64) -> i64 {
+    at.0.checked_sub(horizon).map_or(0, |cutoff| cutoff.saturating_add(1)).cast_signed()
+}
+
+/// Returns every range of other claimants that overlaps the reservation.
+fn overlapping_ranges(c: &Connection, by: &Claimant, reservation: &BucketReservation, size_classes: i64) -> Result<Vec<RangeRow>, StoreError> {
+    let sql =
+        format!("{COLUMNS} WHERE line = ?1 AND size = ?2 AND from_unit >= ?3 AND from_unit < ?4 AND to_unit > ?5");
+    let mut ranges = Vec::new();
+    for interval in reservation.intervals() {
+        let (from, to) = (interval.from().to_be_bytes(), interval.to().to_be_bytes());
+        for (size, length_bound) in sizes(size_classes) {
+            let from_unit = interval.from().saturating_sub(length_bound).to_be_bytes();
+            let found = all(c, &sql, params![reservation.bucket().0.0, size, from_unit, to, from], range)?;
+            ranges.extend(found.into_iter().filter(|p| !p.by.is_same(by)));
+        }
+    }
+    Ok(ranges)
+}
+
+/// Reads one claimant's reservations. The query names its index, because SQLite would otherwise use the primary key and
+/// scan the whole bucket.
+fn of_claimant(c: &Connection, bucket: &BucketId, once: &Digest) -> Result<Vec<VotedReservation>, StoreError> {
+    let sql = format!("{COLUMNS} INDEXED BY claim_by_claimant WHERE once = ?1 AND line = ?2");
+    Ok(group_ranges(all(c, &sql, params![once.0, bucket.0.0], range)?))
+}
+
+/// One row, which is one reserved range.
+struct RangeRow {
+    by: Claimant,
+    nth: u32,
+    interval: Interval,
+    first: UnixMillis,
+    last: UnixMillis,
+}
+
+fn range(row: &Row<'_>) -> Result<RangeRow, StoreError> {
+    let (from, to) = (u128::from_be_bytes(column(row, 3)?), u128::from_be_bytes(column(row, 4)?));
+    Ok(RangeRow {
+        by: claimant(row)?,
+        nth: column(row, 2)?,
+        interval: Interval::new(from, to).ok_or_else(|| damaged("table claim: an empty range"))?,
+        first: time(row, 5)?,
+        last: time(row, 6)?,
+    })
+}
+
+/// The claimant of a row, from its first two columns.
+fn claimant(row: &Row<'_>) -> Result<Claimant, StoreError> {
+    Ok(Claimant { exclusion_key: Digest(column(row, 0)?), request: RequestId(column(row, 1)?) })
+}
+
+/// Groups ranges by reservation, in ascending order. Removes duplicates, because a long range may have been found
+/// twice.
+fn group_ranges(mut ranges: Vec<RangeRow>) -> Vec<VotedReservation> {
+    ranges.sort_by_key(|p| p.interval);
+    let mut reservations: BTreeMap<(Claimant, u32), VotedReservation> = BTreeMap::new();
+    for RangeRow { by, nth, interval, first, last } in ranges {
+        let empty = || VotedReservation { claimant: by.clone(), nth, intervals: Vec::new(), first, last };
+        let voted = reservations.entry((by.clone(), nth)).or_insert_with(empty);
+        if voted.intervals.last() != Some(&interval) {
+            voted.intervals.push(interval);
+        }
+    }
+    reservations.into_values().collect()
+}
+
+fn time(row: &Row<'_>, index: usize) -> Result<UnixMillis, StoreError> {
+    Ok(UnixMillis(column::<i64>(row, index)?.cast_unsigned()))
+}

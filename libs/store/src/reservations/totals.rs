@@ -1,0 +1,67 @@
+//! The total units reserved in a limit bucket, counting each claimant's largest reservation. The sum is maintained
+//! incrementally, so that no write needs to read the whole bucket.
+
+use super::{counts_from, of_claimant, group_ranges, all_ranges as pieces};
+use crate::sql::{all, column};
+use rusqlite::{Connection, Params, params};
+use std::collections::{BTreeMap, BTreeSet};
+use tally_domain::reservation::{Claimant, Units, VotedReservation, horizon_ms, largest_reservation};
+use tally_domain::ports::store::StoreError;
+use tally_domain::{Digest, BucketReservation, BucketId, UnixMillis};
+
+/// Computes the sum with one scan of the whole bucket.
+pub fn recompute(c: &Connection, bucket: &BucketId) -> Result<Units, StoreError> {
+    let mut requests: BTreeMap<Digest, u128> = BTreeMap::new();
+    for voted in group_ranges(pieces(c, bucket)?) {
+        let units = voted.units();
+        let largest = requests.entry(voted.claimant.exclusion_key).or_default();
+        *largest = units.max(*largest);
+    }
+    Ok(requests.into_values().fold(Units::default(), Units::plus))
+}
+
+/// Returns the units of claimants other than `by` that count at `at`. Starts from `all`, the sum over all claimants and
+/// times.
+pub fn of_others(
+    c: &Connection,
+    reservation: &BucketReservation,
+    by: &Claimant,
+    at: UnixMillis,
+    all: Units,
+) -> Result<u128, StoreError> {
+    let (bucket, horizon) = (reservation.bucket(), horizon_ms(reservation.window_ms()));
+    let sql = "SELECT once FROM claim WHERE line = ?1 AND last < ?2
+               UNION SELECT once FROM claim WHERE line = ?1 AND last >= ?3 AND first >= ?3";
+    let bounds = params![bucket.0.0, counts_from(at, horizon), at.plus(horizon).0.cast_signed()];
+    let mut outside_window = requests(c, sql, bounds)?;
+    outside_window.remove(&by.exclusion_key);
+    let others = all.minus(largest_reservation(&of_claimant(c, &bucket, &by.exclusion_key)?));
+    let in_window = |voted: &VotedReservation| voted.is_near(at, horizon);
+    Ok(count_only(c, &bucket, outside_window, in_window, others)?.saturated())
+}
+
+/// Returns the sum without the reservations that were last issued before `pruned_before`.
+pub fn without_pruned(c: &Connection, bucket: &BucketId, pruned_before: UnixMillis, all: Units) -> Result<Units, StoreError> {
+    let sql = "SELECT DISTINCT once FROM claim WHERE line = ?1 AND last < ?2";
+    let old = requests(c, sql, params![bucket.0.0, pruned_before.0.cast_signed()])?;
+    count_only(c, bucket, old, |voted| voted.last >= pruned_before, all)
+}
+
+/// Adjusts the sum so that, for these claimants, it includes only the reservations that `counts` accepts.
+fn count_only(
+    c: &Connection,
+    bucket: &BucketId,
+    requests: BTreeSet<Digest>,
+    counts: impl Fn(&VotedReservation) -> bool,
+    mut sum: Units,
+) -> Result<Units, StoreError> {
+    for request in requests {
+        let reservations = of_claimant(c, bucket, &request)?;
+        sum = sum.minus(largest_reservation(&reservations)).plus(largest_reservation(reservations.iter().filter(|voted| counts(voted))));
+    }
+    Ok(sum)
+}
+
+fn requests(c: &Connection, sql: &str, bounds: impl Params) -> Result<BTreeSet<Digest>, StoreError> {
+    Ok(all(c, sql, bounds, |row| Ok(Digest(column(row, 0)?)))?.into_iter().collect())
+}

@@ -1,0 +1,267 @@
+//! Evaluates an intent under a bundle without side effects, for simulation, explanation and replay. It uses the same
+//! decoders and decision logic as admission, but never creates a permit.
+
+use crate::reservations::exclusion_key;
+use crate::retirement::RetirementRequest;
+use crate::request::Operation as _;
+use crate::shares::ChangeShares;
+use crate::client_text::{explain_denial, client_text};
+use crate::{admit, tokens};
+use std::collections::BTreeSet;
+use tally_chains::Decoded;
+use tally_domain::activation::VetoSpec;
+use tally_domain::reservation::Claimant;
+use tally_domain::dsse::Envelope;
+use tally_domain::freeze::{FreezeSpec, UnfreezeSpec};
+use tally_domain::key::KeyRecord;
+use tally_domain::ports::store::NamedBucket;
+use tally_domain::{
+    Action, Approval, Charge, Digest, Edition, HsmKeyRecord, HsmKeySpec, Intent, KekSpec, KeySpec, Material,
+    ApproverName, Reason, Refusal, Scope, Tenant, UnixMillis,
+};
+use tally_policy::{
+    APPROVALS_MAX, ApprovalSubject, Approvals, Bundle, Decision, DecisionRequest, PolicyAction, InvalidApproval, charges,
+    check_approval, decide_approved, buckets, approval_text_with,
+};
+use tally_tokenization::{DomainSpec, TokenCall};
+
+/// The key that an intent names, as far as it is known.
+#[derive(Debug, Clone, Copy)]
+pub enum KeyView<'a> {
+    /// The key is unknown.
+    None,
+    /// A threshold key.
+    Threshold(&'a KeyRecord),
+    /// A key in an HSM.
+    Hsm(&'a HsmKeyRecord),
+}
+
+impl<'a> KeyView<'a> {
+    /// The tenant that owns the key.
+    pub fn tenant(self) -> Option<&'a Tenant> {
+        match self {
+            Self::None => None,
+            Self::Threshold(record) => Some(&record.tenant),
+            Self::Hsm(record) => Some(&record.tenant),
+        }
+    }
+
+    fn is_domain(self) -> bool {
+        matches!(self, Self::Hsm(record) if matches!(record.material, Material::Tokens { .. }))
+    }
+}
+
+/// The approvals and rejections to decide with.
+#[derive(Debug, Clone, Copy)]
+pub enum ApprovalInput<'a> {
+    /// No approvals or rejections.
+    None,
+    /// Signed approvals or rejections of the intent with this digest. Those that do not count are reported as void.
+    Signed(Digest, &'a [Envelope]),
+    /// Assumes that these approvers have signed, under any bundle.
+    Assumed {
+        /// The approvers assumed to approve.
+        approved: &'a BTreeSet<ApproverName>,
+        /// The approvers assumed to reject.
+        rejected: &'a BTreeSet<ApproverName>,
+    },
+}
+
+/// The result of evaluating an intent under a bundle.
+#[derive(Debug, Clone)]
+pub struct Evaluation {
+    /// The summary that an approver would see.
+    pub summary: String,
+    /// The decision.
+    pub decision: Decision,
+    /// The charges on limits.
+    pub charges: Vec<Charge>,
+    /// The owner that the intent's limit reservations would have.
+    pub claimant: Claimant,
+    /// The names of the charged limit buckets.
+    pub buckets: Vec<NamedBucket>,
+    /// The approvers to ask, sorted by name. Empty if the decision needs no approval.
+    pub approvers: Vec<ApproverName>,
+    /// The signed approvals and rejections, each with a reason if it is void.
+    pub verdicts: Vec<(Approval, Option<InvalidApproval>)>,
+}
+
+/// Evaluates an intent under a bundle. Returns `None` if the intent does not carry the facts that rules need. That
+/// applies to key wrapping and to changes of KEKs and token domains.
+///
+/// # Errors
+/// A [`Refusal`] if the request would fail before any rule is evaluated: an unknown client, a key or domain that its
+/// tenant does not have, or content that does not decode.
+pub fn evaluate(
+    intent: &Intent,
+    key: KeyView<'_>,
+    approval_input: ApprovalInput<'_>,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> Result<Option<Evaluation>, Refusal> {
+    let client = bundle.roster().client(&intent.client).ok_or(Reason::UnknownClient)?;
+    if client.tenant != intent.tenant {
+        return Err(Reason::Acl.into());
+    }
+    let owns = key.tenant() == Some(&intent.tenant);
+    let evaluate_as = |action| Ok(Some(evaluate_action(intent, key, approval_input, bundle, now, action)));
+    match intent.action {
+        Action::Sign => evaluate_as(PolicyAction::Sign(&decode_payload(bundle.edition(), intent, key)?.facts)),
+        Action::CreateKey => evaluate_as(PolicyAction::CreateKey(&KeySpec::from_bytes(&intent.content)?)),
+        Action::CreateHsmKey => {
+            let bad = || Refusal::new(Reason::Malformed).with("field", "content");
+            evaluate_as(PolicyAction::CreateHsmKey(&HsmKeySpec::from_bytes(&intent.content).map_err(|_| bad())?))
+        }
+        Action::CreateKek => match KekSpec::from_bytes(&intent.content)? {
+            KekSpec::Create { .. } => evaluate_as(PolicyAction::CreateKek),
+            KekSpec::Change(_) => Err(Refusal::new(Reason::Malformed).with("field", "content")),
+        },
+        Action::Freeze => {
+            let scope = FreezeSpec::from_bytes(&intent.content)?.scope;
+            check_scope_owner(intent, &scope, owns)?;
+            evaluate_as(PolicyAction::Freeze(&scope))
+        }
+        Action::Unfreeze => {
+            let scope = UnfreezeSpec::from_bytes(&intent.content)?.scope;
+            check_scope_owner(intent, &scope, owns)?;
+            evaluate_as(PolicyAction::Unfreeze(&scope))
+        }
+        Action::RetireKey | Action::DestroyKey => evaluate_as(RetirementRequest::read(intent, key)?.policy_action()),
+        Action::RefreshKey | Action::RepairKey | Action::ReshareKey => {
+            let change = ChangeShares::read(intent, key)?;
+            // A request for a past epoch is evaluated too, for `explain` and `replay`.
+            if change.is_for_active_epoch() {
+                change.check(bundle.roster())?;
+            }
+            evaluate_as(change.policy_action())
+        }
+        Action::VetoPolicy => evaluate_as(PolicyAction::VetoPolicy(VetoSpec::from_bytes(&intent.content)?.bundle.version)),
+        Action::CreateDomain => {
+            let bad = || Refusal::new(Reason::Malformed).with("field", "content");
+            let spec = DomainSpec::from_bytes(&intent.content).map_err(|_| bad())?;
+            evaluate_as(PolicyAction::ManageDomain(tokens::domain_facts(&spec, "create", "")))
+        }
+        Action::Tokenize
+        | Action::Reveal
+        | Action::SearchToken
+        | Action::ShowToken
+        | Action::SuspendToken
+        | Action::ResumeToken
+        | Action::DeleteToken
+        | Action::TokenizeMany
+        | Action::RevealMany => {
+            if !owns || !key.is_domain() {
+                return Err(Reason::DomainNotFound.into());
+            }
+            let call = TokenCall::from_bytes(&intent.content)?;
+            evaluate_as(PolicyAction::Token(tokens::token_facts(&call)))
+        }
+        Action::GenerateDataKey
+        | Action::Wrap
+        | Action::Unwrap
+        | Action::Rewrap
+        | Action::ChangeKek
+        | Action::ChangeDomain => Ok(None),
+    }
+}
+
+/// Evaluates the action that an intent asks for, with the facts that were read from the intent.
+fn evaluate_action(
+    intent: &Intent,
+    key: KeyView<'_>,
+    approval_input: ApprovalInput<'_>,
+    bundle: &Bundle,
+    now: UnixMillis,
+    action: PolicyAction<'_>,
+) -> Evaluation {
+    let request = DecisionRequest::of(intent, action);
+    let approval_text = approval_text_with(bundle, &request, &client_text(bundle.edition(), intent));
+    let (approvals, verdicts) = count_verdicts(approval_input, intent, approval_text.digest, bundle, now);
+    let decision = explain_denial(decide_approved(bundle, &request, &approvals, now), bundle, intent);
+    let eligible = match &decision {
+        Decision::NeedsApproval(needs) => bundle.approvers(needs, &intent.client),
+        Decision::Permit { .. } | Decision::Deny(_) => Vec::new(),
+    };
+    let charges = charges(bundle, &request).unwrap_or_default();
+    Evaluation {
+        summary: approval_text.text,
+        decision,
+        claimant: claimant(intent, key, bundle, &charges),
+        charges,
+        buckets: buckets(bundle, &request),
+        approvers: eligible.into_iter().map(|(approver, _)| approver).collect(),
+        verdicts,
+    }
+}
+
+/// Refuses to freeze another tenant's key, as if it did not exist.
+fn check_scope_owner(intent: &Intent, scope: &Scope, owns: bool) -> Result<(), Refusal> {
+    match scope.key() {
+        Some(key) if !owns || *key != intent.key => Err(Reason::KeyNotFound.into()),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns the approvals that count, and every signed approval or rejection with a reason if it is void.
+fn count_verdicts(
+    approval_input: ApprovalInput<'_>,
+    intent: &Intent,
+    summary_digest: Digest,
+    bundle: &Bundle,
+    now: UnixMillis,
+) -> (Approvals, Vec<(Approval, Option<InvalidApproval>)>) {
+    let (intent_digest, envelopes) = match approval_input {
+        ApprovalInput::None => return (Approvals::none(), Vec::new()),
+        ApprovalInput::Assumed { approved, rejected } => {
+            return (Approvals::assumed(approved.clone(), rejected.clone()), Vec::new());
+        }
+        ApprovalInput::Signed(digest, envelopes) => (digest, envelopes),
+    };
+    let Intent { tenant, request_id, client, .. } = intent;
+    let subject = ApprovalSubject { tenant, request_id: *request_id, client, intent_digest, summary_digest };
+    let (mut valid, mut verdicts) = (Vec::new(), Vec::new());
+    for envelope in envelopes {
+        let Ok(approval) = Approval::read_checked(envelope) else { continue };
+        let void = check_approval(bundle, &subject, envelope, now).err();
+        if void.is_none() && valid.len() < APPROVALS_MAX {
+            valid.push(envelope.clone());
+        }
+        verdicts.push((approval, void));
+    }
+    (Approvals::collect(bundle, &subject, &valid, now), verdicts)
+}
+
+/// Returns the owner that a signed intent's limit reservations would have under this bundle.
+fn claimant(intent: &Intent, key: KeyView<'_>, bundle: &Bundle, charges: &[Charge]) -> Claimant {
+    let request = Claimant::of_intent(&intent.tenant, intent.request_id, &intent.digest());
+    let signs = intent.action == Action::Sign && !charges.is_empty();
+    let Some(Decoded { facts, account_nonce, .. }) =
+        signs.then(|| decode_payload(bundle.edition(), intent, key).ok()).flatten()
+    else {
+        return request;
+    };
+    let exclusion_key = exclusion_key(bundle, intent, &facts, account_nonce, || sender(intent, key));
+    Claimant { exclusion_key: exclusion_key.unwrap_or(request.exclusion_key), ..request }
+}
+
+fn sender(intent: &Intent, key: KeyView<'_>) -> Option<Vec<u8>> {
+    match key {
+        KeyView::None => None,
+        KeyView::Threshold(record) => admit::sender(record, intent),
+        KeyView::Hsm(record) => record.public_key()?.secp256k1_compressed(),
+    }
+}
+
+/// Decodes a request to sign against its key.
+///
+/// # Errors
+/// `KEY_NOT_FOUND`, and content decoding errors.
+pub fn decode_payload(edition: Edition, intent: &Intent, key: KeyView<'_>) -> Result<Decoded, Refusal> {
+    match key {
+        KeyView::Threshold(record) if record.tenant == intent.tenant => {
+            admit::payload::for_threshold_key(edition, intent, record)
+        }
+        KeyView::Hsm(record) if record.tenant == intent.tenant => admit::payload::for_hsm_key(edition, intent, record),
+        KeyView::None | KeyView::Threshold(_) | KeyView::Hsm(_) => Err(Reason::KeyNotFound.into()),
+    }
+}

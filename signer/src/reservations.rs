@@ -1,0 +1,33 @@
+//! Reservations: resources that only one request may have, and the votes that guarantee this
+//! without trusting any single node.
+//!
+//! A voter casts one vote per object, and stores the vote before sending it. One kind of object is an attempt at a
+//! request, with its exact signers, digest and one-time material ([`ballot`]). The other is a range of a limit bucket,
+//! which the same vote reserves ([`voter`], [`placement`], [`budget`]). A limit bucket spans the
+//! units from 0 to the limit's maximum.
+//!
+//! All signers of the attempt (the set S) must vote. If a limit applies, a quorum of all voters must vote too. Any two
+//! such sets share a voter that is honest and has lost no state, so two quorum certificates never contradict each other
+//! (`docs/adr/0009`). A node that votes twice leaves proof of it ([`tally_domain::evidence`]).
+//!
+//! [`tally_domain::attach_reservations`] decides which reservations conflict. The store uses it too.
+
+pub mod ballot;
+pub mod holds;
+pub mod home;
+pub mod buckets;
+mod exclusion_key;
+pub mod placement;
+pub mod budget;
+pub mod usage;
+pub mod voter;
+
+pub(crate) use ballot::missing_voters;
+pub use ballot::{BadVote, Ballot, SessionBinding, CertifiedVote, BallotError, vote, vote_body};
+pub(crate) use home::decide_home_with_approvals;
+pub use home::{Clearance, HomeBallot, CertifiedHomeWork, HomeReservation, HomeWork, decide_home};
+pub(crate) use exclusion_key::exclusion_key;
+pub use placement::{Partition, BudgetExhausted, BudgetSearch};
+pub use budget::{BucketSearch, BucketView, FreeBudget};
+pub use usage::{usage_with_forecast, bucket_usage};
+pub use voter::{BucketConflict, ReservedPermit, NonSignerVote, ReservationError, attach_reservations, check_vote_request, find_conflict};

@@ -1,0 +1,259 @@
+//! This node's single vote for a signing attempt, including its limit reservations, and the quorum certificate that
+//! such votes form. S is the attempt's set of signers.
+
+use crate::approval;
+use crate::boot::BootIdentity;
+use crate::reservations::voter::ReservedPermit;
+use crate::result::key_ids_match;
+use std::collections::{BTreeMap, BTreeSet};
+use tally_audit::event::EventBody;
+use tally_domain::boot::{BadSignedMessage, SignedMessage};
+use tally_domain::ports::store::{AttemptId, WriteBatch, Write};
+use tally_domain::roster::Roster;
+use tally_domain::vote::{QuorumCertificate, VOTE_TYPE, VoteBody};
+use tally_domain::{Attempt, Digest, NodeName, Quorum, UnixMillis};
+
+/// The data that a session adds to a permit, so that it can be voted for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionBinding {
+    /// The attempt number.
+    pub attempt: Attempt,
+    /// Nodes of S, in the order of their party index.
+    pub signers: Vec<NodeName>,
+    /// Hash of the one-time material of the session.
+    pub nonce: Digest,
+    /// Session id.
+    pub session: Digest,
+}
+
+/// Builds the content of this node's vote. It requires a permit and reservations for the charges, so a node can neither
+/// vote for a request that it did not admit nor omit the reservations.
+pub fn vote_body(reserved: &ReservedPermit, binding: &SessionBinding) -> VoteBody {
+    let permit = reserved.permit();
+    let subject = permit.subject();
+    let intent = subject.intent();
+    VoteBody {
+        tenant: intent.tenant.clone(),
+        request_id: intent.request_id,
+        intent_digest: subject.verified().digest(),
+        attempt: binding.attempt,
+        signers: binding.signers.clone(),
+        digest: subject.digest_to_sign(),
+        nonce_binding: binding.nonce,
+        session: binding.session,
+        bundle: permit.bundle(),
+        rule: permit.rule().into(),
+        reservations: reserved.reservations().cloned(),
+        approvals: approval::digests(permit.approvals()),
+        exclusion_key: permit.exclusion_key(),
+    }
+}
+
+/// Signs the vote, and returns the write batch that must be durable before the vote is sent. The store refuses the
+/// whole batch if another request holds any of the reserved ranges.
+pub fn vote(body: &VoteBody, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
+    use prost::Message as _;
+    let message = body.sign(boot.key(), boot.cert());
+    let attempt = AttemptId { tenant: body.tenant.clone(), request: body.request_id, attempt: body.attempt };
+    let vote = Write::Vote { attempt, message: message.encode_to_vec(), body: body.to_bytes() };
+    let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
+    (message, WriteBatch { writes: reservation_write(body).into_iter().chain([vote]).collect(), log_entries: vec![entry] })
+}
+
+/// The write that stores a vote's limit reservations, if it has any.
+pub(super) fn reservation_write(body: &VoteBody) -> Option<Write> {
+    let reservations = body.reservations.clone()?;
+    Some(Write::ReserveBudget { tenant: body.tenant.clone(), claimant: body.claimant(), reservations })
+}
+
+/// Collects votes: those of S, and where a limit applies those of a quorum of all voters.
+#[derive(Debug)]
+pub struct Ballot {
+    body: VoteBody,
+    quorum: Quorum,
+    votes: BTreeMap<NodeName, SignedMessage>,
+    refused: BTreeSet<NodeName>,
+}
+
+/// Why a vote does not count.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum BadVote {
+    /// The signature, boot certificate or format is invalid.
+    #[error(transparent)]
+    Statement(#[from] BadSignedMessage),
+    /// The key ID does not match the key that signed the vote.
+    #[error("the vote's key ID does not match the key that signed it")]
+    KeyIdMismatch,
+    /// The vote was not signed by the node that sent it.
+    #[error("the vote was not signed by its sender")]
+    WrongSigner,
+    /// The content differs from this node's own vote.
+    #[error("the vote differs from this node's vote")]
+    Differs {
+        /// Whether the vote contradicts the sender's own earlier messages. Every member of the session has shown, in
+        /// its handshake and its echo, that it computes the same session ID. That ID covers everything except the
+        /// intent's envelope and the one-time material. A difference in those may have been caused by a third member.
+        self_contradictory: bool,
+    },
+}
+
+/// The votes of all of S for exactly the content of this node's vote, and those of a quorum if a limit applies. Only
+/// [`Ballot::close`] mints it; a partial signature cannot be computed without it.
+#[derive(Debug)]
+#[must_use]
+pub struct CertifiedVote {
+    body: VoteBody,
+    certificate: QuorumCertificate,
+}
+
+impl CertifiedVote {
+    /// The certified content.
+    pub fn body(&self) -> &VoteBody {
+        &self.body
+    }
+
+    /// The votes.
+    pub fn certificate(&self) -> &QuorumCertificate {
+        &self.certificate
+    }
+}
+
+/// Why a ballot yields no quorum certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BallotError {
+    /// Votes are missing.
+    #[error("votes are missing")]
+    Missing,
+    /// The reservations were issued too long ago. A signature now could fall in the same window as others that used the
+    /// same units.
+    #[error("the limit reservations have expired")]
+    Expired,
+    /// The votes are for work that one node does alone, which releases no partial signature.
+    #[error("the votes are for a home node's operation, not for a signing session")]
+    NoSession,
+}
+
+impl Ballot {
+    /// Opens a ballot with this node's own vote. The vote is either already durable or in the same write batch as its
+    /// partial signature.
+    pub fn open(body: VoteBody, me: NodeName, own: SignedMessage, quorum: Quorum) -> Self {
+        Self { body, quorum, votes: BTreeMap::from([(me, own)]), refused: BTreeSet::new() }
+    }
+
+    /// Counts a vote that `from` sent.
+    ///
+    /// # Errors
+    /// [`BadVote`]; the ballot is unchanged.
+    pub fn add(&mut self, from: &NodeName, vote: SignedMessage, roster: &Roster) -> Result<(), BadVote> {
+        let (voter, peer_body) = verify_vote(&vote, roster)?;
+        if voter != *from {
+            return Err(BadVote::WrongSigner);
+        }
+        self.count(voter, &peer_body, vote)
+    }
+
+    /// Counts a vote that another node has forwarded.
+    ///
+    /// # Errors
+    /// [`BadVote`]; the ballot is unchanged.
+    pub fn add_forwarded(&mut self, vote: SignedMessage, roster: &Roster) -> Result<(), BadVote> {
+        let (voter, peer_body) = verify_vote(&vote, roster)?;
+        self.count(voter, &peer_body, vote)
+    }
+
+    fn count(&mut self, voter: NodeName, peer_body: &VoteBody, vote: SignedMessage) -> Result<(), BadVote> {
+        if *peer_body != self.body {
+            let VoteBody { intent_digest, nonce_binding, .. } = peer_body.clone();
+            let blameless = VoteBody { intent_digest, nonce_binding, ..self.body.clone() };
+            return Err(BadVote::Differs { self_contradictory: *peer_body != blameless });
+        }
+        self.votes.insert(voter, vote);
+        Ok(())
+    }
+
+    /// The content of the votes.
+    pub fn body(&self) -> &VoteBody {
+        &self.body
+    }
+
+    /// The members of S that have not voted.
+    pub fn missing(&self) -> Vec<NodeName> {
+        self.body.signers.iter().filter(|s| !self.votes.contains_key(*s)).cloned().collect()
+    }
+
+    /// Voters outside S, while a limit applies and too few have voted.
+    pub fn missing_voters(&self) -> Vec<NodeName> {
+        missing_voters(&self.body, &self.quorum, &self.votes.keys().cloned().collect())
+    }
+
+    /// Records that a voter outside S refuses. Returns whether a quorum is still possible.
+    pub fn refuse(&mut self, voter: NodeName) -> bool {
+        self.refused.insert(voter);
+        let mut possible = self.quorum.voters().clone();
+        possible.retain(|v| !self.refused.contains(v) || self.votes.contains_key(v));
+        self.quorum.reached(&possible)
+    }
+
+    /// Voters outside S that will not vote.
+    pub fn refused(&self) -> impl Iterator<Item = &NodeName> {
+        self.refused.iter()
+    }
+
+    /// The votes of voters outside S, for forwarding.
+    pub fn outside_votes(&self) -> Vec<SignedMessage> {
+        let others = self.votes.iter().filter(|(voter, _)| !self.body.signers.contains(voter));
+        others.map(|(_, vote)| vote.clone()).collect()
+    }
+
+    /// Returns the quorum certificate, once all required votes are in. Check [`Ballot::is_complete`] first, because
+    /// this consumes the ballot even on failure.
+    ///
+    /// # Errors
+    /// [`BallotError`].
+    pub fn close(self, now: UnixMillis) -> Result<CertifiedVote, BallotError> {
+        if self.body.home().is_some() {
+            return Err(BallotError::NoSession);
+        }
+        let (body, certificate) = self.into_certificate(now)?;
+        Ok(CertifiedVote { body, certificate })
+    }
+
+    /// Returns the certified content and the votes, for a session or for a home node's work.
+    pub(super) fn into_certificate(self, now: UnixMillis) -> Result<(VoteBody, QuorumCertificate), BallotError> {
+        if !self.is_complete() {
+            return Err(BallotError::Missing);
+        }
+        if !self.body.reservations.as_ref().is_none_or(|reservations| reservations.is_valid_at(now)) {
+            return Err(BallotError::Expired);
+        }
+        // Order the votes of S by party, so that every member encodes them identically.
+        let signer_votes = self.body.signers.iter().filter_map(|s| self.votes.get(s).cloned());
+        let votes = signer_votes.chain(self.outside_votes()).collect();
+        Ok((self.body, QuorumCertificate { votes }))
+    }
+
+    /// Whether all needed votes are there.
+    pub fn is_complete(&self) -> bool {
+        let voted = self.votes.keys().cloned().collect();
+        self.missing().is_empty() && (self.body.reservations.is_none() || self.quorum.reached(&voted))
+    }
+}
+
+/// Returns the voters outside S who may still vote, if a limit applies and the quorum is not reached. The votes of S
+/// arrive without being requested, so they count as present.
+pub(crate) fn missing_voters(body: &VoteBody, quorum: &Quorum, voted: &BTreeSet<NodeName>) -> Vec<NodeName> {
+    let with_signers = voted.iter().chain(&body.signers).cloned().collect();
+    if body.reservations.is_none() || quorum.reached(&with_signers) {
+        return Vec::new();
+    }
+    quorum.voters().difference(&with_signers).cloned().collect()
+}
+
+/// Checks a vote; returns its voter and its content.
+fn verify_vote(vote: &SignedMessage, roster: &Roster) -> Result<(NodeName, VoteBody), BadVote> {
+    let (cert, bytes) = vote.open(VOTE_TYPE, roster)?;
+    if !key_ids_match(vote, roster) {
+        return Err(BadVote::KeyIdMismatch);
+    }
+    Ok((cert.node, VoteBody::from_bytes(bytes)?))
+}

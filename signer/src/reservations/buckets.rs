@@ -1,0 +1,125 @@
+//! Queries on a node's limit buckets: which ranges a request can reserve, which reservations conflict with it, and when
+//! an exhausted bucket has budget again.
+
+use super::holds::{Hold, Holds};
+use super::{BucketConflict, BucketSearch, BudgetExhausted, FreeBudget, BudgetSearch, find_conflict};
+use rand_core::Rng;
+use std::sync::Arc;
+use tally_domain::reservation::{Claimant, BucketLedger};
+use tally_domain::{Charge, Reservations, Interval, BucketId, Refusal, UnixMillis};
+
+/// The reservations that a node has voted for, by limit bucket. Reads can fail with `STORAGE` or `TAMPERED`.
+pub trait LimitBuckets {
+    /// Calls `read` with the reservations in a limit bucket.
+    fn with_ledger<T>(&self, bucket: BucketId, read: impl FnOnce(&BucketLedger) -> T) -> Result<T, Refusal>;
+
+    /// Calls `read` with the reservations in a charge's limit bucket and the ranges that are free at `at`.
+    fn with_budget<T>(
+        &self,
+        charge: &Charge,
+        at: UnixMillis,
+        read: impl FnOnce(&BucketLedger, &mut FreeBudget) -> T,
+    ) -> Result<T, Refusal>;
+}
+
+/// The outcome of [`reserve`].
+pub(crate) enum ReserveOutcome {
+    /// The reservations, if any limit applies, and the local hold on their ranges.
+    Reserved(Option<Reservations>, Hold),
+    /// A limit bucket is exhausted, as far as this node knows.
+    Exhausted(BudgetExhausted),
+    /// Running sessions hold the remaining budget and may still release it.
+    HeldByOthers,
+}
+
+/// Reserves budget in every limit bucket that a request is charged to, and holds it until the session ends. `now` is
+/// called while the holds are locked, so that searches reach a bucket's [`FreeBudget`] in time order.
+pub(crate) fn reserve(
+    buckets: &impl LimitBuckets,
+    holds: &Arc<Holds>,
+    by: &Claimant,
+    budget_search: &BudgetSearch,
+    now: impl Fn() -> UnixMillis,
+    rng: &mut impl Rng,
+) -> Result<ReserveOutcome, Refusal> {
+    // Load uncached buckets first, because the search below locks all other requests out of the holds.
+    budget_search.charges().try_for_each(|charge| buckets.with_ledger(charge.bucket, |_| ()))?;
+    let mut refused = None;
+    let placed = holds.reserve(by, |others| {
+        let placed = search(buckets, by, budget_search, |bucket| others.in_bucket(bucket).collect(), now(), rng);
+        placed.map_err(|refusal| refused = Some(refusal)).ok()?.ok()
+    });
+    match (placed, refused) {
+        (Some((reservations, hold)), _) => Ok(ReserveOutcome::Reserved(reservations, hold)),
+        (None, Some(refusal)) => Err(refusal),
+        (None, None) => Ok(match find_budget(buckets, by, budget_search, now(), rng)? {
+            Ok(_) => ReserveOutcome::HeldByOthers,
+            Err(exhausted) => ReserveOutcome::Exhausted(exhausted),
+        }),
+    }
+}
+
+/// Finds ranges to reserve, avoiding this node's known reservations and those that voters have reported to
+/// `budget_search`. Takes no hold.
+///
+/// # Errors
+/// [`BudgetExhausted`]; those of [`LimitBuckets`].
+pub fn find_budget(
+    buckets: &impl LimitBuckets,
+    by: &Claimant,
+    budget_search: &BudgetSearch,
+    now: UnixMillis,
+    rng: &mut impl Rng,
+) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
+    search(buckets, by, budget_search, |_| Vec::new(), now, rng)
+}
+
+fn search<R: Rng>(
+    buckets: &impl LimitBuckets,
+    by: &Claimant,
+    budget_search: &BudgetSearch,
+    held: impl Fn(BucketId) -> Vec<Interval>,
+    now: UnixMillis,
+    rng: &mut R,
+) -> Result<Result<Option<Reservations>, BudgetExhausted>, Refusal> {
+    let view = |search: &BucketSearch<'_>, rng: &mut R| {
+        let held = held(search.charge.bucket).into_iter();
+        buckets.with_budget(search.charge, now, |ledger, budget| budget.view(ledger, by, search, held, rng))
+    };
+    budget_search.find_budget(view, now, rng)
+}
+
+/// Builds the denial for an exhausted limit bucket. It names the limit and the seconds until the request fits
+/// (`room_in_s`). The estimate uses this node's records and assumes that no other request takes the budget. If very
+/// many reservations must expire first, it is only a lower bound.
+///
+/// # Errors
+/// Those of [`LimitBuckets`].
+pub fn exhausted_refusal(
+    buckets: &impl LimitBuckets,
+    by: &Claimant,
+    charges: &[Charge],
+    exhausted: BudgetExhausted,
+    now: UnixMillis,
+) -> Result<Refusal, Refusal> {
+    let mut available_at = now;
+    for charge in charges {
+        available_at = available_at.max(buckets.with_budget(charge, now, |ledger, budget| budget.available_at(ledger, by, charge))?);
+    }
+    let seconds = available_at.0.saturating_sub(now.0).div_ceil(1_000);
+    // If this node's records show free budget, peers know of more reservations, whose expiry is unknown here.
+    Ok(Refusal::over_limit(exhausted.limit, (seconds > 0).then_some(seconds)))
+}
+
+/// Returns the reservations known to this node that conflict with the given ones.
+///
+/// # Errors
+/// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range would be accepted either; those of [`LimitBuckets`].
+pub fn find_conflicts(buckets: &impl LimitBuckets, by: &Claimant, reservations: Option<&Reservations>) -> Result<Vec<BucketConflict>, Refusal> {
+    let Some(reservations) = reservations else { return Ok(Vec::new()) };
+    let mut found = Vec::new();
+    for reservation in reservations.buckets() {
+        found.extend(buckets.with_ledger(reservation.bucket(), |ledger| find_conflict(by, reservation, reservations.issued_at(), ledger))??);
+    }
+    Ok(found)
+}

@@ -1,0 +1,211 @@
+//! A voter's checks on the reservations in a proposal. They must match this node's own charges exactly and be issued at
+//! the current time. The store detects conflicts with other reservations, in the transaction that writes the vote.
+
+use crate::admit::Permit;
+use crate::boot::BootIdentity;
+use crate::reservations::ballot::{SessionBinding, vote_body, reservation_write};
+use tally_audit::event::EventBody;
+use tally_domain::boot::SignedMessage;
+use tally_domain::reservation::{Claimant, ReservationConflict, ISSUED_AT_TOLERANCE_MS, BucketLedger};
+use tally_domain::ports::store::WriteBatch;
+use tally_domain::time::format_duration;
+use tally_domain::vote::VoteBody;
+use tally_domain::{
+    Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, NodeName, Reason, Refusal, SignerSet, UnixMillis,
+};
+
+/// Maximum number of reserved ranges that a voter reports to a leader. A busy limit bucket has more, but these are
+/// enough to find free budget.
+pub const REPORTED_RANGES_MAX: usize = 256;
+
+/// A permit with reservations for exactly its charges, or with none if no limit applies. Only [`attach_reservations`] creates it, and
+/// every vote is built from it. A charged request therefore cannot get a vote without reservations.
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct ReservedPermit {
+    permit: Permit,
+    reservations: Option<Reservations>,
+}
+
+impl ReservedPermit {
+    /// The permit.
+    pub fn permit(&self) -> &Permit {
+        &self.permit
+    }
+
+    /// The limit reservations.
+    pub fn reservations(&self) -> Option<&Reservations> {
+        self.reservations.as_ref()
+    }
+}
+
+/// Checks a leader's reservations and attaches them to this node's own permit.
+///
+/// # Errors
+/// [`ReservationError`].
+pub fn attach_reservations(permit: Permit, reservations: Option<Reservations>, now: UnixMillis) -> Result<ReservedPermit, ReservationError> {
+    check(permit.charges(), reservations.as_ref(), now)?;
+    Ok(ReservedPermit { permit, reservations })
+}
+
+/// The reason why this node does not vote for these reservations. The cause is always the leader or a clock.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ReservationError {
+    /// A limit applies, but nothing is reserved in its bucket.
+    #[error("limit {limit} applies but has no reservation")]
+    Missing {
+        /// The limit.
+        limit: LimitId,
+    },
+    /// The reservation differs from this node's charge.
+    #[error("the reservation on limit {limit} does not match this node's charge")]
+    Mismatch {
+        /// The limit.
+        limit: LimitId,
+    },
+    /// The reservations cover more buckets than this node charges.
+    #[error("the reservations cover more limit buckets than this node charges")]
+    ExtraBuckets,
+    /// The issue time is too far from this node's clock.
+    #[error("the timestamp of the limit reservations is {} away from this node's clock", format_duration(*.skew_ms))]
+    ClockSkew {
+        /// The time difference.
+        skew_ms: u64,
+    },
+}
+
+impl From<ReservationError> for Refusal {
+    fn from(why: ReservationError) -> Self {
+        let reason = match &why {
+            ReservationError::ClockSkew { .. } => Reason::ClockSkew,
+            ReservationError::Missing { .. } | ReservationError::Mismatch { .. } | ReservationError::ExtraBuckets => {
+                Reason::ProtocolViolation
+            }
+        };
+        Self::new(reason).with("round", "claims").with("detail", why.to_string())
+    }
+}
+
+/// Checks reservations against this node's own charges and clock.
+///
+/// # Errors
+/// [`ReservationError`].
+pub fn check(charges: &[Charge], reservations: Option<&Reservations>, now: UnixMillis) -> Result<(), ReservationError> {
+    let buckets = reservations.map(Reservations::buckets).unwrap_or_default();
+    for charge in charges {
+        let limit = || charge.limit.clone();
+        let reservation = buckets.iter().find(|l| l.bucket() == charge.bucket);
+        let reservation = reservation.ok_or_else(|| ReservationError::Missing { limit: limit() })?;
+        if !reservation.covers(charge) {
+            return Err(ReservationError::Mismatch { limit: limit() });
+        }
+    }
+    // Buckets are distinct, and so are charges. Every charge has been matched, so equal counts rule out an extra
+    // bucket.
+    if buckets.len() != charges.len() {
+        return Err(ReservationError::ExtraBuckets);
+    }
+    if let Some(reservations) = reservations {
+        let skew_ms = reservations.issued_at().0.abs_diff(now.0);
+        if skew_ms > ISSUED_AT_TOLERANCE_MS {
+            return Err(ReservationError::ClockSkew { skew_ms });
+        }
+    }
+    Ok(())
+}
+
+/// Checks a vote requested from a voter outside the signer set S. The vote must match this node's own admission and
+/// charges. Such a voter enforces the limits and that a request ID names only one intent. It knows the session only
+/// from the requested vote. The attempt and the one-time material bind only the members of S, which vote once for each.
+///
+/// A member of S never votes this way. The leader could request any attempt and any material, and so make it contradict
+/// its own vote in the session. The resulting proof would accuse an honest node.
+///
+/// # Errors
+/// `PROTOCOL_VIOLATION` if the leader requests a different vote or asks a member of S. `CLOCK_SKEW` if the leader's
+/// time differs.
+pub fn check_vote_request(permit: Permit, requested: VoteBody, me: &NodeName, now: UnixMillis) -> Result<NonSignerVote, Refusal> {
+    let violation = |detail: &str| Refusal::new(Reason::ProtocolViolation).with("round", "claims").with("detail", detail);
+    if requested.signers.contains(me) {
+        return Err(violation("a signer may vote only inside the signing session"));
+    }
+    let binding = SessionBinding {
+        attempt: requested.attempt,
+        signers: requested.signers.clone(),
+        nonce: requested.nonce_binding,
+        session: requested.session,
+    };
+    let reserved = attach_reservations(permit, requested.reservations.clone(), now)?;
+    if vote_body(&reserved, &binding) != requested {
+        return Err(violation("the requested vote does not match this node's own decision"));
+    }
+    let record = reserved.permit().subject().record();
+    let parties = requested.signers.iter().map(|s| record.party(s)).collect::<Option<Vec<_>>>();
+    if parties.is_none_or(|parties| SignerSet::new(record.threshold, &parties).is_err()) {
+        return Err(violation("the signer set is not valid for this key"));
+    }
+    if requested.reservations.is_none() {
+        return Err(violation("the requested vote has no limit reservation"));
+    }
+    Ok(NonSignerVote { reserved, body: requested })
+}
+
+/// A vote that this node may cast without being one of the signers. Only [`check_vote_request`] creates it.
+#[derive(Debug)]
+#[must_use]
+pub struct NonSignerVote {
+    reserved: ReservedPermit,
+    body: VoteBody,
+}
+
+impl NonSignerVote {
+    /// The permit.
+    pub fn permit(&self) -> &Permit {
+        self.reserved.permit()
+    }
+
+    /// The content of the vote.
+    pub fn body(&self) -> &VoteBody {
+        &self.body
+    }
+
+    /// Signs the vote. Also returns the write batch that must be durable before the vote is sent. A repeated request
+    /// gets the same vote.
+    pub fn vote(&self, boot: &BootIdentity, now: UnixMillis) -> (SignedMessage, WriteBatch) {
+        let message = self.body.sign(boot.key(), boot.cert());
+        let entry = boot.log_entry(now, EventBody::Voted { vote: message.clone() });
+        (message, WriteBatch { writes: reservation_write(&self.body).into_iter().collect(), log_entries: vec![entry] })
+    }
+}
+
+/// The ranges that conflict with a reservation at one voter, reported so that the leader can choose others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketConflict {
+    /// The limit bucket.
+    pub bucket: BucketId,
+    /// Ranges reserved by other requests.
+    pub taken: Vec<Interval>,
+}
+
+/// Looks for ranges that conflict with a reservation, before any work is done for it. The store checks again when it
+/// writes the vote.
+///
+/// # Errors
+/// `CLOCK_SKEW` or `VELOCITY_LIMIT` if no other range in the bucket would be accepted either.
+pub fn find_conflict(
+    by: &Claimant,
+    reservation: &BucketReservation,
+    at: UnixMillis,
+    ledger: &BucketLedger,
+) -> Result<Option<BucketConflict>, Refusal> {
+    let (reason, why) = match ledger.evaluate(by, reservation, at) {
+        Ok(_) => return Ok(None),
+        Err(ReservationConflict::Overlap(_)) => {
+            let taken = ledger.occupied_around(by, reservation, at).take(REPORTED_RANGES_MAX).collect();
+            return Ok(Some(BucketConflict { bucket: reservation.bucket(), taken }));
+        }
+        Err(why @ ReservationConflict::Pruned) => (Reason::ClockSkew, why),
+        Err(why @ (ReservationConflict::TooMany | ReservationConflict::LimitLowered)) => (Reason::VelocityLimit, why),
+    };
+    Err(Refusal::new(reason).with("round", "claims").with("detail", why.to_string()))
+}

@@ -1,0 +1,342 @@
+//! A fixture for fuzzing sessions: two nodes that share a key, and a witness. It uses the simulation's world, but
+//! drives the state machines directly.
+
+use crate::sessions::{SessionOutput, run_honest};
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use tally_audit::event::{Origin, EventBody};
+use tally_audit::{Checkpoint, Frontier, checkpoint as checkpoints, merkle};
+use tally_domain::boot::SignedMessage;
+use tally_domain::dsse::Envelope;
+use tally_domain::key::{KeyRecord, KeyState};
+use tally_domain::vote::VoteBody;
+use tally_domain::{
+    Attempt, Charge, Reservations, ClusterId, Incarnation, Interval, BucketReservation, NodeName, PartyIndex, Scheme, SecretBytes,
+    SignerSet, Threshold,
+};
+use tally_mpc::KeyShare;
+use tally_policy::Bundle;
+use tally_signer::admit::{self, VerifiedIntent, Permit, SignRequest};
+use tally_signer::boot::{BootIdentity, UncertifiedBootKey};
+use tally_signer::reservations::{attach_reservations, check_vote_request};
+use tally_signer::freeze::Freezes;
+use tally_signer::keygen_session::{self, KeygenSession};
+use tally_signer::session::{Action, Failure, Members, PersistId, SessionError};
+use tally_signer::sign_session::{Event, SignSession, SignInputs};
+use tally_sim::world::{Limit, START_OF_TIME, identity, node_name};
+use tally_sim::{Genesis, World};
+
+/// A session, and who leads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// A message is signed.
+    Sign,
+    /// A message is signed within a limit, led by the other member: it passes on what the witness has voted.
+    LimitedFollowing,
+    /// The same, led by the honest member.
+    LimitedLeading,
+    /// A key is made.
+    Keygen(Scheme),
+}
+
+/// All session kinds, by index.
+pub const SESSIONS: [Kind; 5] = [
+    Kind::Sign,
+    Kind::LimitedFollowing,
+    Kind::LimitedLeading,
+    Kind::Keygen(Scheme::Ed25519),
+    Kind::Keygen(Scheme::Taproot),
+];
+
+/// The immutable fixture that all sessions share.
+pub struct Fixture {
+    /// The policy bundle of all nodes.
+    pub bundle: Arc<Bundle>,
+    world: Arc<World>,
+    record: KeyRecord,
+    shares: BTreeMap<NodeName, Arc<KeyShare>>,
+    boots: BTreeMap<NodeName, Arc<BootIdentity>>,
+    /// Node 1's audit log entries from key generation.
+    keygen_entries: Vec<Vec<u8>>,
+}
+
+impl Fixture {
+    /// Makes the key.
+    pub fn new() -> Self {
+        let limit = Limit { max: 1_000, window_ms: 60_000 };
+        let Genesis { world, journals, created } = Genesis::of(World::new(2, 1, Some(limit)), Scheme::Ed25519, 2, 7);
+        let share = |(name, journal): (&NodeName, &tally_sim::journal::Journal)| {
+            let (_, key) = journal.keys().next()?;
+            let share = KeyShare::from_bytes(&SecretBytes::new(key.share.clone())).ok()?;
+            Some((name.clone(), Arc::new(share)))
+        };
+        let boots = world.names.iter().map(|name| (name.clone(), Arc::new(boot(name)))).collect();
+        Self {
+            bundle: world.bundle.clone(),
+            shares: journals.iter().filter_map(share).collect(),
+            keygen_entries: journals[&Self::node(1)].entries().to_vec(),
+            record: created.record,
+            world,
+            boots,
+        }
+    }
+
+    /// Nodes 1 and 2 hold the key.
+    pub fn node(i: u8) -> NodeName {
+        node_name(i)
+    }
+
+    /// Returns the client's request.
+    pub fn subject(&self) -> SignRequest {
+        admit::subject(self.verified_intent(), Some((&self.record, KeyState::Active))).unwrap()
+    }
+
+    /// Returns node 1's log after key generation and one signature.
+    pub fn log(&self) -> Vec<Vec<u8>> {
+        let (me, verified_intent) = (Self::node(1), self.verified_intent());
+        let (boot, intent) = (&self.boots[&me], verified_intent.intent().clone());
+        let permit = self.permit(verified_intent.clone(), Kind::Sign);
+        let before = [
+            EventBody::Boot { boot_cert: boot.cert().clone(), bundle: self.bundle.digest(), version: "0.1.0".into() },
+            EventBody::IntentReceived {
+                envelope: verified_intent.envelope().clone(),
+                from: Origin::Client(intent.client.clone()),
+                digest: verified_intent.digest(),
+            },
+            EventBody::Decided {
+                tenant: intent.tenant,
+                request_id: intent.request_id,
+                intent_digest: verified_intent.digest(),
+                verdict: admit::verdict(Ok(permit.rule())),
+                bundle: permit.bundle(),
+                summary: String::new(),
+                limits: Vec::new(),
+            },
+        ];
+        let before = before.map(|body| boot.log_entry(START_OF_TIME, body));
+        let signed = run_honest(self, Kind::Sign).entries;
+        self.keygen_entries.iter().cloned().chain(before).chain(signed).collect()
+    }
+
+    /// Returns node 1's signed checkpoint over arbitrary entries.
+    pub fn checkpoint(entries: &[Vec<u8>]) -> String {
+        let (cluster, me) = (cluster(), Self::node(1));
+        let (mut frontier, key) = (Frontier::new(), identity(&me));
+        entries.iter().for_each(|entry| frontier.append(merkle::leaf_hash(entry)));
+        let checkpoint = Checkpoint::of(&cluster, &me, &frontier);
+        let signature = key.sign(&checkpoint.unsigned_note());
+        checkpoint.with_signature(&checkpoints::origin(&cluster, &me), &key.verifying_key(), &signature)
+    }
+
+    fn verified_intent(&self) -> VerifiedIntent {
+        admit::verify_intent(&self.bundle, self.world.note(2, "what is signed")).unwrap()
+    }
+
+    fn permit(&self, verified_intent: VerifiedIntent, kind: Kind) -> Permit {
+        let charges = |subject: &SignRequest| match kind {
+            Kind::Sign | Kind::Keygen(_) => Ok(Vec::new()),
+            Kind::LimitedFollowing | Kind::LimitedLeading => self.world.charges(subject),
+        };
+        let key = Some((&self.record, KeyState::Active));
+        admit::admit_sign(verified_intent, key, &Freezes::default(), &self.bundle, START_OF_TIME, charges).unwrap()
+    }
+
+    fn members(&self, me: &NodeName) -> Members {
+        let names: BTreeMap<PartyIndex, NodeName> =
+            threshold().parties().zip(self.world.names.iter().cloned()).collect();
+        let mine = *names.iter().find(|(_, name)| *name == me).unwrap().0;
+        Members::new(mine, names)
+    }
+
+    fn sign_start(&self, kind: Kind, me: &NodeName) -> SignInputs {
+        let permit = self.permit(self.verified_intent(), kind);
+        let reservations = reservations(permit.charges());
+        let parties: Vec<PartyIndex> = threshold().parties().collect();
+        SignInputs {
+            reserved: attach_reservations(permit, reservations, START_OF_TIME).unwrap(),
+            share: self.shares[me].clone(),
+            boot: self.boots[me].clone(),
+            bundle: self.bundle.clone(),
+            members: self.members(me),
+            signers: SignerSet::new(threshold(), &parties).unwrap(),
+            attempt: Attempt(1),
+            leader: node_name(if kind == Kind::LimitedLeading { 1 } else { 2 }),
+        }
+    }
+
+    /// Returns a voter's response to the leader.
+    fn witness(&self, kind: Kind, voter: &NodeName, envelope: &Envelope, body: &[u8]) -> SignedMessage {
+        let permit = self.permit(admit::verify_intent(&self.bundle, envelope.clone()).unwrap(), kind);
+        let concurring = check_vote_request(permit, VoteBody::from_bytes(body).unwrap(), voter, START_OF_TIME).unwrap();
+        concurring.vote(&self.boots[voter], START_OF_TIME).0
+    }
+
+    fn keygen_start(&self, scheme: Scheme, me: &NodeName) -> keygen_session::KeygenInputs {
+        let verified_intent = admit::verify_intent(&self.bundle, self.world.key(scheme, threshold())).unwrap();
+        let permit = admit::admit_create(verified_intent, None, &Freezes::default(), me, &self.bundle, START_OF_TIME);
+        keygen_session::KeygenInputs {
+            permit: permit.unwrap().start_uncharged().unwrap(),
+            boot: self.boots[me].clone(),
+            bundle: self.bundle.clone(),
+            members: self.members(me),
+        }
+    }
+}
+
+fn cluster() -> ClusterId {
+    ClusterId::parse("sim").unwrap()
+}
+
+fn threshold() -> Threshold {
+    Threshold::new(2, 2).unwrap()
+}
+
+/// A boot identity from a different start than the one that generated the key.
+fn boot(name: &NodeName) -> BootIdentity {
+    let seed = [name.as_str().as_bytes()[5]; 32];
+    let boot = UncertifiedBootKey::new(cluster(), name.clone(), Incarnation(9), &seed);
+    let identity = identity(name);
+    let signature = identity.sign(&boot.to_sign());
+    boot.certify(identity.verifying_key().to_string(), signature)
+}
+
+/// Reserves the first units of each limit bucket.
+fn reservations(charges: &[Charge]) -> Option<Reservations> {
+    let bucket = |charge: &Charge| BucketReservation::new(charge, vec![Interval::new(0, charge.amount).unwrap()]).unwrap();
+    let buckets: Vec<_> = charges.iter().map(bucket).collect();
+    (!buckets.is_empty()).then(|| Reservations::new(START_OF_TIME, buckets).unwrap())
+}
+
+/// The output of a session member.
+#[derive(Default)]
+pub struct Output {
+    /// Messages to the other one.
+    pub sent: Vec<Vec<u8>>,
+    /// Its audit log entries.
+    pub entries: Vec<Vec<u8>>,
+}
+
+/// An effect that the harness must feed back into a session.
+enum Effect {
+    /// A write batch is durable.
+    Persisted(PersistId),
+    /// These voters must be asked to vote on this intent and vote body.
+    RequestVotes(Vec<NodeName>, Box<Envelope>, Vec<u8>),
+    /// The share, passed through unchanged in place of HSM encryption.
+    Sealed(Vec<u8>),
+}
+
+/// One member's session, with its own seeded randomness. Writes are durable immediately, and no HSM encrypts the share.
+pub enum Session {
+    /// A signing session.
+    Sign(Kind, Box<SignSession>, StdRng),
+    /// A key generation session.
+    Keygen(Box<KeygenSession>, StdRng),
+}
+
+impl Session {
+    /// Starts the session and returns its first messages.
+    pub fn start(fixture: &Fixture, kind: Kind, me: &NodeName) -> (Self, Vec<Vec<u8>>) {
+        let mut rng = StdRng::seed_from_u64(me.as_str().as_bytes()[5].into());
+        match kind {
+            Kind::Keygen(scheme) => {
+                let (session, actions) = KeygenSession::start(fixture.keygen_start(scheme, me), &mut rng);
+                (Self::Keygen(Box::new(session), rng), handshakes(actions))
+            }
+            Kind::Sign | Kind::LimitedFollowing | Kind::LimitedLeading => {
+                let (session, actions) = SignSession::start(fixture.sign_start(kind, me), &mut rng);
+                (Self::Sign(kind, Box::new(session), rng), handshakes(actions))
+            }
+        }
+    }
+
+    /// Takes a message, and does what follows from it.
+    ///
+    /// # Errors
+    /// The error that ends the session.
+    pub fn message(
+        &mut self,
+        fixture: &Fixture,
+        from: &NodeName,
+        bytes: &[u8],
+        out: &mut Output,
+    ) -> Result<Option<SessionOutput>, SessionError> {
+        let event = Event::Message { from, bytes };
+        match self {
+            Self::Sign(kind, session, rng) => {
+                let first = session.handle(event, START_OF_TIME, rng)?;
+                let done = run_actions(first, out, |after| match after {
+                    Effect::Persisted(id) => session.handle(Event::Persisted(id), START_OF_TIME, rng),
+                    Effect::RequestVotes(voters, envelope, body) => {
+                        let mut more = Vec::new();
+                        for voter in voters {
+                            let vote = fixture.witness(*kind, &voter, &envelope, &body);
+                            more.extend(session.handle(Event::Vote(vote), START_OF_TIME, rng)?);
+                        }
+                        Ok(more)
+                    }
+                    Effect::Sealed(_) => panic!("signing seals nothing"),
+                })?;
+                Ok(done.map(|result| SessionOutput::Signed(Box::new(result))))
+            }
+            Self::Keygen(session, rng) => {
+                let first = session.handle(event, START_OF_TIME, rng)?;
+                let done = run_actions(first, out, |after| match after {
+                    Effect::Persisted(id) => session.handle(Event::Persisted(id), START_OF_TIME, rng),
+                    Effect::Sealed(share) => Ok(session.on_sealed(share, START_OF_TIME)),
+                    Effect::RequestVotes(..) => panic!("key generation reserves no budget"),
+                })?;
+                Ok(done.map(|created| SessionOutput::KeyCreated(Box::new(created))))
+            }
+        }
+    }
+
+    /// Returns the stage that the session is waiting in.
+    pub fn stage(&self) -> &'static str {
+        match self {
+            Self::Sign(_, session, _) => session.waiting_for().0,
+            Self::Keygen(session, _) => session.waiting_for().0,
+        }
+    }
+
+    /// Ends the session with an error.
+    pub fn fail(self, error: &SessionError) -> Failure {
+        match self {
+            Self::Sign(_, session, _) => session.fail(error, START_OF_TIME),
+            Self::Keygen(session, _) => session.fail(error, START_OF_TIME),
+        }
+    }
+}
+
+fn handshakes<R>(actions: Vec<Action<R>>) -> Vec<Vec<u8>> {
+    let mut out = Output::default();
+    let done = run_actions(actions, &mut out, |_| panic!("a session begins with handshake messages"));
+    assert!(matches!(done, Ok(None)));
+    out.sent
+}
+
+/// Runs actions until none remain. Collects outgoing messages, and passes the other effects to `act`.
+fn run_actions<R>(
+    first: Vec<Action<R>>,
+    out: &mut Output,
+    mut act: impl FnMut(Effect) -> Result<Vec<Action<R>>, SessionError>,
+) -> Result<Option<R>, SessionError> {
+    let (mut actions, mut done) = (VecDeque::from(first), None);
+    while let Some(action) = actions.pop_front() {
+        match action {
+            Action::Send { bytes, .. } => out.sent.push(bytes),
+            Action::Done(result) => done = Some(result),
+            Action::Persist { id, batch: step } => {
+                out.entries.extend(step.log_entries);
+                actions.extend(act(Effect::Persisted(id))?);
+            }
+            Action::RequestVotes { voters, envelope, body, .. } => {
+                actions.extend(act(Effect::RequestVotes(voters, envelope, body))?)
+            }
+            Action::Seal(request) => actions.extend(act(Effect::Sealed(request.share.expose().to_vec()))?),
+        }
+    }
+    Ok(done)
+}

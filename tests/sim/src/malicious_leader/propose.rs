@@ -1,0 +1,301 @@
+//! The proposals of a malicious leader.
+
+use super::reservations::{ForgedReservations, reserve_at, forge};
+use super::{Attack, LedSession};
+use crate::cluster::{Arrival, Cluster};
+use crate::node::{LoadedKey, SessionKey};
+use crate::packet::{Body, ProposeRequest};
+use crate::approvers::DESK;
+use rand::RngExt as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tally_domain::boot::SignedMessage;
+use tally_domain::dsse::Envelope;
+use tally_domain::freeze::{Freeze, Unfreeze, UnfreezeCertificate};
+use tally_domain::ports::store::{AttemptState, WriteBatch};
+use tally_domain::vote::Abandonment;
+use tally_domain::{Attempt, Digest, FreezeId, NodeName, PartyIndex, Reason, Refusal, Scope, SignerSet};
+use tally_signer::admit;
+use tally_signer::reservations::attach_reservations;
+use tally_signer::freeze::Freezes;
+use tally_signer::lead::signer_set;
+use tally_signer::member::{Proposal, ProposalResponse};
+use tally_signer::session::SessionError;
+use tally_signer::sign_session::SignInputs;
+
+/// A proposal before it is changed for single members.
+struct Plan {
+    session: SessionKey,
+    envelope: Envelope,
+    peers: Vec<NodeName>,
+    loaded: LoadedKey,
+    attempt: Attempt,
+    signers: SignerSet,
+    abandonments: Vec<SignedMessage>,
+    forged: Option<ForgedReservations>,
+    approvals: Vec<Envelope>,
+}
+
+impl Plan {
+    /// A signer that is not asked to sign.
+    fn outside(&self, at: &NodeName) -> &NodeName {
+        let signers = &self.loaded.record.participants;
+        signers.iter().find(|p| *p != at && !self.peers.contains(p)).expect("n is above t")
+    }
+}
+
+impl Cluster {
+    /// Handles a client's call to the malicious leader.
+    pub(crate) fn lead_maliciously(&mut self, arrival: &Arrival) {
+        let at = &arrival.at;
+        let verified = admit::verify_intent(&self.world.bundle, arrival.envelope.clone()).expect("clients are honest");
+        self.send_forged_freezes(at, &verified.intent().key.clone());
+        let loaded = self.live(at).key(&verified.intent().key).expect("the leader has the key");
+        let others: Vec<NodeName> = loaded.record.participants.iter().filter(|p| *p != at).cloned().collect();
+        let peer_count = usize::from(loaded.record.threshold.t()) - 1;
+        let (first, last) = (others[..peer_count].to_vec(), others[others.len() - peer_count..].to_vec());
+        let own = arrival.envelope.clone();
+        let sessions = match self.current_attack() {
+            Attack::TwoSets => vec![(first, own.clone()), (last, own)],
+            Attack::TwoSessions => vec![(first.clone(), own.clone()), (first, own)],
+            Attack::IntentTwins => vec![(first, own), (last, self.attacker().spare[1].clone())],
+            _ => vec![(first, own)],
+        };
+        for (nth, (peers, envelope)) in sessions.into_iter().enumerate() {
+            self.start_session(arrival, nth, peers, envelope, loaded.clone());
+        }
+        self.attacker().free += arrival_units(&arrival.envelope) * 2;
+    }
+
+    /// Starts one session by proposing it.
+    fn start_session(&mut self, arrival: &Arrival, nth: usize, peers: Vec<NodeName>, envelope: Envelope, loaded: LoadedKey) {
+        let (at, attack, now) = (&arrival.at, self.current_attack(), self.clock(&arrival.at));
+        let bundle = self.world.bundle.clone();
+        let mut verified = admit::verify_intent(&bundle, envelope.clone()).expect("clients are honest");
+        if verified.intent().client.as_str() == DESK {
+            verified = verified.with_approvals(self.attacker().approvals.clone());
+        }
+        // It reserves the request ID on its disk, for when it behaves correctly again.
+        let taken = WriteBatch { writes: vec![self.reserve_id(&verified)], log_entries: Vec::new() };
+        let _ = self.nodes.get_mut(at).expect("a node").journal.commit(taken);
+        let key = (&*loaded.record, loaded.state);
+        let subject = admit::subject(verified.clone(), Some(key)).expect("an honest intent");
+        let charges = self.world.charges(&subject).expect("the charge fits in an empty bucket");
+        let attacker = self.attacker.as_ref().expect("the run has a malicious leader");
+        let forged = charges.first().map(|charge| forge(attack, charge, attacker.free, &attacker.recorded, now, nth));
+        let charged = forged.as_ref().map(|l| l.charges.clone()).unwrap_or_default();
+        let permit = admit::admit_sign(verified, Some(key), &Freezes::default(), &bundle, now, |_| Ok(charged));
+        let reservations = forged.as_ref().and_then(|l| l.reservations.clone());
+        let issued_at = reservations.as_ref().map_or(now, tally_domain::Reservations::issued_at);
+        let reserved = attach_reservations(permit.expect("permitted"), reservations, issued_at).expect("the forged reservations match the forged charges");
+        let approvals = reserved.permit().approvals().to_vec();
+        let (members, signers) = signer_set(&loaded.record, at, &peers).expect("t signers");
+        let (attempt, abandonments) = self.attempt(at, &envelope, &peers);
+        let session = self.rng.random();
+        let boot = self.live(at).boot.clone();
+        let share = loaded.share.clone().expect("a signer");
+        let start = SignInputs {
+            reserved,
+            share,
+            boot,
+            bundle,
+            members: members.clone(),
+            signers: signers.clone(),
+            attempt,
+            leader: at.clone(),
+        };
+        let led = LedSession {
+            arrival: arrival.clone(),
+            start: Some(start),
+            machine: None,
+            members,
+            waiting: peers.iter().cloned().collect(),
+            early: Vec::new(),
+            pending_requests: 0,
+            held_back: Vec::new(),
+            votes: Vec::new(),
+            early_votes: Vec::new(),
+        };
+        self.attacker().sessions.insert(session, led);
+        let plan = Plan { session, envelope, peers, loaded, attempt, signers, abandonments, forged, approvals };
+        self.send_proposals(at, &plan);
+    }
+
+    fn send_proposals(&mut self, at: &NodeName, plan: &Plan) {
+        let mut out = Vec::new();
+        for (i, peer) in plan.peers.iter().enumerate() {
+            let rpc = self.fresh_id();
+            self.attacker().rpcs.insert(rpc, plan.session);
+            let request = Arc::new(self.proposal(at, peer, i, plan));
+            out.push((peer.clone(), Body::Propose { rpc, request }));
+        }
+        let outside = plan.outside(at).clone();
+        let first: Vec<_> = match self.current_attack() {
+            Attack::VoteOfMember => plan.peers.iter().map(|peer| (peer, 0)).collect(),
+            Attack::IntentToVoter | Attack::BundleInVote | Attack::VoteForOtherSigners | Attack::VoteForNoClaims => {
+                vec![(&outside, 0)]
+            }
+            Attack::ClaimsDifferForVoters => vec![(&outside, 1)],
+            Attack::ClaimsInFourPlaces => (0..4).map(|nth| (&outside, nth)).collect(),
+            _ => Vec::new(),
+        };
+        if !first.is_empty() {
+            let led = self.attacker().sessions.get_mut(&plan.session).expect("the session exists");
+            (led.pending_requests, led.held_back) = (first.len(), out);
+            first.into_iter().for_each(|(voter, nth)| self.request_early_vote(plan.session, voter, nth));
+            return;
+        }
+        out.into_iter().for_each(|(to, body)| self.send_unchecked(at, &to, body));
+    }
+
+    /// The proposal as this member gets it.
+    fn proposal(&mut self, at: &NodeName, to: &NodeName, i: usize, plan: &Plan) -> ProposeRequest {
+        let attack = self.current_attack();
+        let mut proposal = Proposal {
+            session: plan.session,
+            attempt: plan.attempt,
+            signers: plan.signers.to_bytes(),
+            abandonments: plan.abandonments.clone(),
+            pooled: None,
+            reservations: plan.forged.as_ref().map(|l| l.wire.clone()).unwrap_or_default(),
+        };
+        let (mut envelope, mut approvals) = (plan.envelope.clone(), plan.approvals.clone());
+        let mut bundle = self.world.bundle.digest();
+        let record = plan.loaded.record.clone();
+        let signers = |names: &[&NodeName]| {
+            let parties: Vec<PartyIndex> = names.iter().map(|n| record.party(n).expect("a signer")).collect();
+            SignerSet::new(record.threshold, &parties).expect("as many as are needed").to_bytes()
+        };
+        let outside = plan.outside(at);
+        let all_but = |excluded: &NodeName| {
+            let stay = plan.peers.iter().chain([at, outside]).filter(|n| *n != excluded);
+            signers(&stay.collect::<Vec<_>>())
+        };
+        match attack {
+            Attack::IntentToMember if i == 0 => envelope = self.attacker().spare[0].clone(),
+            Attack::IntentForged => envelope.signatures[0].signature[0] ^= 1,
+            Attack::SignersWithoutLeader => proposal.signers = all_but(at),
+            Attack::SignersWithoutMember => proposal.signers = all_but(to),
+            Attack::SignersDiffer if i == 1 => proposal.signers = all_but(&plan.peers[0]),
+            Attack::SaidToMembers => approvals = self.attacker().false_approvals.clone(),
+            Attack::BundleStale => bundle = Digest::of(b"an older one"),
+            Attack::ClaimsDifferForMembers if i == 1 => {
+                let forged = plan.forged.as_ref().expect("a limit");
+                let now = self.clock(at);
+                let elsewhere = forged.reservations.as_ref().expect("claims").buckets()[0].intervals()[0].to();
+                proposal.reservations = encode_at(&forged.charges[0], elsewhere, now);
+            }
+            _ => {}
+        }
+        ProposeRequest { envelope, bundle, verdicts: approvals, proposal }
+    }
+
+    /// The attempt number that it claims, and the promises that it shows.
+    fn attempt(&mut self, at: &NodeName, envelope: &Envelope, peers: &[NodeName]) -> (Attempt, Vec<SignedMessage>) {
+        let request = |envelope: &Envelope| {
+            let intent = tally_domain::Intent::read_unverified(envelope).expect("an honest intent");
+            (intent.tenant, intent.request_id)
+        };
+        let (tenant, request_id) = request(envelope);
+        let abandonment = Abandonment { tenant, request_id, attempt: Attempt(1) };
+        let boot = self.live(at).boot.clone();
+        let own = abandonment.sign(boot.key(), boot.cert());
+        let spare = request(&self.attacker().spare[0]);
+        let stored_abandonment = |this: &Self, of: &_| {
+            let rows = this.nodes[&peers[0]].journal.attempts(of);
+            let abandonment = rows.into_iter().find_map(|row| match row.state {
+                AttemptState::Abandoned(bytes) => Some(bytes),
+                AttemptState::Voted(_) | AttemptState::Released { .. } => None,
+            });
+            prost::Message::decode(abandonment.expect("the stalled attempt was abandoned").as_slice())
+        };
+        match self.current_attack() {
+            Attack::AttemptZero => (Attempt(0), Vec::new()),
+            Attack::AttemptFarAhead => (Attempt(900), Vec::new()),
+            Attack::PromiseOmitted => (Attempt(2), Vec::new()),
+            Attack::PromiseForged => {
+                let boot_cert = Some(self.live(&peers[0]).boot.cert().clone());
+                (Attempt(2), vec![SignedMessage { boot_cert, ..own }])
+            }
+            Attack::PromiseOfAnotherRequest => (Attempt(2), vec![stored_abandonment(self, &spare).expect("a statement")]),
+            Attack::PromiseBroken => (Attempt(2), vec![own]),
+            Attack::VotesOfAnotherAttempt => {
+                let of = (abandonment.tenant, abandonment.request_id);
+                (Attempt(2), vec![stored_abandonment(self, &of).expect("a statement")])
+            }
+            _ => (Attempt(1), Vec::new()),
+        }
+    }
+
+    /// A member has answered a proposal.
+    pub(super) fn on_proposal_response(&mut self, from: &NodeName, rpc: u64, response: Result<ProposalResponse, Refusal>) {
+        let response = response.and_then(|response| match response {
+            ProposalResponse::Joined(()) | ProposalResponse::Completed(_) => Ok(()),
+            ProposalResponse::Conflict(_) => Err(Reason::Contention.into()),
+            ProposalResponse::Signed(_) | ProposalResponse::PresignatureMissing => panic!("the malicious leader has proposed no presignature"),
+        });
+        let Some(session) = self.attacker().rpcs.remove(&rpc) else { return };
+        let at = self.attacker().node.clone();
+        match response {
+            Ok(()) => {
+                self.record_honest_response(from, None);
+                let Some(led) = self.attacker().sessions.get_mut(&session) else { return };
+                led.waiting.remove(from);
+                if led.waiting.is_empty() {
+                    self.open_session(session);
+                }
+            }
+            Err(refusal) => {
+                self.record_honest_response(from, Some(refusal.clone()));
+                let Some(led) = self.attacker().sessions.remove(&session) else { return };
+                for peer in led.members.names().iter().filter(|n| **n != at && *n != from) {
+                    self.send_unchecked(&at, peer, Body::Session { key: session, bytes: SessionError::dismissal() });
+                }
+                self.record_response(led.arrival.call, Err(refusal));
+            }
+        }
+    }
+
+    /// Sends its invalid freeze or unfreeze messages before it leads.
+    fn send_forged_freezes(&mut self, at: &NodeName, key: &tally_domain::KeyName) {
+        let boot = self.live(at).boot.clone();
+        let cluster = boot.cluster.clone();
+        let others: BTreeSet<NodeName> = self.world.names.iter().filter(|n| *n != at).cloned().collect();
+        let attack = self.current_attack();
+        let body = match attack {
+            Attack::LiftByOne | Attack::LiftForged => {
+                let lifts =
+                    self.nodes[at].journal.freezes().in_force().map(tally_signer::freeze::SignedFreeze::name).collect();
+                let own = Unfreeze { cluster, intent: Digest::of(b"nobody's"), lifts }.sign(boot.key(), boot.cert());
+                let impersonate = |n: &NodeName| SignedMessage {
+                    boot_cert: self.nodes[n].live.as_ref().map(|live| live.boot.cert().clone()),
+                    ..own.clone()
+                };
+                let messages = match attack {
+                    Attack::LiftByOne => vec![own.clone(); 2],
+                    _ => others.iter().map(impersonate).collect(),
+                };
+                Body::Unfreeze { certificate: Arc::new(UnfreezeCertificate { votes: messages }) }
+            }
+            Attack::FreezeForged => {
+                let (scope, id) = (Scope::Key(key.clone()), FreezeId([7; 16]));
+                let freeze = Freeze { cluster, scope, id, intent: Digest::of(b"nobody's"), time: self.now };
+                let victim = others.first().expect("others");
+                let boot_cert = self.nodes[victim].live.as_ref().map(|live| live.boot.cert().clone());
+                let message = SignedMessage { boot_cert, ..freeze.sign(boot.key(), boot.cert()) };
+                Body::Freeze { message: Arc::new(message) }
+            }
+            _ => return,
+        };
+        others.iter().for_each(|to| self.send_unchecked(at, to, body.clone()));
+    }
+}
+
+fn encode_at(charge: &tally_domain::Charge, from: u128, now: tally_domain::UnixMillis) -> Vec<u8> {
+    reserve_at(charge, from, now).to_bytes()
+}
+
+fn arrival_units(envelope: &Envelope) -> u128 {
+    let intent = tally_domain::Intent::read_unverified(envelope).expect("an honest intent");
+    intent.content.len() as u128
+}

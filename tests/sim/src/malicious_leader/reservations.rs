@@ -1,0 +1,111 @@
+//! A malicious leader's false reservations, and the matching false charges that make its own state machine accept them.
+
+use super::{Attack, Recorded};
+use prost::Message as _;
+use tally_domain::reservation::{INTERVALS_MAX, ISSUED_AT_TOLERANCE_MS};
+use tally_domain::{Charge, Reservations, Interval, LimitId, BucketReservation, BucketId, UnixMillis};
+
+/// Reservations, the charges that they match exactly, and their encoding for the members.
+#[derive(Clone)]
+pub(super) struct ForgedReservations {
+    pub(super) charges: Vec<Charge>,
+    pub(super) reservations: Option<Reservations>,
+    pub(super) wire: Vec<u8>,
+}
+
+/// The wire format of reservations, for writing ones that the type does not allow.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Body {
+    #[prost(uint64, tag = "1")]
+    issued_at_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    buckets: Vec<Bucket>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Bucket {
+    #[prost(bytes = "vec", tag = "1")]
+    bucket: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    max: Vec<u8>,
+    #[prost(uint64, tag = "3")]
+    window_ms: u64,
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    intervals: Vec<Vec<u8>>,
+}
+
+/// Reserves a charge as one range that starts at `from`.
+pub(super) fn reserve_at(charge: &Charge, from: u128, issued_at: UnixMillis) -> Reservations {
+    let range = Interval::new(from, from + charge.amount).expect("something is charged");
+    reserve_ranges(charge, vec![range], issued_at)
+}
+
+fn reserve_ranges(charge: &Charge, ranges: Vec<Interval>, issued_at: UnixMillis) -> Reservations {
+    let bucket = BucketReservation::new(charge, ranges).expect("the ranges fit in the bucket");
+    Reservations::new(issued_at, vec![bucket]).expect("one bucket")
+}
+
+/// Builds an attack's reservations for this charge, where the free budget starts at `free`. `nth` numbers the session
+/// if one request has several.
+pub(super) fn forge(attack: Attack, charge: &Charge, free: u128, recorded: &Recorded, now: UnixMillis, nth: usize) -> ForgedReservations {
+    let charge = charge.clone();
+    let earlier = || recorded.reservations.as_ref().expect("an earlier request").buckets()[0].intervals()[0];
+    let elsewhere = || BucketId::of(&LimitId::parse("elsewhere").expect("a name"), &[]);
+    let after = |from, charge: Charge| (vec![charge.clone()], Some(reserve_at(&charge, from, now)));
+    let (charges, reservations) = match attack {
+        Attack::ClaimsOmitted => (Vec::new(), None),
+        Attack::ClaimsOfAnotherLine => after(free, Charge { bucket: elsewhere(), ..charge }),
+        Attack::ClaimsShort => after(free, Charge { amount: charge.amount - 1, ..charge }),
+        Attack::ClaimsLong => after(free, Charge { amount: charge.amount + 1, ..charge }),
+        Attack::ClaimsOfLongerLine => after(charge.max, Charge { max: charge.max * 2, ..charge }),
+        Attack::ClaimsOfShorterWindow => after(free, Charge { window_ms: 1_000, ..charge }),
+        Attack::ClaimsOnMoreLines => {
+            let more = Charge { bucket: elsewhere(), ..charge.clone() };
+            let bucket = |c: &Charge| reserve_at(c, free, now).buckets()[0].clone();
+            let reservations = Reservations::new(now, vec![bucket(&charge), bucket(&more)]).expect("two buckets");
+            (vec![charge, more], Some(reservations))
+        }
+        Attack::ClaimsOfThePast => (vec![charge.clone()], Some(reserve_at(&charge, free, now.minus(6_000)))),
+        Attack::ClaimsOfTheFuture => (vec![charge.clone()], Some(reserve_at(&charge, free, now.plus(6_000)))),
+        Attack::ClaimsAtTheEdge => {
+            // Stay one second inside the tolerance for the past, because time passes while the members decide.
+            let issued_at = if free.is_multiple_of(2) {
+                now.plus(ISSUED_AT_TOLERANCE_MS)
+            } else {
+                now.minus(ISSUED_AT_TOLERANCE_MS - 1_000)
+            };
+            (vec![charge.clone()], Some(reserve_at(&charge, free, issued_at)))
+        }
+        Attack::ClaimsOfAnEarlierRequest => after(earlier().from(), charge),
+        Attack::ClaimsWithOneUnitTaken => after(earlier().to() - 1, charge),
+        Attack::TwoSets => after(free + charge.amount * nth as u128, charge),
+        _ => after(free, charge),
+    };
+    let original = reservations.as_ref().map(Reservations::to_bytes).unwrap_or_default();
+    ForgedReservations { wire: corrupt_encoding(attack, &original), charges, reservations }
+}
+
+/// Corrupts the encoded reservations for the members, in ways that the type does not allow.
+fn corrupt_encoding(attack: Attack, original: &[u8]) -> Vec<u8> {
+    let Ok(mut body) = Body::decode(original) else { return original.to_vec() };
+    let number = |bytes: &[u8]| u128::from_be_bytes(bytes.try_into().expect("sixteen bytes"));
+    let range = |from: u128, to: u128| [from.to_be_bytes(), to.to_be_bytes()].concat();
+    let Some(bucket) = body.buckets.first_mut() else { return Vec::new() };
+    let (from, to) = (number(&bucket.intervals[0][..16]), number(&bucket.intervals[0][16..]));
+    let max = number(&bucket.max);
+    match attack {
+        Attack::ClaimsOutside => bucket.intervals = vec![range(max, max + to - from)],
+        Attack::ClaimsInNinePieces => {
+            let many = (0..INTERVALS_MAX as u128 + 1).map(|i| range(from + 2 * i, from + 2 * i + 1));
+            bucket.intervals = many.collect();
+        }
+        Attack::ClaimsOverlapThemselves => bucket.intervals = vec![range(from, to), range(from, to)],
+        Attack::ClaimsOnOneLineTwice => {
+            let again = bucket.clone();
+            body.buckets.push(again);
+        }
+        Attack::ClaimsMalformed => return vec![0xff; 9],
+        _ => return original.to_vec(),
+    }
+    body.encode_to_vec()
+}
